@@ -18,11 +18,15 @@ use serde::Deserialize;
 use thiserror::Error;
 
 use crate::action::Permits;
-use crate::adapters::{
-    self, AdapterConfigError, Adapters, EvidenceCheck, EvidenceTable, ProcessAdapter, Remains, Site,
-};
+use crate::adapters;
+use crate::adapters::{Adapters, EvidenceCheck};
 use crate::host::{GateConfig, ProcessConfig};
 use crate::probe::{Fence, ProbeAddressInvalid};
+use crate::remediations::ban::evidence::EvidenceTable;
+use crate::remediations::restart::process::ProcessAdapter;
+use crate::toolkit::remains::Remains;
+use crate::toolkit::table::AgentSettings;
+use crate::toolkit::table::{AdapterConfigError, Site};
 
 pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};
 use self::probe::{FenceTable, PeerTable, ProbeTable};
@@ -283,8 +287,7 @@ impl Config {
                 verify_ms: site.verify_ms(),
             });
         }
-        let agent =
-            adapters::AgentSettings { data_dir: self.data_dir.clone(), execute: self.execute };
+        let agent = AgentSettings { data_dir: self.data_dir.clone(), execute: self.execute };
         let adapters =
             adapters::build_for(&site, &agent, &self.adapter)?.with_gate(member.as_str(), gate);
         let adapters = match self.process_adapter() {

@@ -14,7 +14,10 @@
 //! * [`playbook`]: which remediations answer an incident, in which order.
 //! * [`journal`]: the durable record of accepted, started and finished orders.
 //! * [`log`]: requests to the coordinators, and verification of their log.
-//! * [`adapters`]: the built-in adapters.
+//! * `toolkit`: the parts from which adapters are built.
+//! * `remediations`: restarts, bans, failovers and the rest, for any system.
+//! * `systems`: one module for each guarded system.
+//! * [`adapters`]: the registry, which builds an agent's adapters from its configuration.
 //! * [`config`]: the configuration file.
 //! * `signal`: measurements for triggers, closing checks and running decisions.
 //! * [`drill`]: rehearses a restore and its vote, and signs a report.
@@ -41,8 +44,11 @@ pub mod log;
 pub mod offline;
 pub mod playbook;
 pub mod probe;
+mod remediations;
 mod signal;
+mod systems;
 mod telemetry;
+mod toolkit;
 pub mod transport;
 pub mod voter;
 

@@ -68,9 +68,8 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action playbook journal log adapters config telemetry signal drill \
-         offline gate \
-         voter execute app",
+        "host transport probe action playbook journal log toolkit remediations systems adapters \
+         config telemetry signal drill offline gate voter execute app",
     ),
     (
         "tests/src",
@@ -270,6 +269,23 @@ fn modules_import_only_from_lower_layers() {
         }
     }
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
+}
+
+#[test]
+fn no_system_imports_another() {
+    let (folder, mut found) = (root().join("node/src/systems"), Vec::new());
+    sources(&folder, &mut found);
+    for path in found {
+        let file = path.strip_prefix(&folder).expect("inside").to_string_lossy();
+        let module: Vec<&str> =
+            file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
+        // Paths are read as if `systems` were the crate.
+        let text = std::fs::read_to_string(&path).expect("source");
+        let text = text.replace("crate::systems::", "\0").replace("crate::", "");
+        let mut names = names_from_the_root(&text.replace('\0', "crate::"), module.len());
+        names.remove(module[0]);
+        assert!(names.is_empty(), "systems/{file} imports {names:?}");
+    }
 }
 
 #[test]

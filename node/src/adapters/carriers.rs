@@ -9,15 +9,16 @@ use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::mutant;
 use quorate_attest::remediation::{Class, Kind};
 
-use super::agent_state::AgentState;
-use super::data::{Backups, Data};
+use super::EvidenceCheck;
 use super::registry::is_capability;
-use super::restart::JudgedRestart;
-use super::{EvidenceCheck, ReadmitAdapter};
 use crate::action::{Adapter, Carrier, Description, PrepareRefused};
 use crate::host::GateConfig;
 use crate::log::trust::View;
 use crate::probe::Probe;
+use crate::remediations::data::{Backups, Data};
+use crate::remediations::declare::readmit::ReadmitAdapter;
+use crate::remediations::restart::JudgedRestart;
+use crate::toolkit::agent_state::AgentState;
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
@@ -241,8 +242,8 @@ const BUILT_IN: &str = "process";
 
 #[cfg(test)]
 mod tests {
-    use super::super::{ExecAdapter, ExecConfig};
     use super::*;
+    use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
 
     fn exec(kinds: &[Kind]) -> Arc<dyn Adapter> {
         let config = ExecConfig {

@@ -9,8 +9,8 @@ use quorate_attest::id::{AdapterName, MemberId};
 use quorate_attest::remediation::Kind;
 
 use super::Adapters;
-use super::command::SiteCommand;
 use crate::action::{Action, Measure};
+use crate::toolkit::command::SiteCommand;
 
 /// The adapters to ask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

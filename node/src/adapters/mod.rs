@@ -1,69 +1,27 @@
-//! The built-in implementations of [`Adapter`], and the registry that builds them from the
-//! configuration. [`crate::action`] states what every adapter must do.
+//! The registry, which builds an agent's adapters from its configuration, and the set that results.
+//! [`crate::action`] states what every adapter must do.
 
-mod address_ban;
-mod agent_state;
-mod ban;
-mod ban_list;
 mod carriers;
-mod child;
-mod command;
-mod copies;
-pub mod data;
-mod drill;
-mod etcd;
 mod evidence;
-mod exec;
-mod failover;
-mod forensic;
-mod forgery;
-mod guarded;
-mod host_care;
-mod http;
-mod inferadb_ledger;
 mod measurements;
-mod modes;
-mod named;
-mod neo;
-mod nftables;
-mod nip86;
-mod nostr;
-mod nostream;
-mod orphan;
-mod process;
-mod qfs;
-mod readmit;
 mod registry;
 pub(crate) mod rehearsal;
-mod remains;
-mod restart;
-mod revoke_key;
-mod service;
-mod setban;
-mod startup;
-mod survivor;
-mod systemd;
-mod systemd_bus;
-mod systemd_unit;
-pub(crate) mod undo_timer;
 
 pub use self::carriers::Adapters;
-pub use self::etcd::{EtcdAdapter, EtcdConfig, EtcdConfigInvalid};
-pub(crate) use self::evidence::EvidenceTable;
-pub use self::evidence::{EvidenceCheck, Offence};
-pub use self::exec::{ExecAdapter, ExecConfig, UnknownKind};
-pub(crate) use self::host_care::cleans_disks;
+pub use self::evidence::EvidenceCheck;
 pub(crate) use self::measurements::{Asked, measure_by_command};
-pub use self::neo::NeoGoConfig;
-pub use self::orphan::kill_orphans;
-pub use self::process::ProcessAdapter;
-pub use self::readmit::ReadmitAdapter;
-pub use self::registry::{
-    AdapterConfigError, Site, Table, build, carrier_of, carriers_of, is_out_of_reach,
-};
-pub(crate) use self::registry::{AgentSettings, build_for};
-pub(crate) use self::remains::Remains;
-pub use self::undo_timer::run_undo_timer;
+pub(crate) use self::registry::build_for;
+pub use self::registry::{build, carrier_of, carriers_of, is_out_of_reach};
+pub use crate::host::orphan::kill_orphans;
+pub use crate::remediations::ban::evidence::Offence;
+pub use crate::remediations::data;
+pub use crate::remediations::declare::readmit::ReadmitAdapter;
+pub use crate::remediations::external::exec::{ExecAdapter, ExecConfig, UnknownKind};
+pub use crate::remediations::restart::process::ProcessAdapter;
+pub use crate::systems::etcd::{EtcdAdapter, EtcdConfig, EtcdConfigInvalid};
+pub use crate::systems::neo::NeoGoConfig;
+pub use crate::toolkit::table::{AdapterConfigError, Site, Table};
+pub use crate::toolkit::undo_timer::run_undo_timer;
 
 // Released paths.
 pub use crate::action::{

@@ -8,11 +8,12 @@ use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection};
 
-use super::remains::Remains;
-use super::service::{Manager, Service};
-use super::{Adapters, Site, carrier_of};
+use super::{Adapters, carrier_of};
 use crate::action::{Action, Held, Precondition, Preflight, PrepareRefused, plan_of};
 use crate::host::launch::Launch;
+use crate::toolkit::remains::Remains;
+use crate::toolkit::service::{Manager, Service};
+use crate::toolkit::table::Site;
 
 /// The deadline of each of the adapter's calls.
 const CALL: Duration = Duration::from_secs(5);

@@ -16,10 +16,10 @@ use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Running;
 use super::shared::Shared;
-use crate::adapters::data::{BackupError, Backups, Progress};
 use crate::config::Config;
 use crate::log::quorum::Quorum;
 use crate::log::trust::View;
+use crate::remediations::data::{BackupError, Backups, Progress};
 
 /// The first and the longest pause after a backup has failed.
 const RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));

@@ -13,10 +13,11 @@ use super::parts::shelf;
 use super::shared::Shared;
 use super::{Agent, Running};
 use crate::action::Permits;
+use crate::adapters::Adapters;
 use crate::adapters::rehearsal::Rehearsal;
-use crate::adapters::{Adapters, Site};
 use crate::config::Config;
 use crate::log::link::Link;
+use crate::toolkit::table::Site;
 
 /// The shortest pause between two inspections. A slow one pauses as long as it ran.
 const PAUSE_MIN: Duration = Duration::from_secs(1);

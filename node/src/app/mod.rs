@@ -44,7 +44,6 @@ pub use self::pulse::Pulse;
 pub use self::reload::{CheckError, Reloader};
 use self::shared::{Shared, kept_trust};
 use crate::action::Permits;
-use crate::adapters::AdapterConfigError;
 use crate::config::Config;
 use crate::execute::preflight::Preflighter;
 use crate::execute::record::{self, Records, Uploader};
@@ -61,6 +60,7 @@ use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
+use crate::toolkit::table::AdapterConfigError;
 
 /// The reason why an agent did not start, or stopped.
 #[derive(Debug, Error)]

@@ -185,8 +185,8 @@ mod tests {
 
     use super::*;
     use crate::action::Permits;
-    use crate::adapters::ReadmitAdapter;
     use crate::host::GateConfig;
+    use crate::remediations::declare::readmit::ReadmitAdapter;
 
     #[test]
     fn a_member_is_held_only_where_its_agent_stops_it_and_probes_it() {

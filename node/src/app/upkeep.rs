@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use super::Running;
-use crate::adapters::{cleans_disks, undo_timer};
 use crate::config::Config;
 use crate::host::reserve;
+use crate::remediations::host_care::cleans_disks;
+use crate::toolkit::undo_timer;
 
 const EVERY: Duration = Duration::from_secs(5);
 

@@ -14,9 +14,9 @@ use quorate_proto::blocking;
 use tokio::time::Instant;
 
 use super::Reports;
-use crate::adapters::data::{Backups, Progress};
 use crate::config::DrillConfig;
 use crate::log::trust::View;
+use crate::remediations::data::{Backups, Progress};
 use crate::signal::Surroundings;
 
 /// The time between two looks for a request, or for votes.

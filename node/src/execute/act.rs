@@ -22,7 +22,7 @@ use crate::action::{
     self, Action, Adapter, Armed, Carried, Execution, Measure, PrepareRefused, Prepared, Verdict,
     plan_of,
 };
-use crate::adapters::kill_orphans;
+use crate::host::orphan::kill_orphans;
 use crate::host::{Contents, GateConfig, Place};
 use crate::journal::{ArmedUndo, Phase};
 use crate::log::trust::{DecisionStatus, Ordered};

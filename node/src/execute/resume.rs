@@ -13,7 +13,7 @@ use super::judge::May;
 use super::report::{Outcome, Told, report_of};
 use super::{Executor, Granted, Halt, Order, Settled};
 use crate::action::{Execution, Prepared, Verdict, Witness};
-use crate::adapters::kill_orphans;
+use crate::host::orphan::kill_orphans;
 use crate::journal::{Entry, Phase};
 use crate::log::trust::DecisionStatus;
 

@@ -40,5 +40,5 @@ pub use self::state::{GateState, Known, NotKnown};
 // Released paths.
 pub use self::keeper::GatekeeperContext as Desk;
 pub use crate::action::{Armed, Carried, NotOffered, Permission, Permits};
-pub use crate::adapters::ReadmitAdapter;
 pub use crate::host::{Boot, Contents, GateConfig, Place, Starting};
+pub use crate::remediations::declare::readmit::ReadmitAdapter;

@@ -13,9 +13,9 @@ use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use crate::action::{Adapter, Halted};
-use crate::adapters::Remains;
 use crate::host::{Found, Supervisor};
 use crate::probe::Probe;
+use crate::toolkit::remains::Remains;
 
 /// How long a stop stays unconfirmed before a waiting operator is told why.
 const PATIENCE: Duration = Duration::from_secs(10);

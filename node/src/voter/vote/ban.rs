@@ -11,8 +11,9 @@ use quorate_proto::blocking;
 
 use super::offences::Offences;
 use crate::action::{Action, Adapter, Held};
-use crate::adapters::{EvidenceCheck, Offence};
+use crate::adapters::EvidenceCheck;
 use crate::log::quorum::Quorum;
+use crate::remediations::ban::evidence::Offence;
 
 /// The time for verifying one piece of evidence.
 const VERIFY: Duration = Duration::from_secs(5);

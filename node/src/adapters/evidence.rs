@@ -1,0 +1,82 @@
+//! The verifier that the table `[evidence]` selects.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_attest::id::{Digest, Word};
+
+use crate::host::program::Program;
+use crate::remediations::ban::evidence::chain::Chain;
+use crate::remediations::ban::evidence::{EvidenceTable, Format, Offence, hook, invalid};
+use crate::systems::cometbft::CometBft;
+use crate::systems::neo::evidence::Neo;
+use crate::transport::AccessInvalid;
+
+/// The file in the agent's data directory that lists the offences it has voted on.
+const OFFENCES_FILE: &str = "offences.json";
+
+#[derive(Debug, Clone)]
+enum Verifier {
+    Neo(Chain<Neo>),
+    CometBft(Chain<CometBft>),
+    Hook(Program),
+}
+
+/// An agent's check of the evidence that a ban proposal names.
+#[derive(Debug, Clone)]
+pub struct EvidenceCheck {
+    verifier: Verifier,
+    offences: PathBuf,
+}
+
+impl EvidenceCheck {
+    /// Validates the table. Relative paths start at `base`.
+    pub(crate) fn new(
+        table: EvidenceTable,
+        base: &Path,
+        data_dir: &Path,
+    ) -> Result<Self, AccessInvalid> {
+        table.check_keys()?;
+        let verifier = match table.format {
+            Format::Neo => Verifier::Neo(Chain::new(table, base)?),
+            Format::Cometbft => Verifier::CometBft(Chain::new(table, base)?),
+            Format::Exec => {
+                let command = table.command.filter(|command| !command.is_empty());
+                let why = "list the program that verifies evidence, and its arguments";
+                let command = command.ok_or_else(|| invalid("command", "", why))?;
+                let directory = table.directory.map(|directory| base.join(directory));
+                Verifier::Hook(Program { command, directory })
+            }
+        };
+        Ok(Self { verifier, offences: data_dir.join(OFFENCES_FILE) })
+    }
+
+    /// Returns the offence of `target` that the evidence with `digest` proves. `content` is its bytes,
+    /// if a coordinator has them. It has no effect.
+    ///
+    /// # Errors
+    /// The reason why it proves nothing, or cannot be verified within `deadline`.
+    pub async fn verify(
+        &self,
+        target: &Word,
+        (digest, content): (&Digest, Option<&[u8]>),
+        deadline: Duration,
+    ) -> Result<Offence, String> {
+        let content = content.filter(|content| Digest::of(content) == *digest);
+        let missing = "no coordinator returned the evidence; use `quorate evidence submit`";
+        match &self.verifier {
+            Verifier::Neo(chain) => chain.verify(target, content.ok_or(missing)?, deadline).await,
+            Verifier::CometBft(chain) => {
+                chain.verify(target, content.ok_or(missing)?, deadline).await
+            }
+            Verifier::Hook(program) => {
+                hook::ask(program, target, (digest, content), deadline).await
+            }
+        }
+    }
+
+    /// Returns the path of the file that lists the offences that this agent has voted on.
+    pub(crate) fn offences(&self) -> &Path {
+        &self.offences
+    }
+}

@@ -1,0 +1,118 @@
+//! The checks that all built-in formats share: the signer is the target, on this chain, recently.
+
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::path::Path;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::id::{MemberId, Word};
+use quorate_attest::proposal::Target;
+use quorate_proto::{file, resolve};
+use serde::Deserialize;
+
+use super::{EvidenceTable, Offence, invalid};
+use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
+
+/// The default of `max_age_blocks`.
+const MAX_AGE_BLOCKS: u64 = 10_000;
+/// How far evidence may be ahead of the node's newest block: the block under consensus, and one more.
+const AHEAD_MAX: u64 = 2;
+
+/// A consensus protocol whose double signatures can be verified.
+#[async_trait]
+pub(crate) trait Protocol: Debug + Clone {
+    /// A validator's public key.
+    type Key: Debug + Clone + PartialEq + Send + Sync;
+    /// The identifier of a chain, which every consensus signature covers.
+    type ChainId: std::fmt::Display + Send;
+
+    /// Parses a key of the configuration, or describes the expected form.
+    fn key(text: &str) -> Result<Self::Key, &'static str>;
+
+    /// Asks a node for its chain and the height of its newest block.
+    async fn tip(rpc: &HttpAddress) -> Result<(Self::ChainId, u64), String>;
+
+    /// Returns the height at which `evidence` shows that `key` signed conflicting messages on `chain`.
+    fn conflict(evidence: &str, key: &Self::Key, chain: &Self::ChainId) -> Result<u64, String>;
+}
+
+/// An entry of `validators`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ValidatorLine {
+    member: String,
+    key: String,
+}
+
+/// The chain that this agent's member runs on.
+#[derive(Debug, Clone)]
+pub(crate) struct Chain<P: Protocol> {
+    rpc: HttpAddress,
+    keys: BTreeMap<MemberId, P::Key>,
+    max_age: u64,
+}
+
+impl<P: Protocol> Chain<P> {
+    pub(crate) fn new(table: EvidenceTable, base: &Path) -> Result<Self, AccessInvalid> {
+        let url =
+            table.rpc.ok_or_else(|| invalid("rpc", "", "give the URL of this host's node"))?;
+        let rpc =
+            HttpAddress::parse(&url, "http").map_err(|why| invalid("rpc", &redact(&url), why))?;
+        let access = Access::new(base, table.tls, table.auth)?;
+        access.check_tls_used(rpc.server().is_secure())?;
+        let mut keys: BTreeMap<MemberId, P::Key> = BTreeMap::new();
+        for ValidatorLine { member, key } in table.validators.unwrap_or_default() {
+            let refuse = |why: String| invalid("validators", &member, why);
+            let name = member.parse::<MemberId>().map_err(|why| refuse(why.to_string()))?;
+            // The key is not quoted, in case it is a secret one.
+            let key =
+                P::key(key.trim()).map_err(|form| refuse(format!("its key is not {form}")))?;
+            if let Some((other, _)) = keys.iter().find(|(_, known)| **known == key) {
+                return Err(refuse(format!("{other} has the same key; a key names one member")));
+            }
+            if keys.insert(name, key).is_some() {
+                return Err(refuse("it is listed twice".to_owned()));
+            }
+        }
+        if keys.is_empty() {
+            let why = "list each validator as { member = \"NAME\", key = \"PUBLIC KEY\" }";
+            return Err(invalid("validators", "[]", why));
+        }
+        let max_age = table.max_age_blocks.unwrap_or(MAX_AGE_BLOCKS);
+        Ok(Self { rpc: rpc.with(&access), keys, max_age })
+    }
+
+    pub(crate) async fn verify(
+        &self,
+        target: &Word,
+        evidence: &[u8],
+        deadline: Duration,
+    ) -> Result<Offence, String> {
+        let key = match Target::of(target) {
+            Target::Member(member) => self.keys.get(&member),
+            Target::Key(_) | Target::Decision(_) | Target::Other => None,
+        };
+        let key = key.ok_or_else(|| format!("evidence.validators has no key for {target}"))?;
+        let text = file::decode(evidence.to_vec());
+        let text = text.map_err(|why| format!("the evidence is not text: {why}"))?;
+        let tip = resolve::timeout(deadline, P::tip(&self.rpc)).await;
+        let tip = tip.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
+        let (chain, tip) =
+            tip.map_err(|why| format!("cannot ask the node at evidence.rpc: {why}"))?;
+        let height = P::conflict(&text, key, &chain)?;
+        if tip.saturating_sub(height) > self.max_age {
+            return Err(format!(
+                "the evidence is too old: height {height} is more than {} blocks (max_age_blocks) \
+                 below {tip}",
+                self.max_age
+            ));
+        }
+        if height > tip.saturating_add(AHEAD_MAX) {
+            return Err(format!("the evidence is of height {height}, but the chain is at {tip}"));
+        }
+        // All conflicts at one height are one offence, so a third message does not ban again.
+        let detail = format!("{target} double-signed at height {height} of chain {chain}");
+        Ok(Offence { id: format!("{chain}/{height}"), detail })
+    }
+}

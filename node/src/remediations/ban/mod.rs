@@ -1,0 +1,418 @@
+//! `ban-peer` and `unban-peer` on a server's ban list, which a [`BanList`] reads and writes.
+//!
+//! The witness is the whole list, because others may change it concurrently: a ban that loses
+//! another entry is harmful. A write counts once it is read back. If the server replaces the whole
+//! list and another writer undoes the write, it is repeated from the new list under the same order.
+//!
+//! Bans are temporary. A peer that is already listed is not banned again, and a rollback removes
+//! only the entry that this ban added.
+
+pub(crate) mod address;
+pub(crate) mod ban_list;
+pub(crate) mod evidence;
+mod lists;
+pub(crate) mod nftables;
+mod shown;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::{Digest, Word};
+use quorate_attest::remediation::Kind;
+use tokio::time::Instant;
+
+use self::lists::BANNED;
+pub(crate) use self::lists::Lists;
+pub(crate) use self::shown::Shown;
+use self::shown::by_publication;
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order,
+    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+};
+
+pub(crate) const PARAMETERS: Parameters = Parameters::none(&[Kind::BanPeer, Kind::UnbanPeer]);
+
+/// The signal of a publisher who is proven to have forged.
+const FORGED: &str = "forged-event";
+/// How often one order writes again what another writer has undone.
+const WRITES_MAX: u32 = 5;
+/// The longest that the baseline publication delays a change.
+const BASELINE: Duration = Duration::from_secs(1);
+
+/// The wanted state of an entry.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    /// On the list.
+    Banned,
+    /// Not on it.
+    Free,
+}
+
+/// The reason why a write failed.
+#[derive(Debug)]
+pub(crate) enum WriteFailed {
+    /// The server said no.
+    Refused(String),
+    /// The write may or may not have taken effect.
+    Unknown(String),
+}
+
+impl WriteFailed {
+    /// Returns the message, for a call that changes nothing.
+    pub(crate) fn into_cause(self) -> String {
+        match self {
+            Self::Refused(why) | Self::Unknown(why) => why,
+        }
+    }
+}
+
+/// A list of banned peers that a server keeps.
+#[async_trait]
+pub(crate) trait BanList: Send + Sync + fmt::Debug {
+    /// The system, and what it cannot do or show.
+    fn about(&self) -> (String, Vec<String>);
+
+    /// The entry that `target` names, or why it names none: to ban a key is not to ban a node.
+    fn entry(&self, target: &Word) -> Result<String, String>;
+
+    /// How long a write may take to show.
+    fn patience(&self) -> Duration;
+
+    /// The lists now.
+    async fn read(&self) -> Result<Lists, String>;
+
+    /// Writes one entry. `now` is the list just read; `before` is what was there before the ban.
+    async fn write(
+        &self,
+        entry: &str,
+        wanted: Wanted,
+        now: &Lists,
+        before: &Lists,
+    ) -> Result<(), WriteFailed>;
+
+    /// Whether this list's peers sign their events, and a source of such events is configured.
+    fn verifies(&self) -> bool {
+        false
+    }
+
+    /// Whether one of the events named proves a forgery of `entry`, and what was seen.
+    async fn evidence(
+        &self,
+        _entry: &str,
+        _named: &[Digest],
+        _deadline: Duration,
+    ) -> (Held, String) {
+        (Held::Unknown, "no evidence can be verified here".into())
+    }
+
+    /// Returns the entries with proven forgeries, each with the digest of its proof.
+    async fn forgers(&self) -> BTreeMap<String, Digest> {
+        BTreeMap::new()
+    }
+
+    /// Returns the other signals that a probe reads from the server.
+    async fn signals(&self) -> BTreeMap<String, Measure> {
+        BTreeMap::new()
+    }
+
+    /// Checks that a ban of `entry` could be lifted again.
+    async fn check_liftable(&self, _entry: &str, _now: &Lists) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Publishes once before a change, so that [`Self::show`] blames it only for new refusals.
+    async fn take_baseline(&self) {}
+
+    /// Whether it works, by a publication.
+    async fn show(&self, _entry: &str, _wanted: Wanted) -> Shown {
+        Shown::NotAsked
+    }
+}
+
+/// Bans peers on a list.
+#[derive(Debug, Clone)]
+pub(crate) struct BanAdapter<L> {
+    list: L,
+}
+
+fn wanted(kind: Kind) -> Wanted {
+    if kind == Kind::BanPeer { Wanted::Banned } else { Wanted::Free }
+}
+
+impl<L: BanList> BanAdapter<L> {
+    pub(crate) fn new(list: L) -> Self {
+        Self { list }
+    }
+
+    async fn read(&self, deadline: Duration) -> Result<Lists, String> {
+        quorate_proto::resolve::timeout(deadline, self.list.read())
+            .await
+            .unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
+    }
+
+    /// Changes the list and says what came of it. Only what is read back is `Applied`.
+    async fn run(
+        &self,
+        entry: &str,
+        wanted: Wanted,
+        before: Option<&Lists>,
+        order: &Order,
+    ) -> Execution {
+        let mut begun = false;
+        let changed = tokio::select! {
+            () = order.stop.cancelled() => Err("abandoned before the answer".to_owned()),
+            changed = tokio::time::timeout(
+                order.deadline,
+                self.change(entry, wanted, before, &mut begun),
+            ) => changed.map_err(|_| "no answer within the deadline".to_owned()),
+        };
+        match changed {
+            Ok(execution) => execution,
+            Err(why) if begun => Execution::new(Answer::Unknown, why),
+            Err(why) => Execution::new(Answer::RefusedPrecondition, why),
+        }
+    }
+
+    async fn change(
+        &self,
+        entry: &str,
+        wanted: Wanted,
+        before: Option<&Lists>,
+        begun: &mut bool,
+    ) -> Execution {
+        let mut now = match self.list.read().await {
+            Ok(lists) => lists,
+            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+        };
+        let before = before.cloned().unwrap_or_else(|| now.clone());
+        if now.holds(entry, wanted, &before) {
+            return Execution::new(Answer::AlreadyApplied, "the list is as wanted");
+        }
+        // Without a baseline, fewer refusals count as harm.
+        let _late = tokio::time::timeout(BASELINE, self.list.take_baseline()).await;
+        for write in 1..=WRITES_MAX {
+            *begun = true;
+            match self.list.write(entry, wanted, &now, &before).await {
+                Ok(()) => {}
+                Err(WriteFailed::Refused(why)) => return Execution::new(Answer::Failed, why),
+                Err(WriteFailed::Unknown(why)) => return Execution::new(Answer::Unknown, why),
+            }
+            match self.shows(entry, wanted, &now, &before).await {
+                Ok(lists) if lists.holds(entry, wanted, &before) => {
+                    return Execution::new(Answer::Applied, format!("written {write} times"));
+                }
+                // Another client's write replaced ours, so retry from the current list.
+                Ok(lists) => now = lists,
+                Err(why) => return Execution::new(Answer::Unknown, why),
+            }
+        }
+        Execution::new(Answer::Failed, format!("undone by another writer {WRITES_MAX} times"))
+    }
+
+    /// Returns the list once it shows our write or another client's, or after the timeout.
+    async fn shows(
+        &self,
+        entry: &str,
+        wanted: Wanted,
+        old: &Lists,
+        before: &Lists,
+    ) -> Result<Lists, String> {
+        let end = Instant::now() + self.list.patience();
+        loop {
+            let lists = self.list.read().await?;
+            if lists.holds(entry, wanted, before) || lists != *old || Instant::now() >= end {
+                return Ok(lists);
+            }
+            tokio::time::sleep(self.list.patience() / 8).await;
+        }
+    }
+
+    /// Waits for the server to apply the change, then verifies the list and its effect on publications.
+    async fn judge(&self, prepared: &Prepared, entry: &str, deadline: Duration) -> Verdict {
+        let wanted = wanted(prepared.action.kind);
+        let before = Lists::of(&prepared.witness);
+        let end = Instant::now() + self.list.patience().min(deadline);
+        let mut after = self.read(deadline).await;
+        while let (Ok(lists), Some(before)) = (&after, &before)
+            && !lists.holds(entry, wanted, before)
+            && Instant::now() < end
+        {
+            tokio::time::sleep(self.list.patience() / 8).await;
+            after = self.read(deadline).await;
+        }
+        let (before, after) = match (before, after) {
+            (Some(before), Ok(after)) => (before, after),
+            (_, Err(why)) => {
+                return inconclusive(Witness::default().with(BANNED, Measure::Unreachable), why);
+            }
+            (None, Ok(after)) => {
+                return inconclusive(after.witness(), "the witness cannot be read".to_owned());
+            }
+        };
+        let lost: Vec<_> = before.banned.difference(&after.banned).collect();
+        let lost: Vec<_> = lost.into_iter().filter(|lost| *lost != entry).collect();
+        let witness = after.witness();
+        if !after.holds(entry, wanted, &before) {
+            let difference = format!("{entry} is not as wanted: {wanted:?}");
+            return Verdict { effect: Effect::Ineffective, after: witness, difference };
+        }
+        if !lost.is_empty() {
+            let difference = format!("other entries were lost: {lost:?}");
+            return Verdict { effect: Effect::Harmful, after: witness, difference };
+        }
+        let listed = format!("{} listed before, {} after", before.banned.len(), after.banned.len());
+        let shown = quorate_proto::resolve::timeout(deadline, self.list.show(entry, wanted)).await;
+        let shown = shown.unwrap_or_else(|_| Shown::Unseen("no answer within the deadline".into()));
+        by_publication(shown, witness, listed)
+    }
+}
+
+/// A ban of who is listed already would have no end of its own: its undo could not tell its entry from
+/// the other one's.
+fn not_banned(entry: &str, lists: &Lists) -> Precondition {
+    let (held, fact) = match lists.banned.contains(entry) {
+        true => {
+            (Held::No, format!("{entry} is on the list already; it stays as long as it was put"))
+        }
+        false => (Held::Yes, format!("{entry} is not on the list")),
+    };
+    Precondition { name: "not-banned".into(), held, fact }
+}
+
+fn inconclusive(after: Witness, difference: String) -> Verdict {
+    Verdict { effect: Effect::Inconclusive, after, difference }
+}
+
+#[async_trait]
+impl<L: BanList> Adapter for BanAdapter<L> {
+    fn describe(&self) -> Description {
+        let (system, gaps) = self.list.about();
+        let kinds = vec![Kind::BanPeer, Kind::UnbanPeer];
+        // A readable list is no reason for a ban.
+        let judges = if self.list.verifies() { vec![Kind::BanPeer] } else { Vec::new() };
+        Description { system, kinds, judges, gaps }
+    }
+
+    fn parameters(&self) -> Parameters {
+        PARAMETERS
+    }
+
+    fn goes_on(&self, _kind: Kind) -> bool {
+        true
+    }
+
+    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
+        let (lists, signals) = tokio::join!(
+            self.read(deadline),
+            quorate_proto::resolve::timeout(deadline, self.list.signals())
+        );
+        let mut signals = signals.unwrap_or_default();
+        let banned = lists.map_or(Measure::Unreachable, |lists| lists.banned());
+        signals.insert(BANNED.to_owned(), banned);
+        Observation { signals }
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        if !matches!(action.kind, Kind::BanPeer | Kind::UnbanPeer) {
+            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+        }
+        let target = action.target.to_string();
+        let entry = self.list.entry(&action.target);
+        let entry = entry.map_err(|why| PrepareRefused::TargetRefused { target, why })?;
+        let lists = self.read(deadline).await.map_err(|why| PrepareRefused::NoWitness { why })?;
+        let fact = format!("{} banned", lists.banned.len());
+        let mut preconditions =
+            vec![Precondition { name: "list-readable".into(), held: Held::Yes, fact }];
+        if action.kind == Kind::BanPeer {
+            preconditions.push(not_banned(&entry, &lists));
+            let liftable = self.list.check_liftable(&entry, &lists);
+            let liftable = quorate_proto::resolve::timeout(deadline, liftable).await;
+            if let Err(fact) = liftable.unwrap_or_else(|_| Err("no answer in time".into())) {
+                preconditions.push(Precondition { name: "liftable".into(), held: Held::No, fact });
+            }
+        }
+        let (action, plan) = (action.clone(), plan.clone());
+        Ok(Prepared { action, plan, witness: lists.witness(), preconditions })
+    }
+
+    async fn evidence(
+        &self,
+        action: &Action,
+        named: &[Digest],
+        deadline: Duration,
+    ) -> Precondition {
+        let (held, fact) = match self.list.entry(&action.target) {
+            Ok(entry) => self.list.evidence(&entry, named, deadline).await,
+            Err(why) => (Held::No, why),
+        };
+        Precondition { name: "evidence".into(), held, fact }
+    }
+
+    /// The proven forgers who are not listed yet.
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        if kind != Kind::BanPeer {
+            return Vec::new();
+        }
+        let forgers = self.list.forgers().await;
+        if forgers.is_empty() {
+            return Vec::new();
+        }
+        let Ok(lists) = self.read(deadline).await else { return Vec::new() };
+        let found = forgers.into_iter().filter(|(entry, _)| !lists.banned.contains(entry));
+        let found = found.filter_map(|(entry, proof)| {
+            let target = format!("pubkey:{entry}").parse().ok()?;
+            let (signal, evidence) = (FORGED.to_owned(), vec![proof]);
+            Some(Finding { signal, target, params: Vec::new(), evidence })
+        });
+        found.collect()
+    }
+
+    async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String> {
+        let banned = self.read(deadline).await?.banned;
+        let is_listed =
+            |target: &&Word| self.list.entry(target).is_ok_and(|it| banned.contains(&it));
+        Ok(targets.iter().filter(is_listed).cloned().collect())
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        match self.list.entry(&prepared.action.target) {
+            Ok(entry) => self.run(&entry, wanted(prepared.action.kind), None, order).await,
+            Err(why) => Execution::new(Answer::RefusedPrecondition, why),
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        match self.list.entry(&prepared.action.target) {
+            Ok(entry) => self.judge(prepared, &entry, deadline).await,
+            Err(why) => inconclusive(Witness::default(), why),
+        }
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let entry = match self.list.entry(&prepared.action.target) {
+            Ok(entry) => entry,
+            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+        };
+        if prepared.action.kind != Kind::BanPeer {
+            let why = "an unban has no rollback; propose a new ban instead";
+            return Execution::new(Answer::RefusedPrecondition, why);
+        }
+        let Some(before) = Lists::of(&prepared.witness) else {
+            return Execution::new(Answer::RefusedPrecondition, "the witness cannot be read");
+        };
+        // An entry that was listed before belongs to another client: neither remove it nor restore it.
+        if before.banned.contains(&entry) {
+            let why = "it was listed before this ban, which put nothing on the list";
+            return Execution::new(Answer::AlreadyApplied, why);
+        }
+        self.run(&entry, Wanted::Free, Some(&before), order).await
+    }
+}

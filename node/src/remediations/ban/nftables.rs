@@ -1,0 +1,241 @@
+//! `nftables`: bans a peer in the host's firewall, for nodes that have no ban call.
+//!
+//! The adapter owns one table. Its rules are stateless, so they also cut established connections, and
+//! they match only the P2P ports, so that Quorate's own traffic to the peer's host continues. They sit
+//! before destination NAT and before source NAT, which covers a member in a container.
+
+use std::collections::BTreeSet;
+use std::fmt::Write as _;
+use std::net::IpAddr;
+use std::process::Stdio;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use quorate_attest::id::Word;
+use serde::Deserialize;
+use serde_json::Value;
+use tokio::process::Command;
+
+use super::WriteFailed;
+use super::address::{AddressBan, Addresses, Blocked, Blocker, Members, MembersConfig};
+use crate::action::Adapter;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The chains, named after their hooks, each with the peer's address in a packet.
+const CHAINS: [(&str, &str); 2] = [("prerouting", "saddr"), ("postrouting", "daddr")];
+/// The sets of banned addresses, each with its type and protocol.
+const SETS: [(&str, &str, &str); 2] =
+    [("banned4", "ipv4_addr", "ip"), ("banned6", "ipv6_addr", "ip6")];
+/// The peer connects to a P2P port here, or the member connects to one there.
+const PORTS: [&str; 2] = ["sport", "dport"];
+/// The longest comment that nft stores.
+const COMMENT_BYTES_MAX: usize = 128;
+/// The longest timeout. The agent applies a longer ban again when this has passed.
+const TIMEOUT_SECONDS_MAX: u64 = 365 * 24 * 60 * 60;
+
+/// The table `[adapter.nftables]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NftablesConfig {
+    /// The P2P addresses of every member.
+    #[serde(default)]
+    members: MembersConfig,
+    /// P2P ports besides those in `members`.
+    #[serde(default)]
+    ports: BTreeSet<u16>,
+    /// The program `nft`, with anything that must precede it.
+    command: Option<Vec<String>>,
+    /// The name of the table, in the family `inet`.
+    table: Option<String>,
+}
+
+/// Builds the adapter. It does not run `nft`, so an agent starts without it.
+pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let NftablesConfig { members, mut ports, command, table: name } = table.clone().read()?;
+    let members = Members::new(site, &table, members)?;
+    ports.extend(members.ports());
+    if ports.is_empty() || ports.contains(&0) {
+        let why = "list the P2P ports (1 to 65535) here, or in `members` as HOST:PORT";
+        return Err(table.refuse("ports", format!("{:?}", Vec::from_iter(ports)), why));
+    }
+    let mut command = command.unwrap_or_else(|| vec!["nft".to_owned()]).into_iter();
+    let Some(program) = command.next() else {
+        return Err(table.refuse("command", "[]", "name the program, or remove the key"));
+    };
+    let name = name.unwrap_or_else(|| "quorate".to_owned());
+    let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
+    if !is_plain || !name.starts_with("quorate") || name.len() > 64 {
+        let why = "use at most 64 letters, digits and underscores, beginning with `quorate`";
+        return Err(table.refuse("table", name, why));
+    }
+    let owner = format!("{}/{}", site.cluster, site.member);
+    let blocker = Nftables { program, arguments: command.collect(), name, owner, ports };
+    Ok(Arc::new(AddressBan { blocker, members }))
+}
+
+#[derive(Debug)]
+struct Nftables {
+    program: String,
+    arguments: Vec<String>,
+    name: String,
+    /// The comment of each rule. It keeps two agents on one host from sharing a table.
+    owner: String,
+    ports: BTreeSet<u16>,
+}
+
+impl Nftables {
+    /// Runs `nft`. A script in one argument is one transaction.
+    async fn run(&self, arguments: &[&str]) -> Result<Vec<u8>, String> {
+        let mut command = Command::new(&self.program);
+        command.args(&self.arguments).args(arguments).env("LC_ALL", "C");
+        let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await;
+        let output = output.map_err(|error| {
+            format!("cannot run {}: {error}; install nftables, or set `command`", self.program)
+        })?;
+        if output.status.success() {
+            return Ok(output.stdout);
+        }
+        let errors = String::from_utf8_lossy(&output.stderr);
+        Err(format!(
+            "{} failed ({}): {}; check that the agent has CAP_NET_ADMIN and may use AF_NETLINK",
+            self.program,
+            output.status,
+            errors.lines().next().unwrap_or("no message")
+        ))
+    }
+
+    async fn list(&self, what: &str) -> Result<Vec<Value>, String> {
+        #[derive(Deserialize)]
+        struct Listing {
+            nftables: Vec<Value>,
+        }
+        let output = self.run(&["--json", &format!("list {what}")]).await?;
+        let listing: Listing = serde_json::from_slice(&output).map_err(|error| {
+            format!("cannot read the output of {}: {error}; check `command`", self.program)
+        })?;
+        Ok(listing.nftables)
+    }
+
+    /// Returns the commands that create or repair the table. They keep the banned addresses.
+    fn install(&self) -> String {
+        let table = format!("inet {}", self.name);
+        let ports: Vec<String> = self.ports.iter().map(ToString::to_string).collect();
+        let mut lines = vec![
+            format!("add table {table}"),
+            format!("add set {table} ports {{ type inet_service; }}"),
+            format!("flush set {table} ports"),
+            format!("add element {table} ports {{ {} }}", ports.join(", ")),
+        ];
+        for (set, kind, _) in SETS {
+            lines.push(format!("add set {table} {set} {{ type {kind}; flags timeout; }}"));
+        }
+        for (chain, address) in CHAINS {
+            let hook = format!("type filter hook {chain} priority -300;");
+            lines.push(format!("add chain {table} {chain} {{ {hook} }}"));
+            lines.push(format!("flush chain {table} {chain}"));
+            for (set, _, protocol) in SETS {
+                lines.extend(PORTS.map(|port| {
+                    format!(
+                        "add rule {table} {chain} {protocol} {address} @{set} \
+                         meta l4proto {{ tcp, udp }} th {port} @ports drop comment \"{}\"",
+                        self.owner
+                    )
+                }));
+            }
+        }
+        lines.join("\n")
+    }
+
+    /// Removes `addresses`, and adds them again with `options` if there are any.
+    async fn write(&self, addresses: &Addresses, options: Option<&str>) -> Result<(), WriteFailed> {
+        let mut script = self.install();
+        for ip in addresses {
+            let [(v4, ..), (v6, ..)] = SETS;
+            let set = format!("element inet {} {}", self.name, if ip.is_ipv4() { v4 } else { v6 });
+            // Deleting a missing element is an error, and adding an existing one keeps its timeout.
+            let _infallible = write!(script, "\nadd {set} {{ {ip} }}\ndelete {set} {{ {ip} }}");
+            if let Some(options) = options {
+                let _infallible = write!(script, "\nadd {set} {{ {ip} {options} }}");
+            }
+        }
+        self.run(&[&script]).await.map(drop).map_err(WriteFailed::Refused)
+    }
+
+    /// Returns whether the listed table drops packets as configured.
+    fn is_intact(&self, listing: &[Value]) -> Result<bool, String> {
+        let rules = listing.iter().filter_map(|object| object["rule"]["comment"].as_str());
+        if let Some(other) = rules.clone().find(|owner| *owner != self.owner) {
+            return Err(format!(
+                "the table inet {0} belongs to the agent of {other}; set another `table`, or run \
+                 `nft delete table inet {0}` if that agent is gone",
+                self.name
+            ));
+        }
+        let ports: BTreeSet<u16> = elements(listing, "ports")
+            .filter_map(|port| u16::try_from(port.as_u64()?).ok())
+            .collect();
+        // The only flag that an operator can set on this table is `dormant`.
+        let is_dormant = listing.iter().any(|object| !object["table"]["flags"].is_null());
+        let all = CHAINS.len() * SETS.len() * PORTS.len();
+        Ok(rules.count() == all && ports == self.ports && !is_dormant)
+    }
+}
+
+fn elements<'a>(listing: &'a [Value], name: &'a str) -> impl Iterator<Item = &'a Value> {
+    let sets = listing.iter().map(|object| &object["set"]).filter(move |set| set["name"] == name);
+    sets.filter_map(|set| set["elem"].as_array()).flatten()
+}
+
+fn banned(element: &Value) -> Option<(IpAddr, Option<String>)> {
+    let ip = element.as_str().or_else(|| element["elem"]["val"].as_str())?;
+    Some((ip.parse().ok()?, element["elem"]["comment"].as_str().map(str::to_owned)))
+}
+
+#[async_trait]
+impl Blocker for Nftables {
+    fn about(&self) -> (String, Vec<String>) {
+        let gap = "it blocks addresses, not keys: the peer can move, and others can relay for it";
+        ("nftables".into(), vec![gap.into()])
+    }
+
+    fn is_remote(&self) -> bool {
+        false
+    }
+
+    fn check(&self, target: &Word, ports: &[u16]) -> Result<(), String> {
+        if let Some(port) = ports.iter().find(|port| !self.ports.contains(port)) {
+            return Err(format!("{port} is not a P2P port; omit it, or add it to `ports`"));
+        }
+        if target.as_str().len() > COMMENT_BYTES_MAX {
+            return Err(format!("it is longer than {COMMENT_BYTES_MAX} bytes; use the IP address"));
+        }
+        Ok(())
+    }
+
+    async fn blocked(&self) -> Result<Blocked, String> {
+        let tables = self.list("tables inet").await?;
+        if !tables.iter().any(|object| object["table"]["name"] == self.name.as_str()) {
+            return Ok(Blocked::new());
+        }
+        let listing = self.list(&format!("table inet {}", self.name)).await?;
+        if !self.is_intact(&listing)? {
+            return Ok(Blocked::new());
+        }
+        Ok(SETS.iter().flat_map(|(set, ..)| elements(&listing, set)).filter_map(banned).collect())
+    }
+
+    async fn block(
+        &self,
+        addresses: &Addresses,
+        target: &Word,
+        seconds: u64,
+    ) -> Result<(), WriteFailed> {
+        // The target was parsed as a member id or an address, so it contains no quote.
+        let options = format!("timeout {}s comment \"{target}\"", seconds.min(TIMEOUT_SECONDS_MAX));
+        self.write(addresses, Some(&options)).await
+    }
+
+    async fn unblock(&self, addresses: &Addresses) -> Result<(), WriteFailed> {
+        self.write(addresses, None).await
+    }
+}

@@ -1,0 +1,36 @@
+//! Checks with a control publication that a ban does not block others.
+
+use quorate_attest::agent_statement::Effect;
+
+use crate::action::{Measure, Verdict, Witness};
+
+const PUBLICATION: &str = "publication";
+
+/// The result of a test publication through the server.
+#[derive(Debug)]
+pub(crate) enum Shown {
+    /// Nothing is configured to show it.
+    NotAsked,
+    /// Others still get through.
+    Works(String),
+    /// Others do not get through any more.
+    ShutsOut(String),
+    /// The publication was refused for a reason that the change did not cause.
+    Unrelated(String),
+    /// It could not be seen.
+    Unseen(String),
+}
+
+/// Returns the verdict on a list in the wanted state, by the publications that it lets through.
+pub(super) fn by_publication(shown: Shown, after: Witness, listed: String) -> Verdict {
+    let (effect, seen) = match shown {
+        Shown::NotAsked => {
+            return Verdict { effect: Effect::Effective, after, difference: listed };
+        }
+        Shown::Works(seen) | Shown::Unrelated(seen) => (Effect::Effective, seen),
+        Shown::ShutsOut(seen) => (Effect::Harmful, seen),
+        Shown::Unseen(seen) => (Effect::Inconclusive, seen),
+    };
+    let after = after.with(PUBLICATION, Measure::Value(seen.clone()));
+    Verdict { effect, after, difference: format!("{listed}; {seen}") }
+}

@@ -1,0 +1,238 @@
+//! The table `[adapter.data]`.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use glob::Pattern;
+use quorate_attest::remediation::Kind;
+use serde::Deserialize;
+
+use super::repository::Repository;
+use super::retention::Retention;
+use super::s3::{Bucket, S3Table};
+use super::store::Store;
+use super::swap::{Directory, Fixed};
+use super::system::System;
+use super::{Backups, Data, Progress};
+use crate::host::place::resolved;
+use crate::toolkit::command::SiteCommand;
+use crate::toolkit::service::Service;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The name of the table.
+pub(crate) const NAME: &str = "data";
+const HOUR_MS: u64 = 3_600_000;
+
+type Words = Option<Vec<String>>;
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DataTable {
+    directory: Option<PathBuf>,
+    store: Option<String>,
+    s3: Option<S3Table>,
+    scratch_dir: Option<PathBuf>,
+    every_ms: Option<u64>,
+    keep: Option<usize>,
+    keep_ms: Option<u64>,
+    verified_within_ms: Option<u64>,
+    timeout_ms: Option<u64>,
+    #[serde(default)]
+    exclude: Vec<String>,
+    #[serde(default)]
+    preserve: Vec<String>,
+    kinds: Option<Vec<String>>,
+    snapshot: Words,
+    check: Words,
+    position: Words,
+    version: Words,
+    repair: Words,
+    resync: Words,
+    source_position: Words,
+    source_version: Words,
+    roll_forward: Words,
+    replay: Words,
+    state_hash: Words,
+}
+
+impl DataTable {
+    fn repository(
+        &self,
+        site: &Site<'_>,
+        table: &Table,
+    ) -> Result<Option<Repository>, AdapterConfigError> {
+        let (cluster, named) = (site.cluster.as_str(), self.store.as_deref().unwrap_or_default());
+        let refuse = |why: &str| table.refuse("store", named, why);
+        let store = match (named.strip_prefix("s3://"), self.s3.clone()) {
+            (Some(place), Some(s3)) => {
+                let bucket = Bucket::new(place, cluster, s3, &site.path(Path::new("")));
+                Store::S3(Box::new(bucket.map_err(|(key, why)| table.refuse(key, "…", why))?))
+            }
+            (Some(_), None) => return Err(refuse("add s3 = { credentials_file = \"FILE\" }")),
+            (None, Some(_)) => return Err(refuse("the table s3 needs s3://BUCKET/PREFIX here")),
+            (None, None) if self.store.is_none() => return Ok(None),
+            (None, None) if named.is_empty() || named.contains("://") => {
+                return Err(refuse("expected a folder or s3://BUCKET/PREFIX"));
+            }
+            (None, None) => Store::Folder(resolved(&site.path(Path::new(named))).join(cluster)),
+        };
+        let within = Duration::from_millis(self.verified_within_ms.unwrap_or(30 * 24 * HOUR_MS));
+        Ok(Some(Repository { store, cluster: cluster.to_owned(), verified_within: within }))
+    }
+
+    fn system(&self, site: &Site<'_>, table: &Table) -> Result<System, AdapterConfigError> {
+        let mut commands = BTreeMap::new();
+        for (key, words) in [
+            ("snapshot", &self.snapshot),
+            ("check", &self.check),
+            ("position", &self.position),
+            ("version", &self.version),
+            ("repair", &self.repair),
+            ("resync", &self.resync),
+            ("source_position", &self.source_position),
+            ("source_version", &self.source_version),
+            ("roll_forward", &self.roll_forward),
+            ("replay", &self.replay),
+            ("state_hash", &self.state_hash),
+        ] {
+            if let Some(words) = words {
+                commands.insert(key, SiteCommand::new(site, table, key, words)?);
+            }
+        }
+        for (key, needs) in [("repair", "check"), ("replay", "state_hash")] {
+            if commands.contains_key(key) && !commands.contains_key(needs) {
+                let why = format!("add the command {needs}, which verifies its result");
+                return Err(table.refuse(key, "[…]", why));
+            }
+        }
+        Ok(System { commands, guarded: table.guarded() })
+    }
+
+    fn directory(&self, site: &Site<'_>, table: &Table) -> Result<Directory, AdapterConfigError> {
+        let own = self.directory.as_deref().map(|path| site.path(path));
+        let Some(path) = own.or_else(|| site.gate.directory.clone()) else {
+            let why = "name the member's data directory here or in [gate] directory";
+            return Err(table.refuse("directory", "", why));
+        };
+        let path = resolved(&path);
+        let refuse = |why: &str| table.refuse("directory", path.display().to_string(), why);
+        if site.gate.directory.as_deref().is_some_and(|gated| resolved(gated) != path) {
+            return Err(refuse("it differs from [gate] directory; remove it"));
+        }
+        if resolved(site.file).starts_with(&path) {
+            return Err(refuse("it contains this file, which a restore would move away"));
+        }
+        if let Some(name) = self.preserve.iter().find(|name| name.is_empty() || name.contains('/'))
+        {
+            let why = "expected the name of an entry directly in the data directory";
+            return Err(table.refuse("preserve", name, why));
+        }
+        Ok(Directory { path, fixed: Fixed(self.preserve.clone()) })
+    }
+
+    /// Returns the kinds that the settings make possible, or those of them that `kinds` selects.
+    fn kinds(
+        &self,
+        system: &System,
+        has_service: bool,
+        table: &Table,
+    ) -> Result<Vec<Kind>, AdapterConfigError> {
+        // A system that takes its own snapshots replaces a member's data in its own way.
+        let replaces = has_service && system.snapshots().is_none();
+        let possible = [
+            (Kind::Replay, system.has("replay")),
+            (Kind::RepairData, replaces && system.has("repair")),
+            (Kind::RestoreBackup, has_service && self.store.is_some()),
+            (Kind::WipeMember, has_service),
+            (Kind::Resync, replaces),
+            (Kind::RollbackToHeight, replaces && self.store.is_some()),
+            (Kind::PromoteReplay, replaces && system.has("replay")),
+        ];
+        let possible: Vec<Kind> = possible.iter().filter(|it| it.1).map(|it| it.0).collect();
+        let Some(words) = &self.kinds else { return Ok(possible) };
+        let select = |word: &String| {
+            possible.iter().find(|kind| kind.as_str() == word).copied().ok_or_else(|| {
+                let names: Vec<&str> = possible.iter().map(|kind| kind.as_str()).collect();
+                table.refuse("kinds", word, format!("these settings allow only {names:?}"))
+            })
+        };
+        words.iter().map(select).collect()
+    }
+}
+
+/// Returns the store of the `[adapter.data]` beside `table`, for an adapter that restores by itself.
+pub(crate) fn repository_beside(
+    site: &Site<'_>,
+    table: &Table,
+) -> Result<Option<Repository>, AdapterConfigError> {
+    let Some(table) = table.sibling_table(NAME) else { return Ok(None) };
+    table.clone().read::<DataTable>()?.repository(site, &table)
+}
+
+impl Data {
+    /// Checks the table. It reads no file and makes no connection.
+    pub(crate) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+        let read: DataTable = table.clone().read()?;
+        let (directory, system) = (read.directory(site, table)?, read.system(site, table)?);
+        let scratch = read.scratch_dir.as_deref().map(|path| site.path(path));
+        let scratch = resolved(&scratch.unwrap_or_else(|| table.agent().data_dir.join("scratch")));
+        let repository = read.repository(site, table)?;
+        let apart = |key, path: &Path| {
+            if !path.starts_with(&directory.path) && !directory.path.starts_with(path) {
+                return Ok(());
+            }
+            let why = "it overlaps the member's data directory; choose a folder elsewhere";
+            Err(table.refuse(key, path.display().to_string(), why))
+        };
+        apart("scratch_dir", &scratch)?;
+        if let Some(Repository { store: Store::Folder(folder), .. }) = &repository {
+            apart("store", folder)?;
+        }
+        let pattern = |text: &String| {
+            Pattern::new(text).map_err(|why| table.refuse("exclude", text, why.to_string()))
+        };
+        let exclude = read.exclude.iter().map(pattern).collect::<Result<_, _>>()?;
+        let keep = read.keep.unwrap_or(24);
+        if keep == 0 {
+            return Err(table.refuse(
+                "keep",
+                "0",
+                "the last verified backup is always kept; use 1",
+            ));
+        }
+        let every_ms = read.every_ms.unwrap_or(HOUR_MS);
+        if (1..1_000).contains(&every_ms) {
+            let why = "it is in milliseconds; use at least 1000, or 0 for no schedule";
+            return Err(table.refuse("every_ms", every_ms.to_string(), why));
+        }
+        let backups = repository.map(|repository| Backups {
+            repository,
+            member: site.member.to_string(),
+            directory: directory.clone(),
+            exclude,
+            scratch,
+            system: system.clone(),
+            retention: Retention {
+                keep,
+                keep_for: Duration::from_millis(read.keep_ms.unwrap_or(0)),
+            },
+            every: (every_ms > 0).then(|| Duration::from_millis(every_ms)),
+            timeout: Duration::from_millis(read.timeout_ms.unwrap_or(HOUR_MS).min(168 * HOUR_MS)),
+        });
+        let service = Service::of(site, table);
+        Ok(Self {
+            kinds: read.kinds(&system, service.is_some(), table)?,
+            member: site.member.to_string(),
+            host: site.gate.host_name().ok(),
+            directory,
+            backups,
+            system,
+            service,
+            probe: site.probe.clone(),
+            start_limit: site.verify,
+            permits: site.permit_offers(),
+            progress: Progress::default(),
+        })
+    }
+}

@@ -1,0 +1,133 @@
+//! The built-in executor of the kind `drill`: a test restore that the log decides and records.
+//!
+//! It restores the target's newest backup into the scratch folder and checks it there. The guarded
+//! system is not touched.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::remediation::Kind;
+
+use super::{Backup, Backups, Progress};
+use crate::action::{
+    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+};
+
+const PARAMETERS: Parameters = Parameters::none(&[Kind::Drill]);
+/// The measurement that holds the backup's digest.
+const BACKUP: &str = "backup";
+/// The measurement that holds the time of its last test restore.
+const VERIFIED: &str = "verified-ms";
+const TOO_SLOW: &str = "it took too long; raise action.execute_ms, or use `quorate drill run`";
+
+/// The adapter of an agent that has a backup store.
+#[derive(Debug)]
+pub(crate) struct TestRestore {
+    backups: Backups,
+    progress: Progress,
+}
+
+impl TestRestore {
+    pub(crate) fn new(backups: Backups) -> Self {
+        Self { backups, progress: Progress::default() }
+    }
+
+    /// Reads the backup that the witness names.
+    async fn witnessed(&self, prepared: &Prepared) -> Result<Backup, String> {
+        let digest = prepared.witness.get(BACKUP).value().and_then(|it| it.parse().ok());
+        let digest = digest.ok_or("the witness names no backup")?;
+        self.backups.find(&digest).await.map_err(|why| why.to_string())
+    }
+}
+
+fn witness(backup: Option<&Backup>) -> Witness {
+    let measure = |value: Option<String>| value.map_or(Measure::Absent, Measure::Value);
+    Witness::default()
+        .with(BACKUP, measure(backup.map(|it| it.digest.to_string())))
+        .with(VERIFIED, measure(backup.and_then(|it| it.verified_ms).map(|ms| ms.to_string())))
+}
+
+#[async_trait]
+impl Adapter for TestRestore {
+    fn describe(&self) -> Description {
+        let kinds = PARAMETERS.kinds.to_vec();
+        Description { system: "drill".to_owned(), judges: kinds.clone(), kinds, gaps: Vec::new() }
+    }
+
+    fn parameters(&self) -> Parameters {
+        PARAMETERS
+    }
+
+    /// Measures nothing, because signals would list the store every five seconds.
+    async fn probe(&self, _action: &Action, _deadline: Duration) -> Observation {
+        Observation::of(&Witness::default())
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        _deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let Some(member) = action.target.as_str().strip_prefix("member:") else {
+            let (target, why) = (action.target.to_string(), "expected member:NAME".to_owned());
+            return Err(PrepareRefused::TargetRefused { target, why });
+        };
+        let all = self.backups.list().await;
+        let all = all.map_err(|why| PrepareRefused::NoWitness { why: why.to_string() })?;
+        let backup = all.iter().find(|it| it.manifest.member == member).or(all.first());
+        let exists = backup
+            .map(|it| it.digest.to_string())
+            .ok_or_else(|| "there is no backup; take one with `quorate data backup`".to_owned());
+        let preconditions = vec![Precondition::of(BACKUP, exists)];
+        let witness = witness(backup);
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let restore = Box::pin(async {
+            let backup = self.witnessed(prepared).await?;
+            self.backups.verify(&backup, &self.progress).await.map_err(|why| why.to_string())
+        });
+        let limited = tokio::time::timeout(order.deadline, restore);
+        let result = match order.stop.run_until_cancelled(limited).await {
+            Some(Ok(result)) => result,
+            Some(Err(_)) => Err(TOO_SLOW.to_owned()),
+            None => Err("it was abandoned".to_owned()),
+        };
+        self.progress.clear();
+        match result {
+            Ok(verified) => Execution::new(Answer::Applied, verified.summary),
+            Err(why) => Execution::new(Answer::Failed, why),
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> Verdict {
+        let backup = match self.witnessed(prepared).await {
+            Ok(backup) => backup,
+            // Nothing can have changed, so there is no reason to keep the slot.
+            Err(difference) => {
+                let after = Witness::default();
+                return Verdict { effect: Effect::Ineffective, after, difference };
+            }
+        };
+        let before = prepared.witness.get(VERIFIED).value().and_then(|it| it.parse::<u64>().ok());
+        let (effect, verb) = if backup.verified_ms > before {
+            (Effect::Effective, "has passed")
+        } else {
+            (Effect::Ineffective, "has not passed")
+        };
+        let difference = format!("backup {} {verb} a test restore", backup.digest);
+        Verdict { effect, after: witness(Some(&backup)), difference }
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.progress.now()
+    }
+
+    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
+        Execution::new(Answer::RefusedPrecondition, "a drill changes nothing")
+    }
+}

@@ -1,0 +1,173 @@
+//! The `data` capability: backups of a member, and every action that replaces its data.
+//!
+//! All such actions work alike. The new data is built and checked beside the old, the member is
+//! stopped, the contents are exchanged, and the member is started and measured. If it does not serve
+//! the new data, the old data is put back. The old data is never deleted.
+//!
+//! * [`Backups`] takes, verifies and expires backups, by way of `repository`, `manifest`, `archive`
+//!   and `retention`, in a `store` or in `s3`.
+//! * `config`: the table. `request`: an action's parameters. `system`: the configured commands.
+//! * `examine`: witness and preconditions. `stage`: building the new data. `swap`: exchanging it.
+//!   `replace`: the whole action and its verification.
+
+mod archive;
+mod backups;
+mod config;
+pub(crate) mod drill;
+mod error;
+mod examine;
+mod manifest;
+mod replace;
+mod repository;
+mod request;
+mod retention;
+mod s3;
+mod stage;
+mod store;
+mod swap;
+mod system;
+#[cfg(test)]
+mod tests;
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::Answer;
+use quorate_attest::remediation::Kind;
+
+pub use self::backups::{Backups, Verified};
+pub(crate) use self::config::{NAME, repository_beside};
+pub use self::error::{BackupError, Progress};
+pub(crate) use self::examine::estimate;
+pub use self::manifest::{Backup, Manifest};
+pub(crate) use self::repository::Repository;
+pub(crate) use self::request::{PARAMETERS, required_backup};
+pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
+use self::system::System;
+use crate::action::{
+    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, PermitOffers,
+    Plan, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+};
+use crate::probe::ProbeConfig;
+use crate::toolkit::service::Service;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The capability of one agent.
+#[derive(Debug, Clone)]
+pub(crate) struct Data {
+    kinds: Vec<Kind>,
+    member: String,
+    host: Option<String>,
+    directory: Directory,
+    backups: Option<Backups>,
+    system: System,
+    service: Option<Service>,
+    probe: ProbeConfig,
+    /// The time in which a started member must serve.
+    start_limit: Duration,
+    permits: PermitOffers,
+    progress: Progress,
+}
+
+pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    Ok(Arc::new(Data::new(site, &table)?))
+}
+
+impl Data {
+    /// Returns the backups, if a store is configured.
+    pub(crate) const fn backups(&self) -> Option<&Backups> {
+        self.backups.as_ref()
+    }
+
+    /// Puts the old data back if a crash has interrupted a replacement. No action may be running.
+    pub(crate) fn recover(&self) {
+        let directory = self.directory.path.display();
+        match self.directory.recover() {
+            Ok(false) => {}
+            Ok(true) => tracing::warn!(%directory, "undid an interrupted replacement of the data"),
+            Err(error) => tracing::error!(
+                %directory, %error,
+                "cannot undo an interrupted replacement of the data; the gate stays closed"
+            ),
+        }
+    }
+}
+
+#[async_trait]
+impl Adapter for Data {
+    fn describe(&self) -> Description {
+        let (system, kinds) = (NAME.to_owned(), self.kinds.clone());
+        Description { system, judges: kinds.clone(), kinds, gaps: Vec::new() }
+    }
+
+    fn parameters(&self) -> Parameters {
+        PARAMETERS
+    }
+
+    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
+        let position = self.system.position(deadline).await;
+        Observation::of(&Witness::default().with("position", measure(position)))
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let (witness, found) = Box::pin(self.examine(action, deadline, false)).await?;
+        let preconditions = found.preconditions;
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        _plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        Ok(Box::pin(self.examine(action, deadline, true)).await?.1)
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        self.system.position(deadline).await
+    }
+
+    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let peers = self.probe.peers.iter().map(|(name, _)| name.to_string());
+        self.system.versions(peers.chain([self.member.clone()]).collect(), deadline).await
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let execution = Box::pin(self.replace(prepared, order)).await;
+        self.progress.clear();
+        execution
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        Box::pin(self.judge(prepared, deadline)).await
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        self.resume(prepared).await;
+    }
+
+    fn copies(&self, _kind: Kind) -> bool {
+        true
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.progress.now()
+    }
+
+    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
+        let why = "this action has no rollback; propose a restore";
+        Execution::new(Answer::RefusedPrecondition, why)
+    }
+}
+
+fn measure(value: Option<impl ToString>) -> Measure {
+    value.map_or(Measure::Unreachable, |value| Measure::Value(value.to_string()))
+}

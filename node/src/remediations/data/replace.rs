@@ -1,0 +1,317 @@
+//! Executes and verifies an action on a member's data.
+//!
+//! ```text
+//! preconditions ─► build and check the new data ─► stop ─► exchange ─► start ─► it serves
+//!                        │ fails                                                  │ fails
+//!                  nothing changed                                    stop, put the old data back
+//! ```
+
+use std::time::Duration;
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use tokio::time::Instant;
+
+use super::error::on_a_thread;
+use super::examine::{EXPECTED, RAN};
+use super::request::Request;
+use super::stage::Job;
+use super::swap::Swap;
+use super::{Data, measure};
+use crate::action::{Execution, Held, Order, Prepared, Verdict, Witness};
+use crate::probe::Reading;
+use crate::toolkit::service::Service;
+
+const POLL: Duration = Duration::from_millis(250);
+/// The time limit of one measurement.
+const ASK: Duration = Duration::from_secs(5);
+/// The time for which a started member must keep serving.
+const STABLE: Duration = Duration::from_secs(2);
+
+/// A member that does not serve its new data.
+enum Unwell {
+    Stopped,
+    Silent,
+    /// It serves a position below the expected one, or an unknown one.
+    Behind(String),
+}
+
+impl Unwell {
+    fn into_text(self) -> String {
+        match self {
+            Self::Stopped => "the member does not run; see its log".to_owned(),
+            Self::Silent => "the member runs but does not answer".to_owned(),
+            Self::Behind(fact) => fact,
+        }
+    }
+}
+
+impl Data {
+    pub(super) async fn replace(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let refuse = |why: String| Execution::new(Answer::RefusedPrecondition, why);
+        let end = Instant::now() + order.deadline / 4 + order.copy;
+        let request = match self.recheck(prepared).await {
+            Ok(request) => request,
+            Err(why) => return refuse(why),
+        };
+        let Some(swap) = self.directory.swap_of(&prepared.witness) else {
+            return refuse(format!("this agent is beside {}, not beside the target", self.member));
+        };
+        let job = Job { request, prepared, order, swap, end };
+        if let Request::Replay { expected, .. } = &job.request {
+            return self.replay(&job, self.replayed(expected)).await;
+        }
+        let Some(service) = &self.service else {
+            return refuse("configure [member_process] or [adapter.systemd] unit".to_owned());
+        };
+        // A repair copies the data, which must not change meanwhile.
+        let is_repair = job.request == Request::Repair;
+        if is_repair && let Err(why) = service.stop().await {
+            return Execution::new(Answer::Unknown, why);
+        }
+        if let Err(why) = self.stage_in_time(&job).await {
+            if is_repair {
+                let state = self.start_as_before(service, prepared).await;
+                return Execution::new(
+                    Answer::Failed,
+                    format!("{why}; the data is unchanged{state}"),
+                );
+            }
+            return refuse(format!("{why}; nothing was changed"));
+        }
+        match self.exchange(service, &job).await {
+            Ok(done) => Execution::new(Answer::Applied, done),
+            Err(why) => self.put_back(service, &job, &why).await,
+        }
+    }
+
+    async fn recheck(&self, prepared: &Prepared) -> Result<Request, String> {
+        let examined = Box::pin(self.examine(&prepared.action, ASK, false)).await;
+        let (_, found) = examined.map_err(|why| why.to_string())?;
+        match found.preconditions.iter().find(|it| it.held != Held::Yes) {
+            Some(unmet) => Err(format!("{}: {}", unmet.name, unmet.fact)),
+            None => Request::of(&prepared.action).map_err(|why| why.to_string()),
+        }
+    }
+
+    /// Builds the new data. After a failure, a timeout or an abandon, nothing of it is left.
+    async fn stage_in_time(&self, job: &Job<'_>) -> Result<(), String> {
+        let staged = tokio::select! {
+            () = job.order.stop.cancelled() => Err("abandoned".to_owned()),
+            () = tokio::time::sleep_until(job.end) => Err(
+                "the new data was not ready within the decision's window; propose it again with \
+                 --param work-ms=MILLISECONDS".to_owned()
+            ),
+            staged = Box::pin(self.stage(job)) => staged,
+        };
+        if staged.is_err() {
+            discard(job.swap.clone()).await;
+        }
+        staged
+    }
+
+    /// Builds a state from an event log. Only a complete one with the expected hash gets the name
+    /// under which it can be promoted.
+    async fn replay(&self, job: &Job<'_>, finished: Swap) -> Execution {
+        discard(finished.clone()).await;
+        let folder = finished.new_data();
+        let replayed = match self.stage_in_time(job).await {
+            Ok(()) => job.step("keep", move |swap| finished.adopt(swap)).await,
+            Err(why) => Err(why),
+        };
+        match replayed {
+            Ok(()) => {
+                Execution::new(Answer::Applied, format!("replayed into {}", folder.display()))
+            }
+            Err(why) => {
+                Execution::new(Answer::Failed, format!("{why}; the partial state is deleted"))
+            }
+        }
+    }
+
+    /// Stops the member, exchanges its data and starts it.
+    async fn exchange(&self, service: &Service, job: &Job<'_>) -> Result<String, String> {
+        let Job { prepared, order, .. } = job;
+        self.progress.step("stopping the member");
+        service.stop().await?;
+        // The download took time, in which a member that is declared dead may have come back.
+        let silent = self.silent(&prepared.action, ASK).await;
+        if let Some(back) = silent.iter().find(|it| it.held != Held::Yes) {
+            return Err(format!("{}: {}", back.name, back.fact));
+        }
+        job.step("install", |swap| swap.install().and_then(|()| swap.commit())).await?;
+        let kept = format!("the old data is in {}", job.swap.old_data().display());
+        if job.request == Request::Wipe {
+            return Ok(format!("stopped and emptied; {kept}"));
+        }
+        self.progress.step("starting the member");
+        self.start(service, order).await?;
+        let end = (Instant::now() + self.start_limit).min(job.end + order.deadline / 2);
+        let served = tokio::select! {
+            () = order.stop.cancelled() => return Ok(format!("abandoned during the start; {kept}")),
+            served = self.await_serving(service, &prepared.witness, end) => served,
+        };
+        match served {
+            Ok(fact) => Ok(format!("{fact}; {kept}")),
+            // It may take longer to catch up; the verification waits for that.
+            Err(Unwell::Behind(fact)) if matches!(job.request, Request::Resync { .. }) => {
+                Ok(format!("{fact}; {kept}"))
+            }
+            Err(unwell) => Err(format!("on the new data, {}", unwell.into_text())),
+        }
+    }
+
+    async fn start(&self, service: &Service, order: &Order) -> Result<(), String> {
+        // A declaration reserves the gate for a start alone, which restored data does not need.
+        let _not_a_declaration = self.permits.forgo(order.token).err();
+        service.start().await
+    }
+
+    /// Returns to the old data after a failed exchange.
+    async fn put_back(&self, service: &Service, job: &Job<'_>, why: &str) -> Execution {
+        self.progress.step("putting the old data back");
+        let has_run = job.swap.is_installed();
+        let undone = match service.stop().await {
+            Ok(()) => job.step("put back the data beside", Swap::undo).await,
+            Err(failure) => Err(failure),
+        };
+        if let Err(failure) = undone {
+            let old = job.swap.old_data();
+            let why = format!("{why}; {failure}; look for the old data in {}", old.display());
+            return Execution::new(Answer::Unknown, why);
+        }
+        let mut done = format!("{why}; the old data is back");
+        if has_run {
+            done += &format!(", and the rejected data is in {}", job.swap.new_data().display());
+        } else {
+            discard(job.swap.clone()).await;
+        }
+        let _not_a_declaration = self.permits.forgo(job.order.token).err();
+        Execution::new(Answer::Failed, done + &self.start_as_before(service, job.prepared).await)
+    }
+
+    /// Starts the member on its old data if it ran before the action. Returns a clause for a message.
+    async fn start_as_before(&self, service: &Service, prepared: &Prepared) -> String {
+        let has_run = prepared.witness.get(RAN).value() == Some("true");
+        if !has_run || service.is_starting_or_running().await {
+            return String::new();
+        }
+        match service.start().await {
+            Ok(()) => "; the member was started again".to_owned(),
+            Err(why) => format!("; the member is stopped: {why}"),
+        }
+    }
+
+    /// Ends what a crash has interrupted. A replacement that was not committed is undone.
+    pub(super) async fn resume(&self, prepared: &Prepared) {
+        let Some(swap) = self.directory.swap_of(&prepared.witness) else { return };
+        let this = self.clone();
+        let recovered = on_a_thread(move || {
+            this.recover();
+            Ok(())
+        });
+        drop(recovered.await);
+        if swap.is_installed() {
+            return;
+        }
+        discard(swap).await;
+        let is_replay = matches!(Request::of(&prepared.action), Ok(Request::Replay { .. }));
+        if let Some(service) = self.service.as_ref().filter(|_| !is_replay) {
+            let state = self.start_as_before(service, prepared).await;
+            tracing::warn!(
+                "an interrupted {} left the data unchanged{state}",
+                prepared.action.kind
+            );
+        }
+    }
+
+    /// Measures once whether the member serves at least the position that `witness` expects.
+    async fn serving(&self, service: &Service, witness: &Witness) -> Result<String, Unwell> {
+        if !service.is_starting_or_running().await {
+            return Err(Unwell::Stopped);
+        }
+        if let Some(probe) = &self.probe.own
+            && probe.read(ASK).await != Reading::Up
+        {
+            return Err(Unwell::Silent);
+        }
+        let expected = witness.get(EXPECTED).value().and_then(|text| text.parse::<u64>().ok());
+        match (self.system.position(ASK).await, expected) {
+            (Some(now), Some(least)) if now >= least => {
+                Ok(format!("the member serves position {now}, expected {least}"))
+            }
+            (Some(now), Some(least)) => {
+                Err(Unwell::Behind(format!("the member serves position {now}, below {least}")))
+            }
+            (None, Some(_)) => Err(Unwell::Behind("the member's position is unknown".to_owned())),
+            (Some(now), None) => Ok(format!("the member serves position {now}")),
+            (None, None) if self.system.has("position") => Err(Unwell::Silent),
+            (None, None) => Ok("the member serves; it has no position to compare".to_owned()),
+        }
+    }
+
+    /// Waits until the member has served for [`STABLE`], has stopped, or `end` has come.
+    async fn await_serving(
+        &self,
+        service: &Service,
+        witness: &Witness,
+        end: Instant,
+    ) -> Result<String, Unwell> {
+        let mut since = None;
+        loop {
+            match self.serving(service, witness).await {
+                Ok(fact) if since.get_or_insert_with(Instant::now).elapsed() >= STABLE => {
+                    return Ok(fact);
+                }
+                Ok(_) => {}
+                Err(Unwell::Stopped) => return Err(Unwell::Stopped),
+                Err(unwell) if Instant::now() >= end => return Err(unwell),
+                Err(_) => since = None,
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Verifies that the new data is in place and that the member serves it.
+    pub(super) async fn judge(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let (effect, difference) = self.effect(prepared, Instant::now() + deadline / 2).await;
+        let position = self.system.position(ASK.min(deadline / 4)).await;
+        let after = Witness::default().with("position", measure(position));
+        Verdict { effect, after: after.with("result", measure(Some(&difference))), difference }
+    }
+
+    async fn effect(&self, prepared: &Prepared, end: Instant) -> (Effect, String) {
+        let ineffective = |why: &str| (Effect::Ineffective, why.to_owned());
+        let request = Request::of(&prepared.action).ok();
+        if let Some(Request::Replay { expected, .. }) = &request {
+            if self.replayed(expected).new_data().is_dir() {
+                return (Effect::Effective, format!("the replayed state has the hash {expected}"));
+            }
+            return ineffective("there is no finished replay with the expected hash");
+        }
+        let swap = self.directory.swap_of(&prepared.witness).filter(Swap::is_installed);
+        let (Some(swap), Some(service)) = (swap, &self.service) else {
+            return ineffective("the data was not replaced");
+        };
+        let kept = format!("the old data is in {}", swap.old_data().display());
+        if request == Some(Request::Wipe) {
+            return match self.directory.contents() {
+                Ok(names) if names.is_empty() => {
+                    (Effect::Effective, format!("it is empty; {kept}"))
+                }
+                Ok(_) => ineffective("the directory is not empty; stop what writes to it"),
+                Err(error) => (Effect::Inconclusive, error.to_string()),
+            };
+        }
+        match self.await_serving(service, &prepared.witness, end).await {
+            Ok(fact) => (Effect::Effective, format!("{fact}; {kept}")),
+            Err(Unwell::Behind(fact)) if matches!(request, Some(Request::Resync { .. })) => {
+                (Effect::Inconclusive, format!("it is catching up: {fact}"))
+            }
+            Err(unwell) => ineffective(&format!("{}; {kept}", unwell.into_text())),
+        }
+    }
+}
+
+async fn discard(swap: Swap) {
+    drop(tokio::task::spawn_blocking(move || swap.discard()).await);
+}

@@ -1,0 +1,4 @@
+//! The steps that every system's declaration and readmission share.
+
+pub(crate) mod readmit;
+pub(crate) mod survivor;

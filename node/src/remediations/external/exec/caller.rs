@@ -1,0 +1,113 @@
+//! Sends the documents to a program, or to a server over HTTP or JSON-RPC.
+
+use std::time::Duration;
+
+use quorate_attest::id::ProposalId;
+use serde_json::Value;
+use tokio_util::sync::CancellationToken;
+
+use crate::host::program::{CallFailed, Program};
+use crate::probe::{RpcFailure, json_rpc};
+use crate::transport::{Failure, HttpAddress};
+
+/// The prefix of each JSON-RPC method.
+const METHOD_PREFIX: &str = "quorate.";
+
+/// One of them.
+#[derive(Debug, Clone)]
+pub(crate) enum Caller {
+    /// A program, by its standard input and output.
+    Program(Program),
+    /// The documents are the bodies of a POST and of its answer, which counts only with a 2xx.
+    Http(HttpAddress),
+    /// The documents are the parameters and the result of the method `quorate.<call>`.
+    JsonRpc(HttpAddress),
+}
+
+impl Caller {
+    /// Returns its name for messages.
+    pub(super) fn name(&self) -> String {
+        match self {
+            Self::Program(program) => program.name().to_owned(),
+            Self::Http(address) => address.shown("http"),
+            Self::JsonRpc(address) => address.shown("jsonrpc"),
+        }
+    }
+
+    /// Describes what an abandon cannot stop, if anything.
+    pub(super) fn gap(&self) -> Option<String> {
+        match self {
+            Self::Program(_) => None,
+            Self::Http(_) | Self::JsonRpc(_) => Some(
+                "a request that the server has started continues after a deadline or an abandon"
+                    .into(),
+            ),
+        }
+    }
+
+    /// Whether a call may continue after the caller has stopped waiting.
+    pub(super) const fn goes_on(&self) -> bool {
+        match self {
+            Self::Program(_) => false,
+            Self::Http(_) | Self::JsonRpc(_) => true,
+        }
+    }
+
+    /// Hands over one document and returns the answered one.
+    pub(super) async fn call(
+        &self,
+        (call, document): (&str, &Value),
+        order: Option<&ProposalId>,
+        deadline: Duration,
+        stop: &CancellationToken,
+    ) -> Result<Vec<u8>, CallFailed> {
+        if let Self::Program(program) = self {
+            return program.call(document.to_string().into_bytes(), order, deadline, stop).await;
+        }
+        tokio::select! {
+            () = stop.cancelled() => Err(CallFailed::LeftAlone),
+            answered = quorate_proto::resolve::timeout(deadline, self.send(call, document)) => {
+                answered.unwrap_or(Err(CallFailed::Silent { ms: deadline.as_millis() }))
+            }
+        }
+    }
+
+    /// To a server.
+    async fn send(&self, call: &str, document: &Value) -> Result<Vec<u8>, CallFailed> {
+        match self {
+            Self::Program(_) => Err(CallFailed::NoCommand),
+            Self::Http(address) => post(address, document).await,
+            Self::JsonRpc(address) => {
+                let method = format!("{METHOD_PREFIX}{call}");
+                let result = json_rpc(address, &method, document).await;
+                Ok(result.map_err(rpc_failed)?.to_string().into_bytes())
+            }
+        }
+    }
+}
+
+async fn post(address: &HttpAddress, document: &Value) -> Result<Vec<u8>, CallFailed> {
+    let headers = [("content-type", "application/json")];
+    let answer = address.request("POST", &headers, document.to_string().as_bytes()).await;
+    let answer = answer.map_err(http_failed)?;
+    if answer.is_ok() {
+        Ok(answer.body)
+    } else {
+        Err(CallFailed::Server { why: format!("HTTP status {}", answer.status) })
+    }
+}
+
+/// A refused connection had no effect. After any other failure the effect is unknown.
+fn http_failed(failure: Failure) -> CallFailed {
+    if let Failure::Refused(source) = failure {
+        return CallFailed::NotReached { source };
+    }
+    CallFailed::Server { why: failure.to_string() }
+}
+
+fn rpc_failed(failure: RpcFailure) -> CallFailed {
+    match failure {
+        RpcFailure::Http(failure) => http_failed(failure),
+        refused @ RpcFailure::Refused { .. } => CallFailed::Server { why: refused.to_string() },
+    }
+}

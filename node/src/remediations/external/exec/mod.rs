@@ -1,0 +1,399 @@
+//! The `exec` adapter: one JSON document in, one JSON document out, through an operator's program.
+//!
+//! The program gets `{"call", "kind", "target", "params", ...}` on standard input and answers one
+//! document on standard output:
+//!
+//! | call | gets besides | answers |
+//! |--|--|--|
+//! | `probe` | | `{"signals": {name: value or null}}` |
+//! | `find` | | `{"findings": [{"signal", "target", "params": {name: value}, "evidence": [digest]}]}` |
+//! | `prepare` | | `{"witness": {..}, "changes": [name, ..], "preconditions": [{"name", "held", "fact"}]}` |
+//! | `position` | | `{"position": number or null}` |
+//! | `execute`, `rollback` | `"order": {"proposal", "token", "deadline_ms"}`, `witness` | `{"answer": .., "detail": ..}` |
+//! | `verify` | `witness` | `{"effect": .., "witness": {..}, "difference": ..}` |
+//!
+//! `find` has no target, and is called only for the kinds that `finds` lists. In a witness `null`
+//! is *absent* and a missing name is *unreachable*. An answer counts only with exit code 0. A hang,
+//! a signal, another code or an answer that cannot be read is *unknown* for `execute`,
+//! *inconclusive* for `verify`, and no witness for `prepare`. At the deadline, and when operators
+//! abandon the action, the whole process group is killed.
+//!
+//! For the preflight, the answer to `prepare` may also have `position`, `free_bytes`,
+//! `needed_bytes`, `estimate_ms` and `warnings`. `position` has no target, and is called only with
+//! `position = true`.
+//!
+//! The adapters `http` and `jsonrpc` send the same documents to a server ([`http`](super::http)).
+//!
+//! *Effective* must show in the witness. `changes` names, before the effect, the signals of the
+//! witness that it must change, each with a value or `null`; one that stays as it was is
+//! *ineffective*, one that cannot be measured any more *inconclusive*, whatever the program says.
+//! Other signals, such as a clock or a counter, prove nothing. After a rollback they must be as
+//! they were. A program whose work is already done reports a failed precondition. A refusal is
+//! accepted only if `verify` finds these signals unchanged.
+
+mod caller;
+mod changes;
+mod document;
+mod start_alone;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::ProposalId;
+use quorate_attest::remediation::Kind;
+use serde::Deserialize;
+use serde::de::DeserializeOwned;
+use thiserror::Error;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::caller::Caller;
+use self::changes::Measured;
+use self::document::{
+    ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PrepareJson, ProbeJson, Request,
+    VerifyJson, request, witness_json, witness_of,
+};
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order, Plan,
+    Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+};
+use crate::host::program::{CallFailed, Program};
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The table `[adapter.exec]`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ExecConfig {
+    /// Program and arguments. No shell is involved.
+    pub command: Vec<String>,
+    /// The kinds it executes, for example `ban-peer`.
+    pub kinds: Vec<String>,
+    /// The kinds for which it is asked to detect problems (`find`).
+    #[serde(default)]
+    pub finds: Vec<String>,
+    /// Working directory of the program.
+    #[serde(default)]
+    pub directory: Option<PathBuf>,
+}
+
+/// The whole table: [`ExecConfig`], and the keys that were added since.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ExecTable {
+    command: Vec<String>,
+    kinds: Vec<String>,
+    #[serde(default)]
+    finds: Vec<String>,
+    #[serde(default)]
+    directory: Option<PathBuf>,
+    /// Whether the program answers the call `position`.
+    #[serde(default)]
+    position: bool,
+    /// Lets the agent execute `declare-dead` through the gate.
+    start_alone: Option<start_alone::StartAloneTable>,
+}
+
+/// The adapter of a table.
+pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let ExecTable { command, kinds, finds, directory, position, start_alone } =
+        table.clone().read()?;
+    let config = ExecConfig { command, kinds, finds, directory };
+    if config.command.is_empty() {
+        return Err(table.refuse("command", "[]", "it names no program"));
+    }
+    let directory = config.directory.as_deref().map(|directory| site.path(directory));
+    let adapter = ExecAdapter::new(ExecConfig { directory, ..config });
+    let adapter =
+        adapter.map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
+    let adapter = ExecAdapter { has_position: position, ..adapter };
+    match start_alone {
+        Some(config) => start_alone::build(site, &table, &config, adapter),
+        None => Ok(Arc::new(adapter)),
+    }
+}
+
+/// An adapter that delegates to a program or server that speaks JSON.
+#[derive(Debug, Clone)]
+pub struct ExecAdapter {
+    caller: Caller,
+    kinds: Vec<Kind>,
+    finds: Vec<Kind>,
+    has_position: bool,
+}
+
+impl ExecAdapter {
+    /// Creates the adapter.
+    ///
+    /// # Errors
+    /// [`UnknownKind`] for the first kind that does not exist.
+    pub fn new(config: ExecConfig) -> Result<Self, UnknownKind> {
+        let program = Program { command: config.command, directory: config.directory };
+        Self::by(Caller::Program(program), &config.kinds, &config.finds)
+    }
+
+    /// An adapter of these kinds that `caller` answers for.
+    pub(crate) fn by(
+        caller: Caller,
+        kinds: &[String],
+        finds: &[String],
+    ) -> Result<Self, UnknownKind> {
+        let read = |word: &String| word.parse().map_err(|_| UnknownKind { word: word.clone() });
+        let kinds: Vec<Kind> = kinds.iter().map(read).collect::<Result<_, _>>()?;
+        let finds = finds.iter().map(|word| {
+            let kind = read(word)?;
+            kinds.contains(&kind).then_some(kind).ok_or(UnknownKind { word: word.clone() })
+        });
+        let finds = finds.collect::<Result<_, _>>()?;
+        Ok(Self { caller, kinds, finds, has_position: false })
+    }
+
+    async fn call<T: DeserializeOwned>(
+        &self,
+        request: &Request<'_>,
+        proposal: Option<&ProposalId>,
+        deadline: Duration,
+        stop: &CancellationToken,
+    ) -> Result<T, CallFailed> {
+        let document = serde_json::to_value(request)?;
+        let answer = self.caller.call((request.call, &document), proposal, deadline, stop).await?;
+        Ok(serde_json::from_slice(&answer)?)
+    }
+
+    async fn ask<T: DeserializeOwned>(
+        &self,
+        request: &Request<'_>,
+        deadline: Duration,
+    ) -> Result<T, CallFailed> {
+        self.call(request, None, deadline, &CancellationToken::new()).await
+    }
+
+    /// Calls `prepare`, and returns the witness and everything else that the program measured.
+    async fn measure(
+        &self,
+        action: &Action,
+        deadline: Duration,
+    ) -> Result<(Witness, Preflight), PrepareRefused> {
+        if !self.kinds.contains(&action.kind) {
+            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+        }
+        let request = request("prepare", action);
+        let answered = self
+            .ask::<PrepareJson>(&request, deadline)
+            .await
+            .map_err(|failure| PrepareRefused::NoWitness { why: failure.to_string() })?;
+        let witness = witness_of(answered.witness);
+        let changes = changes::promised(&answered.changes, &witness)
+            .map_err(|why| PrepareRefused::NoWitness { why })?;
+        let mut preconditions: Vec<Precondition> = answered
+            .preconditions
+            .into_iter()
+            .map(|condition| Precondition {
+                name: condition.name,
+                held: condition
+                    .held
+                    .map_or(Held::Unknown, |held| if held { Held::Yes } else { Held::No }),
+                fact: condition.fact,
+            })
+            .collect();
+        // A program that measured nothing gets no precondition, so the action is not executed.
+        if !preconditions.is_empty() {
+            preconditions.push(changes);
+        }
+        let preflight = Preflight {
+            preconditions,
+            free_bytes: answered.free_bytes,
+            needed_bytes: answered.needed_bytes,
+            estimate: answered.estimate_ms.map(Duration::from_millis),
+            position: answered.position,
+            replaces_data: false,
+            warnings: answered.warnings,
+        };
+        Ok((witness, preflight))
+    }
+
+    /// A refusal says that nothing was done. If what the program was to change is not as it was, it is
+    /// *failed*, and measured like everything that ran.
+    async fn refused(&self, refused: Execution, prepared: &Prepared, rest: Duration) -> Execution {
+        let mut request = request("verify", &prepared.action);
+        request.witness = Some(witness_json(&prepared.witness));
+        let measured = self.ask::<VerifyJson>(&request, rest).await;
+        let after = measured.map(|answered| witness_of(answered.witness));
+        if after.is_ok_and(|after| changes::none_of_them(prepared, &after)) {
+            return refused;
+        }
+        let why = format!("it says {}, and may have acted: {}", refused.answer, refused.detail);
+        Execution::new(Answer::Failed, why)
+    }
+
+    /// Asks the program what is so now, and holds it against what it had promised.
+    async fn measured(
+        &self,
+        prepared: &Prepared,
+        measured: Measured,
+        deadline: Duration,
+    ) -> Verdict {
+        let mut request = request("verify", &prepared.action);
+        request.witness = Some(witness_json(&prepared.witness));
+        let answered = match self.ask::<VerifyJson>(&request, deadline).await {
+            Ok(answered) => answered,
+            Err(failure) => {
+                let (effect, after) = (Effect::Inconclusive, Witness::default());
+                return Verdict { effect, after, difference: failure.to_string() };
+            }
+        };
+        let after = witness_of(answered.witness);
+        let (effect, difference) = match answered.effect.parse::<Effect>() {
+            Ok(Effect::Effective) => {
+                changes::shown(prepared, &after, measured, answered.difference)
+            }
+            Ok(effect) => (effect, answered.difference),
+            Err(_) => {
+                (Effect::Inconclusive, format!("effect {:?} is none we know", answered.effect))
+            }
+        };
+        Verdict { effect, after, difference }
+    }
+
+    async fn act(&self, call: &'static str, prepared: &Prepared, order: &Order) -> Execution {
+        let mut request = request(call, &prepared.action);
+        request.witness = Some(witness_json(&prepared.witness));
+        request.order = Some(OrderJson {
+            proposal: order.proposal.to_string(),
+            token: order.token.to_string(),
+            deadline_ms: u64::try_from(order.deadline.as_millis()).unwrap_or(u64::MAX),
+        });
+        let proposal = Some(&order.proposal);
+        match self.call::<ExecuteJson>(&request, proposal, order.deadline, &order.stop).await {
+            Ok(answered) => match answered.answer.parse::<Answer>() {
+                Ok(answer) => Execution::new(answer, answered.detail),
+                Err(_) => Execution::new(Answer::Unknown, format!("answer {:?}", answered.answer)),
+            },
+            Err(failure) if failure.nothing_ran() => {
+                Execution::new(Answer::Failed, failure.to_string())
+            }
+            Err(failure) => Execution::new(Answer::Unknown, failure.to_string()),
+        }
+    }
+}
+
+/// A kind that does not exist.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{word:?} is not a kind of remediation")]
+pub struct UnknownKind {
+    /// The word of the configuration.
+    pub word: String,
+}
+
+#[async_trait]
+impl Adapter for ExecAdapter {
+    fn describe(&self) -> Description {
+        let system = self.caller.name();
+        let mut gaps = vec!["effects that the program does not measure are not verified".into()];
+        gaps.extend(self.caller.gap());
+        // A program's statement about a peer is an accusation, not evidence.
+        let judges = self.kinds.iter().copied().filter(|kind| *kind != Kind::BanPeer).collect();
+        Description { system, kinds: self.kinds.clone(), judges, gaps }
+    }
+
+    fn goes_on(&self, _kind: Kind) -> bool {
+        self.caller.goes_on()
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        let request = request("probe", action);
+        match self.ask::<ProbeJson>(&request, deadline).await {
+            Ok(answered) => {
+                let signals = answered.signals.into_iter();
+                let signals = signals
+                    .map(|(name, value)| (name, value.map_or(Measure::Absent, Measure::Value)));
+                Observation { signals: signals.collect() }
+            }
+            Err(_) => Observation { signals: BTreeMap::new() },
+        }
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let (witness, Preflight { preconditions, .. }) = self.measure(action, deadline).await?;
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        _plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        Ok(self.measure(action, deadline).await?.1)
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        if !self.has_position {
+            return None;
+        }
+        let (call, kind) = ("position", Kind::DeclareDead.as_str());
+        let request =
+            Request { call, kind, target: "", params: Vec::new(), order: None, witness: None };
+        self.ask::<PositionJson>(&request, deadline).await.ok()?.position
+    }
+
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        if !self.finds.contains(&kind) {
+            return Vec::new();
+        }
+        let request = Request {
+            call: "find",
+            kind: kind.as_str(),
+            target: "",
+            params: Vec::new(),
+            order: None,
+            witness: None,
+        };
+        match self.ask::<FindJson>(&request, deadline).await {
+            Ok(found) => found.findings.into_iter().filter_map(FindingJson::read).collect(),
+            Err(failure) => {
+                tracing::debug!(%failure, "found nothing");
+                Vec::new()
+            }
+        }
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let begun = Instant::now();
+        let execution = self.act("execute", prepared, order).await;
+        let rest = order.deadline.saturating_sub(begun.elapsed());
+        match execution.answer {
+            Answer::RefusedPrecondition | Answer::RefusedStaleFence => {
+                self.refused(execution, prepared, rest).await
+            }
+            Answer::Applied | Answer::AlreadyApplied | Answer::Failed | Answer::Unknown => {
+                execution
+            }
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        self.measured(prepared, Measured::Effect, deadline).await
+    }
+
+    async fn verify_rollback(
+        &self,
+        prepared: &Prepared,
+        _: &ProposalId,
+        deadline: Duration,
+    ) -> Verdict {
+        self.measured(prepared, Measured::WayBack, deadline).await
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        self.act("rollback", prepared, order).await
+    }
+}

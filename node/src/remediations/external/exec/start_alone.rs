@@ -1,0 +1,290 @@
+//! `[adapter.exec.start_alone]`: `declare-dead` for a system that recovers by a flag such as `--single`.
+//!
+//! The agent restarts the survivor through the gate, which appends the flag. The operator's program
+//! supplies the witness, further preconditions and the verdict; its `execute` and `rollback` are not
+//! called for `declare-dead`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::{MemberId, ProposalId};
+use quorate_attest::remediation::Kind;
+use serde::Deserialize;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::ExecAdapter;
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Observation, Order, PermitOffers, Plan,
+    Precondition, Preflight, PrepareRefused, Prepared, Verdict,
+};
+use crate::probe::{Presence, Probe};
+use crate::remediations::declare::survivor;
+use crate::remediations::declare::survivor::Survivor;
+use crate::toolkit::copies::Copies;
+use crate::toolkit::service::Service;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+const POLL: Duration = Duration::from_millis(100);
+/// The timeout of one probe.
+const PROBE: Duration = Duration::from_secs(2);
+
+/// The table `[adapter.exec.start_alone]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct StartAloneTable {
+    /// The directory for the copy of the survivor's data.
+    forensic_dir: PathBuf,
+}
+
+/// An `exec` adapter whose declarations the agent executes.
+#[derive(Debug)]
+struct StartAlone {
+    program: ExecAdapter,
+    member: MemberId,
+    own: Probe,
+    peers: Vec<(MemberId, Probe)>,
+    service: Service,
+    copies: Copies,
+    permits: PermitOffers,
+}
+
+/// Wraps `program`, or names the setting that a start alone lacks.
+pub(super) fn build(
+    site: &Site<'_>,
+    table: &Table,
+    config: &StartAloneTable,
+    program: ExecAdapter,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let refuse = |why: &str| {
+        table.refuse("start_alone.forensic_dir", config.forensic_dir.display().to_string(), why)
+    };
+    let needs = |what: &str| refuse(&format!("a start alone also needs {what}"));
+    if !program.kinds.contains(&Kind::DeclareDead) {
+        return Err(needs("declare-dead in kinds"));
+    }
+    let service = Service::of(site, table);
+    let service = service.ok_or_else(|| needs("[member_process] or [adapter.systemd] unit"))?;
+    let data_dir = site.gate.directory.clone().ok_or_else(|| needs("[gate] directory"))?;
+    let own = site.probe.own.clone().ok_or_else(|| needs("[probe] address"))?;
+    let forensic_dir = site.path(&config.forensic_dir);
+    if forensic_dir.starts_with(&data_dir) {
+        return Err(refuse("it is inside [gate] directory; choose a directory outside it"));
+    }
+    Ok(Arc::new(StartAlone {
+        program,
+        member: site.member.clone(),
+        own,
+        peers: site.probe.peers.clone(),
+        service,
+        copies: Copies::new(data_dir, forensic_dir),
+        permits: site.permit_offers(),
+    }))
+}
+
+impl StartAlone {
+    fn survives(&self, action: &Action) -> bool {
+        action.kind == Kind::DeclareDead && action.param("survivor") == Some(self.member.as_str())
+    }
+
+    /// Checks that no member listed under one of `sets` accepts a connection.
+    async fn silent(&self, action: &Action, sets: &[&str]) -> Vec<Precondition> {
+        let mut probes = JoinSet::new();
+        for param in action.params.iter().filter(|param| sets.contains(&param.key.as_str())) {
+            let name = param.value.to_string();
+            let peer = self.peers.iter().find(|(member, _)| member.as_str() == name);
+            let probe = peer.map(|(_, probe)| probe.clone());
+            probes.spawn(async move {
+                let result = match probe {
+                    None => Err(format!("{name} cannot be probed; add a [[peer]] table for it")),
+                    Some(probe) if probe.presence(PROBE).await == Presence::Somebody => {
+                        Err(format!("{name} accepts connections; stop it first"))
+                    }
+                    Some(_) => Ok(format!("{name} does not answer")),
+                };
+                Precondition::of(&format!("silent-{name}"), result)
+            });
+        }
+        let mut conditions = probes.join_all().await;
+        conditions.sort_by(|one, other| one.name.cmp(&other.name));
+        conditions
+    }
+
+    /// Checks that the agent can stop the member, and that its gate can start it alone.
+    async fn startable(&self) -> Result<String, String> {
+        let setting = self.service.command_setting();
+        self.service.remains.can_stop().await?;
+        let running = self.service.running().await?;
+        if running.is_none() && self.own.presence(PROBE).await == Presence::Somebody {
+            return Err(format!("the member answers, but no process of {setting} runs; stop it"));
+        }
+        let command = self.service.command().await?;
+        let member = command.behind_gate().filter(|_| command.has_alone_argument());
+        let member = member.ok_or_else(|| {
+            format!("put `quorate gate --config FILE --alone-argument=FLAG --` first in {setting}")
+        })?;
+        for launch in [&command, &member] {
+            if launch.program().and_then(|program| launch.find(program)).is_none() {
+                return Err(format!("a program in {setting} is not found; correct it"));
+            }
+        }
+        Ok(running.map_or("stopped".to_owned(), |pid| format!("process {pid}")))
+    }
+
+    /// Returns the agent's own preconditions. Fenced members may still run before the decision.
+    async fn conditions(&self, action: &Action, silent: &[&str]) -> Vec<Precondition> {
+        if action.kind != Kind::DeclareDead {
+            return Vec::new();
+        }
+        let mut conditions = self.silent(action, silent).await;
+        if self.survives(action) {
+            let room = self.copies.room().map(|()| "the forensic copy fits".to_owned());
+            conditions.push(Precondition::of("copy-space", room.map_err(|why| why.to_string())));
+            conditions.push(Precondition::of("startable", self.startable().await));
+        }
+        conditions
+    }
+
+    /// Starts the member and waits until its probe passes.
+    async fn start(&self, end: Instant) -> Result<(), String> {
+        self.service.start().await?;
+        while !self.own.confirms_health(PROBE).await {
+            if !self.service.is_starting_or_running().await {
+                return Err("the process ended during its start; see its log".to_owned());
+            }
+            if Instant::now() >= end {
+                return Err("its probe did not pass within action.execute_ms".to_owned());
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    async fn declare(&self, prepared: &Prepared, order: &Order) -> Execution {
+        const ENDED: &[&str] = &["dead", "fenced"];
+        let action = &prepared.action;
+        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
+        if !self.survives(action) {
+            return refused(format!("{} is not the survivor", self.member));
+        }
+        let mut again = match self.program.prepare(action, &prepared.plan, order.deadline).await {
+            Ok(again) => again,
+            Err(why) => return refused(why.to_string()),
+        };
+        again.preconditions.extend(self.conditions(action, ENDED).await);
+        if let Some(why) = again.why_not() {
+            return refused(why);
+        }
+        let survivor =
+            Survivor { service: &self.service, copies: &self.copies, permits: &self.permits };
+        let silent = self.silent(action, ENDED);
+        let started = survivor.start_alone(order, Duration::MAX, silent, |end| self.start(end));
+        tokio::select! {
+            () = order.stop.cancelled() => survivor.abandon().await,
+            started = Box::pin(started) => match started {
+                Ok(((), detail)) => Execution::new(Answer::Applied, detail),
+                Err(failed) => failed,
+            },
+        }
+    }
+}
+
+#[async_trait]
+impl Adapter for StartAlone {
+    fn describe(&self) -> Description {
+        self.program.describe()
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        self.program.probe(action, deadline).await
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let mut prepared = self.program.prepare(action, plan, deadline).await?;
+        // A program that checks nothing stays refused.
+        if !prepared.preconditions.is_empty() {
+            prepared.preconditions.extend(self.conditions(action, &["dead"]).await);
+        }
+        Ok(prepared)
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        let mut preflight = self.program.preflight(action, plan, deadline).await?;
+        if !preflight.preconditions.is_empty() {
+            preflight.preconditions.extend(self.conditions(action, &["dead"]).await);
+        }
+        Ok(preflight)
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        self.program.position(deadline).await
+    }
+
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        self.program.find(kind, deadline).await
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        if prepared.action.kind == Kind::DeclareDead {
+            return Box::pin(self.declare(prepared, order)).await;
+        }
+        self.program.execute(prepared, order).await
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let verdict = self.program.verify(prepared, deadline).await;
+        // A program cannot measure a stopped member, and an inconclusive outcome would hold the slot.
+        if verdict.effect == Effect::Inconclusive
+            && self.survives(&prepared.action)
+            && !self.service.is_starting_or_running().await
+        {
+            let difference = "the survivor does not run; see its log".to_owned();
+            return Verdict { effect: Effect::Ineffective, difference, ..verdict };
+        }
+        verdict
+    }
+
+    fn starts_alone(&self) -> bool {
+        true
+    }
+
+    async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
+        self.copies.bytes().await
+    }
+
+    fn copies(&self, kind: Kind) -> bool {
+        kind == Kind::DeclareDead
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        if prepared.action.kind == Kind::DeclareDead {
+            return survivor::put_back(Some(&self.service), &self.copies, order).await;
+        }
+        self.program.rollback(prepared, order).await
+    }
+
+    async fn verify_rollback(
+        &self,
+        prepared: &Prepared,
+        proposal: &ProposalId,
+        deadline: Duration,
+    ) -> Verdict {
+        if prepared.action.kind == Kind::DeclareDead {
+            return survivor::verify_put_back(Some(&self.service), &self.copies, proposal).await;
+        }
+        self.program.verify_rollback(prepared, proposal, deadline).await
+    }
+}

@@ -1,0 +1,55 @@
+//! `http` and `jsonrpc`: the documents of [`exec`](super::exec), answered by a server.
+//!
+//! `http` posts the document to `url`; an answer counts only with a 2xx. `jsonrpc` calls the method
+//! `quorate.<call>` of JSON-RPC 2.0 with the document as its parameters; the result is the answer.
+//! A refused connection is *failed*, because nothing can have happened; any other error is
+//! *unknown* and is resolved by measuring. A proposal is repeated only under another token, so a
+//! server that deduplicates by `order.proposal` acts once.
+
+use std::sync::Arc;
+
+use serde::Deserialize;
+
+use super::exec::{Caller, ExecAdapter};
+use crate::action::Adapter;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::transport::HttpAddress;
+
+/// The server that carries kinds out: the tables `[adapter.http]` and `[adapter.jsonrpc]`.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ServerConfig {
+    /// `http(s)://host:port/path`.
+    url: String,
+    /// The kinds that it executes, for example `quiesce`.
+    kinds: Vec<String>,
+    /// Those of them for which it is asked what trouble there is.
+    #[serde(default)]
+    finds: Vec<String>,
+}
+
+/// The adapter of a table `[adapter.http]`.
+pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    of(site, table, Caller::Http)
+}
+
+/// The adapter of a table `[adapter.jsonrpc]`.
+pub(crate) fn build_rpc(
+    site: &Site<'_>,
+    table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    of(site, table, Caller::JsonRpc)
+}
+
+fn of(
+    site: &Site<'_>,
+    mut table: Table,
+    caller: fn(HttpAddress) -> Caller,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
+    let config: ServerConfig = table.clone().read()?;
+    let address = table.http_url(&config.url, &access)?;
+    let adapter = ExecAdapter::by(caller(address), &config.kinds, &config.finds)
+        .map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
+    Ok(Arc::new(adapter))
+}

@@ -1,0 +1,104 @@
+//! `[adapter.fence]` beside a system that isolates members itself, such as QFS.
+//!
+//! The voted text selects the adapter: `param gate closed` means the fence, and so does the return of
+//! a member whose gate is closed.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::id::{ClusterId, ProposalId};
+use quorate_attest::remediation::Kind;
+
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Observation, Order, Plan, Preflight,
+    PrepareRefused, Prepared, Verdict, fencing,
+};
+use crate::toolkit::agent_state::AgentState;
+
+/// Both adapters of `isolate-member` and `unisolate-member`.
+#[derive(Debug)]
+pub(crate) struct FenceBeside {
+    pub(crate) fence: Arc<dyn Adapter>,
+    pub(crate) system: Arc<dyn Adapter>,
+    pub(crate) cluster: ClusterId,
+    pub(crate) agent: AgentState,
+}
+
+impl FenceBeside {
+    fn of(&self, action: &Action) -> &dyn Adapter {
+        let is_fence = if action.kind == Kind::UnisolateMember {
+            let (view, member) = (self.agent.view(), fencing::target_member(action));
+            member.is_some_and(|it| view.isolations().of(&self.cluster, &it).is_some())
+        } else {
+            action.param(fencing::GATE_PARAM).is_some()
+        };
+        if is_fence { &*self.fence } else { &*self.system }
+    }
+}
+
+#[async_trait]
+impl Adapter for FenceBeside {
+    fn describe(&self) -> Description {
+        let (mut both, system) = (self.fence.describe(), self.system.describe());
+        both.judges.retain(|kind| system.judges.contains(kind));
+        both.gaps.extend(system.gaps);
+        both
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        self.of(action).probe(action, deadline).await
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        self.of(action).prepare(action, plan, deadline).await
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        self.of(action).preflight(action, plan, deadline).await
+    }
+
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        self.system.find(kind, deadline).await
+    }
+
+    fn device_time(&self, action: &Action) -> Duration {
+        self.of(action).device_time(action)
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        self.of(&prepared.action).execute(prepared, order).await
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        self.of(&prepared.action).verify(prepared, deadline).await
+    }
+
+    fn goes_on(&self, kind: Kind) -> bool {
+        self.system.goes_on(kind)
+    }
+
+    /// Only the system's isolations are ever rolled back or have a time to live.
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        self.system.rollback(prepared, order).await
+    }
+
+    async fn verify_rollback(
+        &self,
+        prepared: &Prepared,
+        proposal: &ProposalId,
+        deadline: Duration,
+    ) -> Verdict {
+        self.system.verify_rollback(prepared, proposal, deadline).await
+    }
+}

@@ -1,0 +1,111 @@
+//! `[adapter.failover]`: promotion by the operators' own commands, for any system.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::id::MemberId;
+use serde::Deserialize;
+
+use super::call::run;
+use super::replication::{Group, Replication, Status};
+use super::route::{Route, RouteTable};
+use crate::action::{Execution, Order};
+use crate::toolkit::command::SiteCommand;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The variable with the member that `status` or `follow` is about.
+const PEER: &str = "QUORATE_PEER";
+/// The variable with the new primary.
+const PRIMARY: &str = "QUORATE_PRIMARY";
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct CommandsTable {
+    members: Vec<String>,
+    status: Vec<String>,
+    promote: Vec<String>,
+    follow: Option<Vec<String>>,
+    demote: Option<Vec<String>>,
+    #[serde(default)]
+    local: bool,
+    #[serde(default)]
+    max_lag: u64,
+    route: Option<RouteTable>,
+}
+
+#[derive(Debug)]
+struct Commands {
+    status: SiteCommand,
+    promote: SiteCommand,
+    follow: Option<SiteCommand>,
+    demote: Option<SiteCommand>,
+    is_local: bool,
+}
+
+pub(super) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConfigError> {
+    let read: CommandsTable = table.clone().read()?;
+    let command = |key: &'static str, words: &[String]| SiteCommand::new(site, table, key, words);
+    let member = |name: &String| {
+        name.parse::<MemberId>().map_err(|why| table.refuse("members", name, why.to_string()))
+    };
+    let driver = Commands {
+        status: command("status", &read.status)?,
+        promote: command("promote", &read.promote)?,
+        follow: read.follow.as_deref().map(|words| command("follow", words)).transpose()?,
+        demote: read.demote.as_deref().map(|words| command("demote", words)).transpose()?,
+        is_local: read.local,
+    };
+    Ok(Group {
+        members: read.members.iter().map(member).collect::<Result<_, _>>()?,
+        driver: Arc::new(driver),
+        max_lag: read.max_lag,
+        route: Route::new(site, table, read.route.as_ref())?,
+    })
+}
+
+impl Commands {
+    fn demotion(&self) -> Result<&SiteCommand, String> {
+        let missing = "set `demote` in [adapter.failover] to a command that makes it a standby";
+        self.demote.as_ref().ok_or_else(|| missing.to_owned())
+    }
+}
+
+#[async_trait]
+impl Replication for Commands {
+    fn name(&self) -> &'static str {
+        "failover"
+    }
+
+    fn is_local(&self) -> bool {
+        self.is_local
+    }
+
+    async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String> {
+        Status::parse(&run(&self.status.env(PEER, member), None, deadline).await?)
+    }
+
+    async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
+        self.promote.env(PRIMARY, member).apply(order).await
+    }
+
+    async fn follow(
+        &self,
+        standby: &MemberId,
+        primary: &MemberId,
+        order: &Order,
+    ) -> Result<(), String> {
+        let Some(follow) = &self.follow else { return Ok(()) };
+        let command = follow.env(PEER, standby).env(PRIMARY, primary);
+        run(&command, Some(order), order.deadline).await.map(drop)
+    }
+
+    fn can_demote(&self, _primary: Option<&MemberId>) -> Result<(), String> {
+        self.demotion().map(drop)
+    }
+
+    async fn demote(&self, primary: Option<&MemberId>, order: &Order) -> Result<(), String> {
+        let command = self.demotion()?.env(PRIMARY, primary.map_or("", MemberId::as_str));
+        run(&command, Some(order), order.deadline).await.map(drop)
+    }
+}

@@ -1,0 +1,179 @@
+//! A power fencing device behind a standard fence agent, such as `fence_ipmilan`.
+//!
+//! The agent reads `key=value` lines on its standard input. `off` and `on` exit with 0 on success;
+//! `status` exits with 0 for on and 2 for off. Any other result proves nothing.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Write as _};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use crate::action::Order;
+use crate::toolkit::command::{Output, SiteCommand};
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::transport::secret;
+
+/// The default time limit of a `status`.
+const STATUS: Duration = Duration::from_secs(40);
+/// The default time for a switch. The slowest standard agent, `fence_azure_arm`, waits 150 s.
+const SWITCH: Duration = Duration::from_secs(180);
+/// The time that a fence agent needs besides its waits, to start and log in.
+const LOGIN: Duration = Duration::from_secs(30);
+/// The fence agents' options that make a switch wait, in seconds.
+const WAITS: [&str; 3] = ["delay", "power_timeout", "power_wait"];
+const TIMEOUT_MS_MAX: u64 = 3_600_000;
+/// The pause between two readings of a device that is switching.
+const POLL: Duration = Duration::from_secs(2);
+
+/// The table `[adapter.fence.devices.MEMBER]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct DeviceTable {
+    agent: String,
+    #[serde(default)]
+    options: BTreeMap<String, String>,
+    #[serde(default)]
+    secret_files: BTreeMap<String, PathBuf>,
+    timeout_ms: Option<u64>,
+}
+
+/// A power state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Power {
+    On,
+    Off,
+}
+
+impl fmt::Display for Power {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(if *self == Self::On { "on" } else { "off" })
+    }
+}
+
+/// The device of one member.
+#[derive(Debug, Clone)]
+pub(super) struct Device {
+    command: SiteCommand,
+    options: BTreeMap<String, String>,
+    secret_files: BTreeMap<String, PathBuf>,
+    status_timeout: Duration,
+    switch_timeout: Duration,
+}
+
+impl Device {
+    pub(super) fn new(
+        site: &Site<'_>,
+        table: &Table,
+        device: DeviceTable,
+    ) -> Result<Self, AdapterConfigError> {
+        let DeviceTable { agent, options, secret_files, timeout_ms } = device;
+        if !agent.starts_with('/') {
+            let why = "give the fence agent's absolute path, such as /usr/sbin/fence_ipmilan";
+            return Err(table.refuse("agent", agent, why));
+        }
+        let is_plain = |it: char| it.is_ascii_alphanumeric() || matches!(it, '_' | '-');
+        for key in options.keys().chain(secret_files.keys()) {
+            if key.is_empty() || !key.chars().all(is_plain) {
+                return Err(table.refuse("options", key, "a name has letters, digits, _ and -"));
+            }
+            if matches!(key.as_str(), "action" | "option") {
+                return Err(table.refuse("options", key, "Quorate sets the action; remove this"));
+            }
+        }
+        if let Some((key, _)) = options.iter().find(|(_, value)| value.contains(char::is_control)) {
+            return Err(table.refuse("options", key, "its value must be one line of text"));
+        }
+        if let Some(timeout_ms) = timeout_ms.filter(|it| !(100..=TIMEOUT_MS_MAX).contains(it)) {
+            let why = "it must be between 100 and 3600000";
+            return Err(table.refuse("timeout_ms", timeout_ms.to_string(), why));
+        }
+        let timeout = timeout_ms.map(Duration::from_millis);
+        let waits = WAITS.iter().filter_map(|name| options.get(*name)?.parse::<u32>().ok());
+        let waits = LOGIN + Duration::from_secs(waits.map(u64::from).sum());
+        let default = waits.clamp(SWITCH, Duration::from_millis(TIMEOUT_MS_MAX));
+        Ok(Self {
+            command: SiteCommand::new(site, table, "agent", &[agent])?,
+            options,
+            secret_files: secret_files.into_iter().map(|(key, at)| (key, site.path(&at))).collect(),
+            status_timeout: timeout.unwrap_or(STATUS),
+            switch_timeout: timeout.unwrap_or(default),
+        })
+    }
+
+    /// Returns the fence agent's path.
+    pub(super) fn name(&self) -> &str {
+        self.command.name()
+    }
+
+    pub(super) async fn status(&self) -> Result<Power, String> {
+        let output = self.call("status", None).await?;
+        match output.status.code() {
+            Some(0) => Ok(Power::On),
+            Some(2) => Ok(Power::Off),
+            Some(_) | None => Err(self.failed("status", &output)),
+        }
+    }
+
+    /// Returns the longest time of a [`switch`](Self::switch).
+    pub(super) fn longest(&self) -> Duration {
+        self.switch_timeout + self.status_timeout
+    }
+
+    /// Switches the power, and waits until `status` confirms it. A fence agent that fails may have
+    /// reached the device, so the device gets its full time in any case.
+    pub(super) async fn switch(&self, to: Power, order: &Order) -> Result<(), String> {
+        let (action, end) = (to.to_string(), Instant::now() + self.switch_timeout);
+        let sent = match self.call(&action, Some(order)).await {
+            Ok(output) if output.status.success() => format!("{} accepted `{to}`", self.name()),
+            Ok(output) => self.failed(&action, &output),
+            Err(why) => why,
+        };
+        loop {
+            let seen = match self.status().await {
+                Ok(now) if now == to => return Ok(()),
+                Ok(now) => format!("its status is {now}"),
+                Err(why) => why,
+            };
+            if Instant::now() >= end || order.stop.is_cancelled() {
+                let limit = self.switch_timeout.as_millis();
+                return Err(format!("{sent}, and after {limit} ms (timeout_ms) {seen}"));
+            }
+            tokio::time::sleep_until(end.min(Instant::now() + POLL)).await;
+        }
+    }
+
+    async fn call(&self, action: &str, order: Option<&Order>) -> Result<Output, String> {
+        let command = self.command.with_input(self.input(action)?);
+        let ended = match order {
+            Some(order) => {
+                command.run(Some(&order.proposal), self.switch_timeout, &order.stop).await
+            }
+            None => command.ask(self.status_timeout).await,
+        };
+        ended.map_err(|why| format!("{} {action}: {why}", self.name()))
+    }
+
+    fn input(&self, action: &str) -> Result<String, String> {
+        let mut input = format!("action={action}\n");
+        for (key, value) in &self.options {
+            // Writing to a String cannot fail.
+            let _ = writeln!(input, "{key}={value}");
+        }
+        for (key, path) in &self.secret_files {
+            let unusable = |why: String| format!("cannot use {}: {why}", path.display());
+            let value = secret::read(path).map_err(unusable)?;
+            if value.contains(char::is_control) {
+                return Err(unusable("it must hold one line of text".to_owned()));
+            }
+            let _ = writeln!(input, "{key}={}", value.as_str());
+        }
+        Ok(input)
+    }
+
+    fn failed(&self, action: &str, output: &Output) -> String {
+        format!("{} {action} ended with {}", self.name(), output.summary())
+    }
+}

@@ -1,0 +1,209 @@
+//! Fences members by their devices, and tells which ones the verified log shows as fenced.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use quorate_attest::agent_statement::Answer;
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::mutant;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::device::{Device, DeviceTable, Power};
+use crate::action::{Action, Execution, Order, Precondition, PrepareRefused, fencing};
+use crate::log::trust::Isolation;
+use crate::probe::{Presence, Probe, Reading};
+use crate::toolkit::agent_state::AgentState;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The time limit of one look at a fenced member's address. A host without power never answers.
+const LOOK: Duration = Duration::from_millis(500);
+/// How long a member's address may still accept connections after its device has reported off.
+const FADE: Duration = Duration::from_secs(5);
+pub(super) const POLL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct FenceTable {
+    #[serde(default)]
+    devices: BTreeMap<String, DeviceTable>,
+}
+
+/// The cluster's devices and probes, and the agent's view of its isolations.
+#[derive(Debug, Clone)]
+pub(super) struct Fence {
+    cluster: ClusterId,
+    pub(super) own: MemberId,
+    pub(super) agent: AgentState,
+    devices: BTreeMap<MemberId, Device>,
+    probes: BTreeMap<MemberId, Probe>,
+}
+
+impl Fence {
+    pub(super) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+        let mut probes: BTreeMap<_, _> = site.probe.peers.iter().cloned().collect();
+        probes.extend(site.probe.own.clone().map(|probe| (site.member.clone(), probe)));
+        let mut devices = BTreeMap::new();
+        for (name, device) in table.clone().read::<FenceTable>()?.devices {
+            let member = name.parse::<MemberId>().ok();
+            let member = member.filter(|it| probes.contains_key(it) || it == site.member);
+            let unknown = "it is neither this agent's member nor a [[peer]]";
+            let member = member.ok_or_else(|| table.refuse("devices", &name, unknown))?;
+            devices.insert(member, Device::new(site, table, device)?);
+        }
+        let (cluster, own) = (site.cluster.clone(), site.member.clone());
+        Ok(Self { cluster, own, agent: table.guarded().agent, devices, probes })
+    }
+
+    pub(super) fn has_probe(&self, member: &MemberId) -> bool {
+        self.probes.contains_key(member)
+    }
+
+    /// Returns the device of another member. An agent never powers off its own host.
+    pub(super) fn device(&self, member: &MemberId) -> Result<&Device, String> {
+        self.devices.get(member).filter(|_| *member != self.own).ok_or_else(|| {
+            format!(
+                "this agent has no fencing device for {member}; let that member's own agent \
+                 execute an isolate-member, or power the host off and have two operators approve \
+                 an isolate-member with --param attest=power-off"
+            )
+        })
+    }
+
+    pub(super) fn isolation(&self, member: &MemberId) -> Option<Isolation> {
+        self.agent.view().isolations().of(&self.cluster, member)
+    }
+
+    /// Returns whether an earlier decision has verifiably stopped `member` and closed its gate.
+    pub(super) fn is_fenced(&self, member: &MemberId) -> bool {
+        self.isolation(member).is_some_and(|isolation| isolation.is_fenced)
+    }
+
+    /// Returns the members whose gates `action` closes.
+    pub(super) fn targets(&self, action: &Action) -> Result<Vec<MemberId>, PrepareRefused> {
+        fencing::closed_by(action).map_err(|why| PrepareRefused::TargetRefused {
+            target: action.target.to_string(),
+            why: why.to_owned(),
+        })
+    }
+
+    /// Checks that the charter lets a decision keep the gates of `members` closed.
+    pub(super) fn gates_hold(&self, members: &[MemberId]) -> Precondition {
+        let view = self.agent.view();
+        let check = || {
+            let charter = view.history().ok_or("this agent has no verified log yet")?.charter();
+            if let Some(other) =
+                members.iter().find(|it| charter.member(&self.cluster, it).is_none())
+            {
+                return Err(format!("{other} is not a member of {}", self.cluster));
+            }
+            if !charter.is_v2() {
+                return Err("it needs rules version 2: `quorate charter next --upgrade`".to_owned());
+            }
+            if !charter.fails_closed(&self.cluster) {
+                return Err("the cluster's gates fail open; amend the charter".to_owned());
+            }
+            Ok("the cluster's gates fail closed".to_owned())
+        };
+        Precondition::of("gate-holds", check())
+    }
+
+    /// Returns whether `member` passes its probe.
+    pub(super) async fn works(&self, member: &MemberId, deadline: Duration) -> bool {
+        match self.probes.get(member) {
+            Some(probe) => probe.read(deadline).await == Reading::Up,
+            None => false,
+        }
+    }
+
+    /// Returns whether `member` itself reports that it works.
+    pub(super) async fn is_healthy(&self, member: &MemberId, deadline: Duration) -> Option<bool> {
+        Some(self.probes.get(member)?.confirms_health(deadline).await)
+    }
+
+    async fn presence(&self, member: &MemberId) -> Presence {
+        match self.probes.get(member) {
+            Some(probe) => probe.presence(LOOK).await,
+            None => Presence::Unknown,
+        }
+    }
+
+    /// Checks that nothing accepts connections at a fenced member's address. This catches a device
+    /// that switches the wrong outlet.
+    pub(super) async fn is_gone(&self, member: &MemberId) -> Result<(), String> {
+        let end = Instant::now() + FADE;
+        while self.presence(member).await == Presence::Somebody {
+            if Instant::now() >= end {
+                return Err(format!(
+                    "{member} still accepts connections; check that its fencing device controls \
+                     the right host, and that its start command has the gate"
+                ));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// Checks, without any effect, that this agent could fence `member` now.
+    pub(super) async fn can_fence(&self, member: &MemberId) -> Result<String, String> {
+        if self.is_fenced(member) {
+            return Ok(format!("{member} is fenced already"));
+        }
+        let device = self.device(member)?;
+        let power = device.status().await.map_err(|why| {
+            format!(
+                "{why}; repair the device, or power {member} off and have two operators approve \
+                 an isolate-member with --param attest=power-off"
+            )
+        })?;
+        Ok(format!("{} reports {member} as {power}", device.name()))
+    }
+
+    /// Returns the longest time that the devices of `members` take to switch, one after the other.
+    pub(super) fn device_time(&self, members: &[MemberId]) -> Duration {
+        members.iter().filter_map(|it| self.device(it).ok()).map(|it| it.longest() + FADE).sum()
+    }
+
+    /// Powers off those of `members` that are not fenced yet. A refusal opens the gates again, so the
+    /// error is one only before the first `off`: a device that reports on may still be switching.
+    pub(super) async fn cut(&self, members: &[MemberId], order: &Order) -> Result<(), Execution> {
+        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
+        let failed = |why: String| Execution::new(Answer::Failed, why);
+        for member in members {
+            if self.agent.view().isolations().closed_by(&self.cluster, member).is_none() {
+                return Err(refused(format!("the log does not close the gate of {member}")));
+            }
+            self.can_fence(member).await.map_err(refused)?;
+        }
+        for member in members.iter().filter(|it| !self.is_fenced(it)) {
+            let device = self.device(member).map_err(failed)?;
+            if let Err(why) = device.switch(Power::Off, order).await {
+                if mutant::is("sent-power-off-is-refused") {
+                    return Err(refused(why));
+                }
+                return Err(failed(format!(
+                    "{why}; {member} may still go off, and its gate stays closed; check the \
+                     device, then propose this again"
+                )));
+            }
+        }
+        for member in members {
+            self.is_gone(member).await.map_err(failed)?;
+        }
+        Ok(())
+    }
+
+    /// Measures that `member` is fenced, and returns how.
+    pub(super) async fn confirm(&self, member: &MemberId) -> Result<String, String> {
+        let how = if self.is_fenced(member) {
+            format!("{member} was fenced earlier")
+        } else {
+            let device = self.device(member)?;
+            if device.status().await? == Power::On {
+                return Err(format!("{} reports {member} as on", device.name()));
+            }
+            format!("{} reports {member} as off", device.name())
+        };
+        self.is_gone(member).await.map(|()| how)
+    }
+}

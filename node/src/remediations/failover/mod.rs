@@ -1,0 +1,72 @@
+//! Fence, then promote: `[adapter.fence]`, `[adapter.failover]`, and every system with one primary.
+//!
+//! Three rules exclude a second writer:
+//!
+//! 1. The decision's leaf closes the old primary's gate, before anything is done.
+//! 2. A standby is promoted only after every other member either answers as a standby or is fenced.
+//! 3. A fenced member returns only by a decision, and after a failover only as a standby.
+
+mod beside;
+pub(crate) mod call;
+mod commands;
+mod device;
+mod fence;
+mod isolate;
+mod promote;
+pub(crate) mod replication;
+pub(crate) mod revoke_key;
+pub(crate) mod route;
+mod survey;
+
+use std::sync::Arc;
+
+pub(crate) use self::beside::FenceBeside;
+use self::fence::Fence;
+pub(crate) use self::isolate::PARAMETERS as FENCE_PARAMETERS;
+pub(crate) use self::promote::PARAMETERS;
+use self::replication::Group;
+use crate::action::Adapter;
+use crate::toolkit::service::Service;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// Builds `[adapter.fence]`. Without a system's `group`, it uses that of `[adapter.failover]`.
+pub(crate) fn build_fence(
+    site: &Site<'_>,
+    table: &Table,
+    group: Option<Group>,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let group = match (group, table.sibling_table("failover")) {
+        (None, Some(commands)) => Some(commands::group(site, &commands)?),
+        (group, _) => group,
+    };
+    let group = group.filter(|group| group.members.contains(site.member));
+    let service = Service::of(site, table);
+    Ok(Arc::new(isolate::Isolate { fence: Fence::new(site, table)?, service, group }))
+}
+
+/// Builds `[adapter.failover]`.
+pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    promoter(site, &table, commands::group(site, &table)?)
+}
+
+/// Builds the adapter that promotes a standby of `group`.
+pub(crate) fn promoter(
+    site: &Site<'_>,
+    table: &Table,
+    group: Group,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let Some(fence) = table.sibling_table("fence") else {
+        let why = "nothing is promoted without a fence; add [adapter.fence], which may be empty";
+        return Err(table.refuse("fence", "", why));
+    };
+    let fence = Fence::new(site, &fence)?;
+    if group.members.len() < 2 {
+        return Err(table.refuse("members", "", "name the primary and at least one standby"));
+    }
+    if let Some(member) = group.members.iter().find(|member| !fence.has_probe(member)) {
+        let why = "it has no probe; add a [[peer]] for it, or [probe] address for this agent's own";
+        return Err(table.refuse("members", member.as_str(), why));
+    }
+    let (is_at_rest, seen_primary) = (false.into(), None.into());
+    Ok(Arc::new(promote::Promote { fence, group, is_at_rest, seen_primary }))
+}

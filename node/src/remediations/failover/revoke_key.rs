@@ -1,0 +1,156 @@
+//! `[adapter.revoke-key]`: revokes a key of the guarded system by the operators' own command, and
+//! verifies it against the system's list of valid keys. Quorate never sees a private key.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::remediation::Kind;
+use serde::Deserialize;
+use tokio::time::Instant;
+
+use super::call::run;
+use crate::action::{
+    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
+    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+};
+use crate::toolkit::command::SiteCommand;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+const OLD: &str = "old-key";
+const NEW: &str = "new-key";
+/// The time limit of one listing outside a preparation.
+const LIST: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_secs(1);
+
+pub(crate) const PARAMETERS: Parameters = Parameters {
+    kinds: &[Kind::RevokeKey],
+    known: &[
+        Parameter::required(Kind::RevokeKey, OLD, "the public key or key name to revoke"),
+        Parameter::optional(Kind::RevokeKey, NEW, "the one that must be valid afterwards"),
+    ],
+    hands_on: true,
+};
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RevokeTable {
+    list: Vec<String>,
+    revoke: Vec<String>,
+}
+
+#[derive(Debug)]
+struct RevokeKey {
+    list: SiteCommand,
+    revoke: SiteCommand,
+}
+
+pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let read: RevokeTable = table.clone().read()?;
+    Ok(Arc::new(RevokeKey {
+        list: SiteCommand::new(site, &table, "list", &read.list)?,
+        revoke: SiteCommand::new(site, &table, "revoke", &read.revoke)?,
+    }))
+}
+
+impl RevokeKey {
+    /// Measures whether each key of `action` is valid. An empty list is no answer.
+    async fn measure(&self, action: &Action, deadline: Duration) -> Result<Witness, String> {
+        let listed = run(&self.list, None, deadline).await?;
+        let keys: Vec<&str> = listed.split_whitespace().collect();
+        if keys.is_empty() {
+            return Err(format!("{} lists no key", self.list.name()));
+        }
+        let mut witness = Witness::default().with("keys", Measure::Value(keys.len().to_string()));
+        for name in [OLD, NEW] {
+            let valid = action.param(name).filter(|key| keys.contains(key));
+            witness =
+                witness.with(name, valid.map_or(Measure::Absent, |it| Measure::Value(it.into())));
+        }
+        Ok(witness)
+    }
+}
+
+/// Returns what is missing for `action` to be complete.
+fn missing(action: &Action, now: &Witness) -> Option<&'static str> {
+    if now.get(OLD).value().is_some() {
+        return Some("the old key is still valid");
+    }
+    let lacks_new = action.param(NEW).is_some() && now.get(NEW).value().is_none();
+    lacks_new.then_some("the old key is revoked, but the new one is not valid")
+}
+
+#[async_trait]
+impl Adapter for RevokeKey {
+    fn describe(&self) -> Description {
+        Description {
+            system: "revoke-key".to_owned(),
+            kinds: PARAMETERS.kinds.to_vec(),
+            judges: Vec::new(),
+            gaps: Vec::new(),
+        }
+    }
+
+    fn parameters(&self) -> Parameters {
+        PARAMETERS
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        Observation::of(&self.measure(action, deadline).await.unwrap_or_default())
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let old = action.param(OLD).filter(|old| action.param(NEW) != Some(*old));
+        let old = old.ok_or_else(|| PrepareRefused::ParamRefused {
+            kind: action.kind,
+            key: OLD.to_owned(),
+            why: "name the key to revoke, which must differ from new-key".to_owned(),
+        })?;
+        let measured = self.measure(action, deadline).await;
+        let witness = measured.map_err(|why| PrepareRefused::NoWitness { why })?;
+        // A mistyped key is not listed afterwards either, and would pass for a revoked one.
+        let is_valid = match witness.get(OLD).value() {
+            Some(_) => Ok(format!("{old} is valid")),
+            None => Err(format!("{old} is not a valid key: it is mistyped or revoked already")),
+        };
+        let preconditions = vec![Precondition::of("key-valid", is_valid)];
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        match self.measure(&prepared.action, LIST).await {
+            Err(why) => Execution::new(Answer::RefusedPrecondition, why),
+            Ok(now) if missing(&prepared.action, &now).is_none() => {
+                Execution::new(Answer::AlreadyApplied, "the key is revoked already")
+            }
+            Ok(_) => self.revoke.about(&prepared.action).apply(order).await,
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let end = Instant::now() + deadline.saturating_sub(LIST);
+        loop {
+            let (effect, after, difference) = match self.measure(&prepared.action, LIST).await {
+                Ok(now) => match missing(&prepared.action, &now) {
+                    None => (Effect::Effective, now, "the old key is no longer valid".to_owned()),
+                    Some(why) => (Effect::Ineffective, now, why.to_owned()),
+                },
+                Err(why) => (Effect::Inconclusive, Witness::default(), why),
+            };
+            if effect == Effect::Effective || Instant::now() >= end {
+                return Verdict { effect, after, difference };
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
+        Execution::new(Answer::RefusedPrecondition, "a revocation has no rollback")
+    }
+}

@@ -1,0 +1,10 @@
+//! The remediations that name no guarded system. A system adds its own parts to them.
+
+pub(crate) mod ban;
+pub mod data;
+pub(crate) mod declare;
+pub(crate) mod external;
+pub(crate) mod failover;
+pub(crate) mod host_care;
+pub(crate) mod modes;
+pub(crate) mod restart;

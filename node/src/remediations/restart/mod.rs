@@ -1,0 +1,116 @@
+//! Restarts that the cluster's own adapter verifies.
+//!
+//! A supervisor or systemd knows only that a new process responds. Only the adapter of the guarded system can tell
+//! whether the member came back with its data.
+
+pub(crate) mod process;
+pub(crate) mod systemd;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::remediation::Kind;
+use tokio::time::Instant;
+
+use crate::action::{
+    Action, Adapter, Description, Execution, Finding, Halted, Held, Observation, Order, Parameters,
+    Plan, Precondition, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+};
+
+/// An adapter that restarts the member, combined with its cluster's verifier.
+#[derive(Debug)]
+pub(crate) struct JudgedRestart {
+    pub(crate) restarter: Arc<dyn Adapter>,
+    pub(crate) judge: Arc<dyn RestartJudge>,
+}
+
+/// The minimum time for verification, even if the stability window has used up the deadline.
+const JUDGING_MIN: Duration = Duration::from_secs(2);
+/// The time allowed for checking the verifier's preconditions again, right before the restart.
+const RECHECK: Duration = Duration::from_secs(2);
+
+#[async_trait]
+impl Adapter for JudgedRestart {
+    fn describe(&self) -> Description {
+        self.restarter.describe()
+    }
+
+    fn parameters(&self) -> Parameters {
+        self.restarter.parameters()
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        self.restarter.probe(action, deadline).await
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let (prepared, (witness, preconditions)) = tokio::join!(
+            self.restarter.prepare(action, plan, deadline),
+            self.judge.before(deadline)
+        );
+        let mut prepared = prepared?;
+        prepared.witness = merged(witness, &prepared.witness);
+        prepared.preconditions.extend(preconditions);
+        Ok(prepared)
+    }
+
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        self.restarter.find(kind, deadline).await
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let (_, preconditions) = self.judge.before(RECHECK).await;
+        match preconditions.iter().find(|condition| condition.held != Held::Yes) {
+            Some(Precondition { name, fact, .. }) => {
+                Execution::new(Answer::RefusedPrecondition, format!("{name}: {fact}"))
+            }
+            None => self.restarter.execute(prepared, order).await,
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let start = Instant::now();
+        let process = self.restarter.verify(prepared, deadline).await;
+        if process.effect != Effect::Effective {
+            return process;
+        }
+        let left = deadline.saturating_sub(start.elapsed()).max(JUDGING_MIN);
+        let data = self.judge.after(&prepared.witness, left).await;
+        Verdict {
+            effect: data.effect,
+            after: merged(data.after, &process.after),
+            difference: format!("{}; {}", data.difference, process.difference),
+        }
+    }
+
+    fn goes_on(&self, kind: Kind) -> bool {
+        self.restarter.goes_on(kind)
+    }
+
+    fn note_answer(&self) {
+        self.restarter.note_answer();
+    }
+
+    async fn is_starting(&self) -> bool {
+        self.restarter.is_starting().await
+    }
+
+    async fn stop_member(&self, deadline: Duration) -> Halted {
+        self.restarter.stop_member(deadline).await
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        self.restarter.rollback(prepared, order).await
+    }
+}
+
+fn merged(base: Witness, more: &Witness) -> Witness {
+    more.iter().fold(base, |all, (name, measure)| all.with(name, measure.clone()))
+}

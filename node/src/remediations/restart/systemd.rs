@@ -1,0 +1,402 @@
+//! `systemd`: `restart` of the member's unit and `restart-dependency` of what it needs, over D-Bus.
+//!
+//! Witness: `ActiveState`, `MainPID`, `ExecMainStartTimestamp`, `NRestarts`, and whether a probe is
+//! answered. A queued job proves nothing: a restart is effective if a new process lasts through the
+//! stability window and answers. `active` may be a crash loop.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::remediation::Kind;
+use serde::Deserialize;
+use tokio::time::Instant;
+use zbus::OwnedObjectPath;
+
+use crate::action::{
+    Action, Adapter, Description, Execution, Halted, Held, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+};
+use crate::host::procfs;
+use crate::probe::Probe;
+use crate::toolkit::startup::Startup;
+use crate::toolkit::systemd_bus::{BusFailed, State, call, connect, reset_failed, within};
+use crate::toolkit::systemd_unit::system_bus;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+pub(crate) const PARAMETERS: Parameters = Parameters::none(&KINDS);
+const KINDS: [Kind; 2] = [Kind::Restart, Kind::RestartDependency];
+const POLL: Duration = Duration::from_millis(100);
+/// How long one look at the unit may take.
+const LOOK: Duration = Duration::from_secs(3);
+
+/// A service that the member depends on: a table `[adapter.systemd.dependency.NAME]`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DependencyConfig {
+    /// Its unit.
+    unit: String,
+    /// Its probe.
+    probe: Option<String>,
+}
+
+/// The units: the table `[adapter.systemd]`.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SystemdConfig {
+    /// D-Bus address of the manager; the system bus if it is not given.
+    #[serde(default = "system_bus")]
+    address: String,
+    /// The member's own unit.
+    unit: Option<String>,
+    /// The member's dependencies, by name.
+    #[serde(default)]
+    dependency: BTreeMap<String, DependencyConfig>,
+    /// Milliseconds within which a restarted unit must be active and answer.
+    #[serde(default = "start_ms")]
+    start_ms: u64,
+    /// Milliseconds for which it then must stay so.
+    #[serde(default = "stable_ms")]
+    stable_ms: u64,
+}
+
+fn start_ms() -> u64 {
+    30_000
+}
+
+fn stable_ms() -> u64 {
+    30_000
+}
+
+/// One unit that may be restarted.
+#[derive(Debug, Clone)]
+struct Unit {
+    name: String,
+    probe: Option<Probe>,
+}
+
+/// The adapter of a table.
+pub(crate) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
+    let config: SystemdConfig = table.clone().read()?;
+    if config.unit.is_none() && config.dependency.is_empty() {
+        return Err(table.refuse("unit", "", "neither a unit nor a dependency is named"));
+    }
+    let mut units = BTreeMap::new();
+    if let Some(name) = config.unit {
+        let unit = Unit { name, probe: site.probe.own.clone() };
+        units.insert(format!("member:{}", site.member), unit);
+    }
+    let mut uses_tls = false;
+    for (name, DependencyConfig { unit, probe }) in config.dependency {
+        let parse = |probe: String| {
+            probe
+                .parse::<Probe>()
+                .map_err(|why| table.refuse("dependency.probe", probe, format!("{why}")))
+        };
+        let probe = probe.map(parse).transpose()?.map(|probe| probe.with(&access));
+        uses_tls |= probe.as_ref().is_some_and(Probe::uses_tls);
+        units.insert(format!("dependency:{name}"), Unit { name: unit, probe });
+    }
+    access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
+    if let Some(unit) = units.values().find(|unit| !unit.name.ends_with(".service")) {
+        return Err(table.refuse(
+            "unit",
+            &unit.name,
+            "only a .service unit has a process to monitor",
+        ));
+    }
+    let (start, stable) = (config.start_ms, config.stable_ms);
+    if !site.covers(start, stable) {
+        let why =
+            format!("with stable_ms it is longer than action.verify_ms = {}", site.verify_ms());
+        return Err(table.refuse("start_ms", format!("{start} + {stable}"), why));
+    }
+    Ok(Arc::new(SystemdAdapter {
+        address: config.address,
+        units,
+        startup: Startup::new(config.start_ms),
+        stable: Duration::from_millis(config.stable_ms),
+    }))
+}
+
+#[derive(Debug)]
+struct SystemdAdapter {
+    address: String,
+    units: BTreeMap<String, Unit>,
+    startup: Startup,
+    stable: Duration,
+}
+
+impl SystemdAdapter {
+    fn unit(&self, action: &Action) -> Result<&Unit, PrepareRefused> {
+        if !matches!(action.kind, Kind::Restart | Kind::RestartDependency) {
+            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+        }
+        let target = action.target.to_string();
+        let own = target.starts_with("member:") == (action.kind == Kind::Restart);
+        self.units.get(&target).filter(|_| own).ok_or_else(|| {
+            let why = format!("{} restarts {:?}", action.kind, self.units.keys());
+            PrepareRefused::TargetRefused { target, why }
+        })
+    }
+
+    async fn look(&self, unit: &Unit) -> Result<State, BusFailed> {
+        let state = self.state(unit).await?;
+        let answers = match &unit.probe {
+            None => None,
+            Some(probe) => Some(probe.read(LOOK).await),
+        };
+        Ok(State { answers, ..state })
+    }
+
+    /// Reads the unit's state from the manager, without probing the unit.
+    async fn state(&self, unit: &Unit) -> Result<State, BusFailed> {
+        within(LOOK, State::of(&self.address, &unit.name)).await
+    }
+
+    /// Queues a job that restarts or stops the unit.
+    async fn job(&self, method: &str, unit: &Unit) -> Result<OwnedObjectPath, BusFailed> {
+        let bus = connect(&self.address).await?;
+        if method == "RestartUnit" {
+            reset_failed(&bus, &unit.name).await;
+        }
+        call(&bus, method, &(unit.name.as_str(), "replace")).await
+    }
+
+    fn member_unit(&self) -> Option<&Unit> {
+        self.units.iter().find(|(target, _)| target.starts_with("member:")).map(|(_, unit)| unit)
+    }
+
+    /// Returns whether systemd is still starting the member's unit, or its process is in its startup.
+    fn is_in_startup(&self, state: &State) -> bool {
+        let process = i32::try_from(state.pid).ok().and_then(procfs::alive);
+        (state.active == "activating" && state.job != 0)
+            || process.is_some_and(|running| self.startup.lasts(running))
+    }
+
+    /// A restart is due if it is planned, or if the unit does not work although its startup is over.
+    fn condition(&self, action: &Action, unit: &Unit, state: &State) -> Precondition {
+        let (name, held, why) = if action.is_planned_restart() {
+            ("planned", Held::Yes, "")
+        } else if state.works() {
+            ("not-working", Held::No, " works")
+        } else if action.kind == Kind::Restart && self.is_in_startup(state) {
+            ("not-working", Held::No, " is still starting")
+        } else {
+            ("not-working", Held::Yes, "")
+        };
+        Precondition { name: name.into(), held, fact: format!("{}{why}: {state:?}", unit.name) }
+    }
+
+    /// systemd knows its own processes: a loaded unit that had one and is inactive without has stopped.
+    /// One that had none says nothing of a member that was started by hand, and a job that was queued has
+    /// not stopped it yet.
+    async fn halt(&self, unit: &Unit, deadline: Duration) -> Result<Halted, BusFailed> {
+        let end = Instant::now() + deadline;
+        let (mut asked, mut ran) = (false, false);
+        loop {
+            let now = self.state(unit).await?;
+            ran |= now.pid != 0;
+            if now.pid == 0 && matches!(now.active.as_str(), "inactive" | "failed") {
+                let why = || format!("{} is {}, and was not seen to run", unit.name, now.active);
+                return Ok(if ran { Halted::Stopped } else { Halted::Ended(why()) });
+            }
+            if !asked {
+                tracing::warn!(unit = unit.name, "it is tombstoned and runs: it is stopped");
+                within(LOOK, self.job("StopUnit", unit)).await?;
+                asked = true;
+            }
+            if Instant::now() >= end {
+                return Ok(Halted::Runs(format!("{}: {now:?}", unit.name)));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    async fn run(&self, unit: &Unit, prepared: &Prepared, order: &Order) -> Execution {
+        let now = match within(order.deadline, self.look(unit)).await {
+            Ok(now) => now,
+            Err(failed) => return Execution::new(Answer::RefusedPrecondition, failed.text()),
+        };
+        // Proof by what runs: another start than the one of the witness.
+        if now.works() && prepared.witness.get("started").value() != Some(&now.started.to_string())
+        {
+            return Execution::new(Answer::AlreadyApplied, format!("{} works: {now:?}", unit.name));
+        }
+        let condition = self.condition(&prepared.action, unit, &now);
+        if condition.held != Held::Yes {
+            return Execution::new(Answer::RefusedPrecondition, condition.fact);
+        }
+        let restarted = tokio::select! {
+            () = order.stop.cancelled() => return Execution::new(Answer::Unknown, "abandoned"),
+            restarted = within(order.deadline, self.job("RestartUnit", unit)) => restarted,
+        };
+        match restarted {
+            Ok(job) => Execution::new(Answer::Applied, format!("job {job:?} was queued")),
+            Err(BusFailed::Said(why)) => Execution::new(Answer::Failed, why),
+            Err(BusFailed::Silent(why)) => Execution::new(Answer::Unknown, why),
+        }
+    }
+
+    /// Waits for another start that works, then for the stability window. A job that is still under way
+    /// proves neither: it may stop and start the unit after whatever is said now (*single-effect*).
+    async fn stays(
+        &self,
+        unit: &Unit,
+        before: &Witness,
+        deadline: Duration,
+    ) -> Result<(Effect, State, String), String> {
+        let now = Instant::now();
+        let (begin, last) = (now + self.startup.limit.min(deadline), now + deadline);
+        let first = loop {
+            let now = self.look(unit).await.map_err(BusFailed::text)?;
+            let other = before.get("started").value() != Some(&now.started.to_string());
+            // A member that is loading its data answers, but does not confirm its health yet.
+            let is_loading = match unit.probe.as_ref().filter(|_| other && now.works()) {
+                Some(probe) => Instant::now() < begin && !probe.confirms_health(LOOK).await,
+                None => false,
+            };
+            if other && now.works() && !is_loading {
+                break now;
+            }
+            if Instant::now() >= begin && !now.is_changing() && !is_loading {
+                let broke =
+                    before.get("active").value() == Some("active") && now.active != "active";
+                let effect = if broke { Effect::Harmful } else { Effect::Ineffective };
+                let why = if other { "it does not work" } else { "it was never started anew" };
+                return Ok((effect, now, why.to_owned()));
+            }
+            if Instant::now() >= last {
+                let why = format!("still under way: {now:?}");
+                return Ok((Effect::Inconclusive, now, why));
+            }
+            tokio::time::sleep(POLL).await;
+        };
+        let end = Instant::now() + self.stable;
+        if end > last {
+            let why = "it works, too late to tell in this time whether it stays so";
+            return Ok((Effect::Inconclusive, first, why.to_owned()));
+        }
+        loop {
+            let now = self.look(unit).await.map_err(BusFailed::text)?;
+            let same =
+                (now.pid, now.started, now.restarts) == (first.pid, first.started, first.restarts);
+            if !same || !now.works() {
+                let why = format!("not stable: {first:?}, then {now:?}");
+                return Ok((Effect::Ineffective, now, why));
+            }
+            if Instant::now() >= end {
+                if let Some(probe) = &unit.probe
+                    && let Some(why) = probe.examine(LOOK).await.warning
+                {
+                    let why = format!("it runs, but its health cannot be checked: {why}");
+                    return Ok((Effect::Ineffective, now, why));
+                }
+                let why = format!("process {} since {}", now.pid, now.started);
+                return Ok((Effect::Effective, now, why));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}
+
+#[async_trait]
+impl Adapter for SystemdAdapter {
+    fn describe(&self) -> Description {
+        let has = |prefix: &str| self.units.keys().any(|target| target.starts_with(prefix));
+        let kinds = [(Kind::Restart, "member:"), (Kind::RestartDependency, "dependency:")];
+        let kinds: Vec<_> =
+            kinds.into_iter().filter(|(_, prefix)| has(prefix)).map(|(kind, _)| kind).collect();
+        let mut gaps =
+            vec!["a queued job cannot be fenced; systemd may also act by itself".to_owned()];
+        let blind = self.units.iter().filter(|(_, unit)| unit.probe.is_none());
+        gaps.extend(
+            blind.map(|(target, _)| {
+                format!("{target} has no probe: only its active state is checked")
+            }),
+        );
+        Description { system: "systemd".into(), judges: kinds.clone(), kinds, gaps }
+    }
+
+    fn parameters(&self) -> Parameters {
+        PARAMETERS
+    }
+
+    async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
+        let Ok(unit) = self.unit(action) else { return Observation { signals: BTreeMap::new() } };
+        let witness = within(deadline, self.look(unit)).await.map(|state| state.witness());
+        Observation::of(&witness.unwrap_or_default())
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let unit = self.unit(action)?;
+        let state = within(deadline, self.look(unit)).await;
+        let state = state.map_err(|failed| PrepareRefused::NoWitness { why: failed.text() })?;
+        let condition = self.condition(action, unit, &state);
+        Ok(Prepared {
+            action: action.clone(),
+            plan: plan.clone(),
+            witness: state.witness(),
+            preconditions: vec![condition],
+        })
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        match self.unit(&prepared.action) {
+            Ok(unit) => self.run(unit, prepared, order).await,
+            Err(why) => Execution::new(Answer::RefusedPrecondition, why.to_string()),
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let inconclusive = |difference: String| Verdict {
+            effect: Effect::Inconclusive,
+            after: Witness::default(),
+            difference,
+        };
+        let unit = match self.unit(&prepared.action) {
+            Ok(unit) => unit,
+            Err(why) => return inconclusive(why.to_string()),
+        };
+        match self.stays(unit, &prepared.witness, deadline).await {
+            Ok((effect, state, difference)) => {
+                Verdict { effect, after: state.witness(), difference }
+            }
+            Err(why) => inconclusive(why),
+        }
+    }
+
+    fn note_answer(&self) {
+        self.startup.note_answer();
+    }
+
+    async fn is_starting(&self) -> bool {
+        let Some(unit) = self.member_unit() else { return false };
+        self.state(unit).await.is_ok_and(|state| self.is_in_startup(&state))
+    }
+
+    async fn stop_member(&self, deadline: Duration) -> Halted {
+        let Some(unit) = self.member_unit() else {
+            return Halted::Unknown("[adapter.systemd] names no unit of it".to_owned());
+        };
+        match self.halt(unit, deadline).await {
+            Ok(halted) => halted,
+            Err(failed) => Halted::Unknown(format!("{}: {}", unit.name, failed.text())),
+        }
+    }
+
+    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
+        Execution::new(Answer::RefusedPrecondition, "a restart has no rollback")
+    }
+}

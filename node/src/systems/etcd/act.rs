@@ -1,0 +1,127 @@
+//! Parses an etcd action's parameters.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_attest::remediation::Kind;
+
+use crate::action::{Action, PrepareRefused};
+
+/// The method that starts the survivor on its own data.
+const METHOD: &str = "force-new-cluster";
+/// The method that starts it on a backup.
+const RESTORE: &str = "restore";
+/// The parameter that asks for a higher revision.
+pub(super) const BUMP: &str = "bump-revision";
+pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
+
+/// The requested action.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Act {
+    /// `declare-dead`.
+    Declare(Declared),
+    /// `add-member`: its name, and `param peer-url`.
+    Add { name: String, peer_url: String },
+    /// `remove-member`: its name, and `param peer-url` for a member that never started.
+    Remove { name: String, peer_url: Option<String> },
+    /// `transfer-leader`: to whom.
+    Lead { name: String },
+}
+
+/// A declaration, as far as etcd is concerned.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Declared {
+    pub(super) survivor: String,
+    pub(super) dead: BTreeSet<String>,
+    pub(super) fenced: BTreeSet<String>,
+    /// `param height <member> <revision>`: the newest revision its agent has witnessed.
+    pub(super) heights: BTreeMap<String, i64>,
+    /// `param bump-revision`: the number added to the survivor's revision.
+    pub(super) bump: Option<i64>,
+    /// Whether the survivor starts on a backup.
+    pub(super) restores: bool,
+}
+
+impl Declared {
+    /// Returns the members that must be silent when the survivor starts as a single node.
+    pub(super) fn ended(&self) -> impl Iterator<Item = &String> {
+        self.dead.iter().chain(&self.fenced)
+    }
+}
+
+impl Act {
+    /// The kinds it can be.
+    pub(super) const KINDS: [Kind; 4] =
+        [Kind::DeclareDead, Kind::AddMember, Kind::RemoveMember, Kind::TransferLeader];
+
+    /// Reads an action.
+    pub(super) fn of(action: &Action) -> Result<Self, PrepareRefused> {
+        if action.kind == Kind::DeclareDead {
+            return declared(action).map(Self::Declare);
+        }
+        if !Self::KINDS.contains(&action.kind) {
+            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+        }
+        let name = action.target.as_str().strip_prefix("member:").ok_or_else(|| {
+            let target = action.target.to_string();
+            PrepareRefused::TargetRefused { target, why: "expected member:<name>".to_owned() }
+        })?;
+        let name = name.to_owned();
+        if action.kind == Kind::AddMember {
+            let peer_url = required(action, "peer-url")?;
+            if !peer_url.starts_with("http://") && !peer_url.starts_with("https://") {
+                return Err(refused(action, "peer-url", "expected http(s)://host:port"));
+            }
+            return Ok(Self::Add { name, peer_url });
+        }
+        Ok(if action.kind == Kind::RemoveMember {
+            Self::Remove { name, peer_url: action.param("peer-url").map(str::to_owned) }
+        } else {
+            Self::Lead { name }
+        })
+    }
+}
+
+fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
+    let method = required(action, "method")?;
+    let restores = method == RESTORE;
+    if restores {
+        crate::remediations::data::required_backup(action)?;
+    } else if method != METHOD {
+        let why = format!("{method} is not an etcd method; use {METHOD} or {RESTORE}");
+        return Err(refused(action, "method", &why));
+    } else if action.param("backup").is_some() {
+        return Err(refused(action, "backup", "it needs the method restore"));
+    }
+    let named = |key: &str| -> BTreeSet<String> {
+        let params = action.params.iter().filter(|param| param.key.as_str() == key);
+        params.map(|param| param.value.to_string()).collect()
+    };
+    let mut heights = BTreeMap::new();
+    for param in action.params.iter().filter(|param| param.key.as_str() == "height") {
+        let height = param.extra.as_ref().and_then(|word| word.as_str().parse().ok());
+        let height = height.ok_or_else(|| refused(action, "height", "it is not a revision"))?;
+        heights.insert(param.value.to_string(), height);
+    }
+    let bump = action.param(BUMP).map(|text| {
+        let bump = text.parse().ok().filter(|bump| (1..=BUMP_MAX).contains(bump));
+        bump.ok_or_else(|| refused(action, BUMP, &format!("give a number from 1 to {BUMP_MAX}")))
+    });
+    Ok(Declared {
+        survivor: required(action, "survivor")?,
+        dead: named("dead"),
+        fenced: named("fenced"),
+        heights,
+        bump: bump.transpose()?,
+        restores,
+    })
+}
+
+fn required(action: &Action, key: &str) -> Result<String, PrepareRefused> {
+    let found = action.param(key).ok_or_else(|| refused(action, key, "it is missing"))?;
+    Ok(found.to_owned())
+}
+
+fn refused(action: &Action, key: &str, why: &str) -> PrepareRefused {
+    let (kind, key, why) = (action.kind, key.to_owned(), why.to_owned());
+    PrepareRefused::ParamRefused { kind, key, why }
+}

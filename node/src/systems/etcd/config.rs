@@ -1,0 +1,69 @@
+//! The table `[adapter.etcd]`.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use serde::Deserialize;
+
+use super::EtcdAdapter;
+use crate::action::Adapter;
+use crate::toolkit::service::Service;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// One etcd member and the addresses of its peers.
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EtcdConfig {
+    /// `http://host:port` or `https://host:port`, where this agent's member serves clients.
+    pub url: String,
+    /// Its `--data-dir`.
+    pub data_dir: PathBuf,
+    /// The directory for forensic copies: outside of the data directory, with room for all of it.
+    pub forensic_dir: PathBuf,
+    /// The other members' client addresses by name; each name is that member's `--name` too.
+    #[serde(default)]
+    pub peers: BTreeMap<String, String>,
+}
+
+/// A refused value of [`EtcdConfig`].
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{key} = {value:?}: {why}")]
+pub struct EtcdConfigInvalid {
+    pub(super) key: &'static str,
+    pub(super) value: String,
+    pub(super) why: String,
+}
+
+/// The table as it is written, without `tls` and `auth`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct EtcdTable {
+    url: String,
+    data_dir: PathBuf,
+    forensic_dir: PathBuf,
+    #[serde(default)]
+    peers: BTreeMap<String, String>,
+    /// The `etcdutl` or `etcdctl` that bumps revisions.
+    restore_program: Option<PathBuf>,
+}
+
+/// Builds the adapter of a table.
+pub(crate) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
+    let EtcdTable { url, data_dir, forensic_dir, peers, restore_program } = table.clone().read()?;
+    let uses_tls = peers.values().chain([&url]).any(|url| url.starts_with("https://"));
+    access.check_tls_used(uses_tls).map_err(|it| table.refuse_access(it))?;
+    let (data_dir, forensic_dir) = (site.path(&data_dir), site.path(&forensic_dir));
+    let service = Service::of(site, &table);
+    let config = EtcdConfig { url, data_dir, forensic_dir, peers };
+    let permits = site.permit_offers();
+    let adapter = EtcdAdapter::with(site.member.as_str(), config, &access, service, permits)
+        .map_err(|wrong| table.refuse(wrong.key, wrong.value, wrong.why))?;
+    let restore_program = restore_program.map(|program| site.path(&program));
+    let repository = crate::remediations::data::repository_beside(site, &table)?;
+    Ok(Arc::new(EtcdAdapter { restore_program, repository, checks_command: true, ..adapter }))
+}

@@ -1,0 +1,281 @@
+//! `declare-dead` by `force-new-cluster`: the one survivor starts as a single-node cluster, once.
+//!
+//! ```text
+//! every precondition holds ─► stop ─► forensic copy ─► the others are still silent
+//!     ─► one permission offered ─► complete the log ─► start through the gate
+//!     ─► it is the only voter and leads ─► correct its peer URL, free space, bump the revision (if needed)
+//!     ─► it holds the witness's keys and takes a write
+//! ```
+//!
+//! A crash between two of these steps repeats none: the executor probes, and a survivor that has
+//! not started by then never starts under this decision. A member that shows a sign of life during
+//! the copy ends the declaration, and the survivor starts normally.
+
+use std::time::Duration;
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use tokio::time::Instant;
+use tonic::Code;
+
+use super::act::Declared;
+use super::client::CallFailed;
+use super::measure::{self, Measured};
+use super::survivor::copy_time;
+use super::{Answering, EtcdAdapter, inconclusive};
+use crate::action::{Execution, Held, Measure, Order, Prepared, Verdict, Witness};
+use crate::remediations::declare::survivor::Survivor;
+use crate::toolkit::service::Service;
+
+const POLL: Duration = Duration::from_millis(50);
+/// The timeout of one call.
+const ASK: Duration = Duration::from_secs(1);
+/// The timeout of the test write, which may include a login.
+const WRITE: Duration = Duration::from_secs(3);
+/// The time that the survivor gets to shut down. Without a quorum it has nothing to finish, and would
+/// wait for its clients' requests to time out.
+const STOP_GRACE: Duration = Duration::from_secs(2);
+
+impl EtcdAdapter {
+    /// Executes the declaration.
+    pub(super) async fn declare(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        order: &Order,
+    ) -> Execution {
+        let end = Instant::now() + order.deadline + order.copy;
+        let service = match self.may_stop(declared, prepared, order).await {
+            Ok(service) => service,
+            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+        };
+        let survivor = Survivor { service, copies: &self.copies, permits: &self.permits };
+        let recover = async {
+            let silent = self.silent(declared.ended().collect(), ASK);
+            let start = |end| async move {
+                let log = self.complete_log().await;
+                self.start_and_lead(service, end).await.map(|alone| (alone, log))
+            };
+            match survivor.start_alone(order, STOP_GRACE, silent, start).await {
+                Ok(((mut alone, log), done)) => {
+                    let moved = self.correct_peer_urls(&mut alone).await;
+                    let done: Vec<String> =
+                        [Some(done), log, moved].into_iter().flatten().collect();
+                    let done = done.join("; ");
+                    match self.repair(service, declared, prepared, &alone, end).await {
+                        Ok(more) => Execution::new(Answer::Applied, format!("{done}{more}")),
+                        Err(why) => Execution::new(Answer::Failed, format!("{done}; {why}")),
+                    }
+                }
+                Err(failed) => failed,
+            }
+        };
+        tokio::select! {
+            () = order.stop.cancelled() => survivor.abandon().await,
+            done = Box::pin(recover) => done,
+        }
+    }
+
+    /// Checks every precondition again, for the fenced members too.
+    ///
+    /// The answer is never `AlreadyApplied`: a survivor that already leads was started without this
+    /// declaration's permission.
+    async fn may_stop(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        order: &Order,
+    ) -> Result<&Service, String> {
+        if declared.survivor != self.member {
+            let survivor = &declared.survivor;
+            return Err(format!("{survivor} survives, this agent is beside {}", self.member));
+        }
+        let examined = Box::pin(self.examine(declared, declared.ended().collect(), ASK)).await;
+        let preflight = examined.map_err(|refused| refused.to_string())?.preflight;
+        if let Some(unmet) = preflight.preconditions.iter().find(|it| it.held != Held::Yes) {
+            return Err(format!("{}: {}", unmet.name, unmet.fact));
+        }
+        if measure::Held::of_witness(&prepared.witness).is_none() {
+            return Err("the witness has no key count; propose the declaration again".to_owned());
+        }
+        let needed = copy_time(preflight.needed_bytes.unwrap_or(0));
+        if order.copy < needed {
+            return Err(format!(
+                "the decision's window leaves {} s for a forensic copy that takes about {} s; \
+                 propose the declaration again with a longer --expires, or lower action.execute_ms",
+                order.copy.as_secs(),
+                needed.as_secs()
+            ));
+        }
+        self.service.as_ref().ok_or_else(|| "this agent cannot start etcd".to_owned())
+    }
+
+    /// Starts the member and waits until it is the only voter and leads.
+    pub(super) async fn start_and_lead(
+        &self,
+        service: &Service,
+        end: Instant,
+    ) -> Result<Measured, String> {
+        service.start().await?;
+        loop {
+            let seen = match self.membership(WRITE).await {
+                Ok(now) if now.is_alone() && now.leads() => return Ok(now),
+                Ok(now) => now.quorum(),
+                Err(why) => why,
+            };
+            if !service.is_starting_or_running().await {
+                return Err("the process ended during its start; see etcd's log".to_owned());
+            }
+            if Instant::now() >= end {
+                return Err(format!("it leads no cluster of one within the deadline: {seen}"));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Frees space and bumps the revision where needed. Both discard history, so the keys are
+    /// compared with the witness first.
+    async fn repair(
+        &self,
+        service: &Service,
+        declared: &Declared,
+        prepared: &Prepared,
+        alone: &Measured,
+        end: Instant,
+    ) -> Result<String, String> {
+        let written = self.write(prepared).await;
+        let is_full = written.is_err_and(|failed| failed.has(Code::ResourceExhausted));
+        let was = measure::Held::of_witness(&prepared.witness);
+        let Some(was) = was.filter(|_| is_full || declared.bump.is_some()) else {
+            return Ok(String::new());
+        };
+        let within = end.saturating_duration_since(Instant::now());
+        let held = self.holds(was, alone.revision, within).await.map_err(|(_, why)| why)?;
+        let mut done = format!("; {held}");
+        if is_full {
+            let freed = self.free_space(&service.launch().await?, end).await;
+            done += &format!("; {}", freed.map_err(|it| format!("cannot free space: {it}"))?);
+        }
+        if let Some(by) = declared.bump {
+            // An orderly shutdown commits the store; the restore does not read the write-ahead log.
+            service.stop().await?;
+            let bumped = self.bump(service, alone, by, end).await;
+            self.own.log_out();
+            self.start_and_lead(service, end).await?;
+            bumped.map_err(|why| format!("the revision was not bumped: {why}"))?;
+            done += &format!("; revision bumped by {by}");
+        }
+        Ok(done)
+    }
+
+    /// Verifies that the survivor is the only voter, holds the witness's keys and takes a write.
+    pub(super) async fn verify_declaration(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        deadline: Duration,
+    ) -> Verdict {
+        let end = Instant::now() + deadline;
+        let Some(was) = measure::Held::of_witness(&prepared.witness) else {
+            return inconclusive("the witness cannot be read".to_owned());
+        };
+        if declared.restores && !self.is_restored(prepared) {
+            let (after, difference) = (Witness::default(), "the backup is not in place".to_owned());
+            return Verdict { effect: Effect::Ineffective, after, difference };
+        }
+        // Comparing the keys scans them all, so it is not repeated once it has passed.
+        let mut held = None;
+        loop {
+            let verdict = match self.membership(WRITE).await {
+                Ok(now) => {
+                    let judged = self.judge(declared, prepared, (was, &now), &mut held, end);
+                    let (effect, difference) = Box::pin(judged).await;
+                    let held = held.as_ref().map(|held| Measure::Value(held.clone()));
+                    let after =
+                        now.witness().with("compared", held.unwrap_or(Measure::Unreachable));
+                    Verdict { effect, after, difference }
+                }
+                Err(why) => {
+                    let after = Witness::default().with("member", Measure::Unreachable);
+                    if !self.runs().await {
+                        let difference = "it does not run".to_owned();
+                        return Verdict { effect: Effect::Ineffective, after, difference };
+                    }
+                    Verdict { effect: Effect::Inconclusive, after, difference: why }
+                }
+            };
+            let settled = matches!(verdict.effect, Effect::Effective | Effect::Harmful);
+            if settled || Instant::now() >= end || !self.runs().await {
+                return verdict;
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    pub(super) async fn runs(&self) -> bool {
+        match &self.service {
+            Some(service) => service.is_starting_or_running().await,
+            None => false,
+        }
+    }
+
+    async fn judge(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        (was, now): (measure::Held, &Measured),
+        held: &mut Option<String>,
+        end: Instant,
+    ) -> (Effect, String) {
+        let is_alone = now.is_alone() && now.leads();
+        if !is_alone && now.revision >= was.revision {
+            return (Effect::Ineffective, now.quorum());
+        }
+        let compared = match held.clone() {
+            Some(compared) if now.revision >= was.revision => compared,
+            Some(_) | None => {
+                let within = end.saturating_duration_since(Instant::now());
+                match self.holds(was, now.revision, within).await {
+                    Ok(compared) => held.insert(compared).clone(),
+                    Err(failed) => return failed,
+                }
+            }
+        };
+        if let Some(beside) = self.beside(declared).await {
+            return beside;
+        }
+        let is_bumped = now.revision >= was.revision.saturating_add(declared.bump.unwrap_or(0));
+        match self.write(prepared).await {
+            Ok(true) if is_bumped => {
+                (Effect::Effective, format!("the only voter, and it takes writes; {compared}"))
+            }
+            Ok(true) => {
+                let why =
+                    "it takes writes, but its revision was not bumped; restart etcd's clients";
+                (Effect::Ineffective, why.to_owned())
+            }
+            Ok(false) => (Effect::Ineffective, "what was written is not what is read".to_owned()),
+            Err(failed) if failed.has(Code::ResourceExhausted) => {
+                let next = "raise quota-backend-bytes, restart it and run `etcdctl alarm disarm`";
+                (Effect::Ineffective, format!("it leads, but refuses writes: {failed}; {next}"))
+            }
+            Err(failed) => (Effect::Inconclusive, format!("a write: {failed}")),
+        }
+    }
+
+    /// Looks for signs of life from the dead and the fenced. One with a leader is a second cluster.
+    async fn beside(&self, declared: &Declared) -> Option<(Effect, String)> {
+        let answering = self.answering(declared.ended(), ASK).await;
+        let effect = answering.values().filter_map(|one| match one {
+            Answering::WithLeader => Some(Effect::Harmful),
+            Answering::Alone | Answering::Unknown => Some(Effect::Inconclusive),
+            Answering::No => None,
+        });
+        let split = effect.reduce(|one, other| if one == Effect::Harmful { one } else { other })?;
+        Some((split, format!("beside the survivor: {answering:?}")))
+    }
+
+    async fn write(&self, prepared: &Prepared) -> Result<bool, CallFailed> {
+        let digest = prepared.plan.digest.to_string();
+        self.own.write_and_read(&format!("quorate/verify/{digest}"), &digest, WRITE).await
+    }
+}

@@ -1,0 +1,207 @@
+//! The preconditions of a join. Each one that fails names the next step.
+
+use std::time::Duration;
+
+use quorate_proto::foreign::etcd::Member;
+use quorate_proto::shell;
+
+use super::super::client::{CallFailed, Contact};
+use super::super::peer_url::cure;
+use super::super::roster::{ASK, is_at};
+use super::Joiner;
+use super::cluster::Cluster;
+use super::site::Site;
+use crate::action::{Action, Held, Precondition, Preflight};
+use crate::host::place::{entries, resolved};
+use crate::host::{GateConfig, Place};
+use crate::remediations::declare::readmit::place_conditions;
+
+const NO_OTHER_LEARNER: &str = "no-other-learner";
+/// The usual duration of a join without its transfer, including etcd's health interval.
+const USUAL: Duration = Duration::from_secs(15);
+
+/// The two log segments that etcd allocates at its start.
+const LOG_BYTES: u64 = 128_000_000;
+
+/// The measurements before a join.
+#[derive(Debug)]
+pub(super) struct Checked<'a> {
+    pub(super) conditions: Vec<Precondition>,
+    pub(super) cluster: Cluster,
+    /// Absent only if a condition fails.
+    pub(super) site: Option<Site<'a>>,
+    /// The member's old entries, which the join removes.
+    pub(super) stale: Vec<Member>,
+    /// The voters that this host does not reach at their peer URLs, each with the next step. They are no
+    /// precondition, because etcd may run in another network than its agent.
+    pub(super) unreachable: Vec<String>,
+}
+
+/// Builds a condition that holds unless there is an `obstacle`.
+fn condition(name: &str, holds: &str, obstacle: Option<String>) -> Precondition {
+    let held = if obstacle.is_none() { Held::Yes } else { Held::No };
+    Precondition { name: name.to_owned(), held, fact: obstacle.unwrap_or_else(|| holds.to_owned()) }
+}
+
+impl Joiner {
+    /// Measures all preconditions. `each` limits one call.
+    pub(super) async fn check(&self, action: &Action, each: Duration) -> Checked<'_> {
+        let each = each.max(ASK);
+        let (site, cluster, own) =
+            tokio::join!(self.site(action), self.survey(each), self.etcd.own.status(each));
+        let is_empty = match (Place::look(&self.gate), &site) {
+            (Ok(place), Ok(site)) => site.is_vacant(&place).await,
+            (place, _) => place.and_then(|place| Ok(place.data()?.is_empty())),
+        };
+        let mut conditions = place_conditions(&self.gate, action, |_| is_empty);
+        let obstacle = site.as_ref().err().cloned();
+        conditions.push(condition("gated-start", "the gate can make etcd join", obstacle));
+        let site = site.ok();
+        let mut stale = Vec::new();
+        if let Some(site) = &site {
+            conditions.extend(old_log(site));
+            let answers = !matches!(
+                own,
+                Err(CallFailed::Silent { contact: Contact::None | Contact::Untried, .. })
+            );
+            conditions.push(self.member_down(site, answers).await);
+            let is_own = |it: &&Member| it.name == self.etcd.member || is_at(it, &site.peer_urls);
+            stale.extend(cluster.members().iter().filter(is_own).cloned());
+            conditions.extend(self.cluster_conditions(&cluster, &stale));
+        }
+        if cluster.living.is_empty() {
+            // The data here may be the only copy.
+            let full = |it: &&mut Precondition| it.name == "contents" && it.held == Held::No;
+            for condition in conditions.iter_mut().filter(full) {
+                "it is not empty; keep its data while no member has a leader"
+                    .clone_into(&mut condition.fact);
+            }
+        }
+        let unreachable = cluster.unreachable().await;
+        Checked { conditions, cluster, site, stale, unreachable }
+    }
+
+    async fn member_down(&self, site: &Site<'_>, answers: bool) -> Precondition {
+        let member = &self.etcd.member;
+        let obstacle = match site.service.running().await {
+            Err(why) => Some(why),
+            // The join stops the learner of an earlier attempt itself.
+            Ok(Some(_)) if site.is_unfinished() => None,
+            Ok(Some(pid)) => Some(format!(
+                "{member} is running as process {pid}; stop it, unless it is a healthy voter and \
+                 needs no rejoin"
+            )),
+            Ok(None) => answers.then(|| {
+                format!("a process that the agent does not manage answers as {member}; stop it")
+            }),
+        };
+        condition("member-down", "it is not running", obstacle)
+    }
+
+    fn cluster_conditions(&self, cluster: &Cluster, stale: &[Member]) -> Vec<Precondition> {
+        let Some(first) = cluster.living.first() else {
+            let causes = cluster.absent.iter().map(|(name, why)| format!("{name}: {why}"));
+            let obstacle = format!(
+                "no member in [adapter.etcd] peers has a leader; check the addresses and \
+                 credentials, or run `quorate status` ({})",
+                causes.collect::<Vec<_>>().join("; ")
+            );
+            return vec![condition("has-leader", "", Some(obstacle))];
+        };
+        let removal = |member: &Member| {
+            let name = if member.name.is_empty() { &self.etcd.member } else { &member.name };
+            let mut words =
+                ["quorate", "proposal", "create", "remove-member"].map(String::from).to_vec();
+            words.extend([format!("member:{name}"), format!("--executor={}", first.name)]);
+            let url = member.peer_urls.first().filter(|_| member.name.is_empty());
+            words.extend(url.map(|url| format!("--param=peer-url={url}")));
+            shell::command(words.into_iter().chain(["--reason=lost".to_owned()]))
+        };
+        let is_living = |member: &Member| cluster.living.iter().any(|one| one.id == member.id);
+        let others = || cluster.members().iter().filter(|member| !stale.contains(member));
+        let split = cluster.stranger().map(|other| {
+            let (one, other) = (&first.name, &other.name);
+            format!(
+                "{one} and {other} are in different clusters; stop the one that was declared dead"
+            )
+        });
+        let taken = stale.iter().find(|member| is_living(member)).map(|member| {
+            format!(
+                "the running member {} has this name or peer URL; correct them, or {}",
+                member.name,
+                cure(member)
+            )
+        });
+        let down = others().find(|member| !member.is_learner && !is_living(member)).map(|member| {
+            let why = cluster.absent.get(&member.name);
+            let why = why.map_or("it is not in [adapter.etcd] peers", String::as_str);
+            format!(
+                "etcd adds no member while the voter {:?} is down; start it, or remove it: {} ({why})",
+                member.name,
+                removal(member)
+            )
+        });
+        let learner = others().find(|member| member.is_learner).map(|member| {
+            let urls = member.peer_urls.join(",");
+            format!(
+                "etcd allows one learner, and has one at {urls}; unless it is being joined now, \
+                 remove it: {}",
+                removal(member)
+            )
+        });
+        let alarm = first.status.errors.iter().find(|error| error.contains("alarm")).map(|alarm| {
+            format!(
+                "etcd takes no writes ({}); fix that, then run `etcdctl alarm disarm`",
+                alarm.trim()
+            )
+        });
+        vec![
+            condition("has-leader", &format!("leader {:x}", first.status.leader), None),
+            condition("one-cluster", "no other cluster answers", split),
+            condition("fresh-member", "no running member has its name or peer URL", taken),
+            condition("voters-connected", "every other voter has a leader", down),
+            condition(NO_OTHER_LEARNER, "none", learner),
+            condition("no-alarm", "none", alarm),
+        ]
+    }
+}
+
+/// Checks a `wal-dir` of its own, which emptying the data directory leaves as it was.
+fn old_log(site: &Site<'_>) -> Option<Precondition> {
+    let wal = site.storage.wal.display();
+    let obstacle = match entries(&site.storage.wal) {
+        Ok(names) if names.is_empty() || site.is_unfinished() => return None,
+        Ok(_) if site.storage.wal.starts_with(&site.storage.data) => return None,
+        Ok(_) => format!("{wal} is not empty; stop the member and move its contents elsewhere"),
+        Err(error) => format!("cannot read {wal}: {error}; give the agent's user access to it"),
+    };
+    Some(condition("contents", "", Some(obstacle)))
+}
+
+impl Checked<'_> {
+    /// Returns the report for the operators.
+    pub(super) fn preflight(self, gate: &GateConfig) -> Preflight {
+        // Another learner is usually the rejoin ahead of this one, which ends before this one starts.
+        let (waits, conditions): (Vec<_>, Vec<_>) = self
+            .conditions
+            .into_iter()
+            .partition(|one| one.name == NO_OTHER_LEARNER && one.held != Held::Yes);
+        let mut preflight = Preflight::new(conditions);
+        preflight.warnings.extend(waits.into_iter().map(|one| one.fact));
+        let removed =
+            |member: &Member| format!("the old entry {:x} is removed from etcd", member.id);
+        preflight.warnings.extend(self.stale.iter().map(removed));
+        preflight.warnings.extend(self.unreachable);
+        preflight.estimate = Some(USUAL + self.cluster.transfer_time());
+        preflight.needed_bytes = Some(self.cluster.size().saturating_add(LOG_BYTES));
+        preflight.free_bytes = free_bytes(gate);
+        preflight
+    }
+}
+
+/// Returns the free space of the volume on which the data directory lies, or will.
+fn free_bytes(gate: &GateConfig) -> Option<u64> {
+    let directory = resolved(gate.directory.as_ref()?);
+    let volume = directory.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
+    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+}

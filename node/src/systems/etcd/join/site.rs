@@ -1,0 +1,129 @@
+//! This host's side of a join: how the member is started, and the directories that it fills.
+
+use std::fs;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::super::peer_url::{self, ADVERTISED};
+use super::super::store::Store;
+use super::Joiner;
+use crate::action::Action;
+use crate::host::Place;
+use crate::host::join::{JoinFile, Storage, joining};
+use crate::host::launch::EtcdSettings;
+use crate::host::place::{entries, resolved};
+use crate::toolkit::forensic::REFUTED;
+use crate::toolkit::service::Service;
+
+/// The member's start settings, checked to allow a join.
+#[derive(Debug)]
+pub(super) struct Site<'a> {
+    pub(super) service: &'a Service,
+    pub(super) peer_urls: Vec<String>,
+    /// `[gate] directory`.
+    pub(super) directory: PathBuf,
+    pub(super) storage: Storage,
+}
+
+impl Joiner {
+    /// Reads the start settings, and checks that the gate can make them join.
+    pub(super) async fn site(&self, action: &Action) -> Result<Site<'_>, String> {
+        let member = &self.etcd.member;
+        let service = self.etcd.service.as_ref().ok_or(
+            "the agent cannot start etcd; configure [member_process] or [adapter.systemd] unit",
+        )?;
+        let directory = resolved(self.gate.directory.as_ref().ok_or("set [gate] directory")?);
+        let setting = service.command_setting();
+        let launch = service.command().await?.behind_gate();
+        let launch = launch.filter(|launch| launch.etcd_program().is_some()).ok_or_else(|| {
+            format!("change {setting} to `quorate gate --config FILE -- etcd ...`")
+        })?;
+        let settings = EtcdSettings::read(&launch).map_err(|error| error.to_string())?;
+        let name = settings.get("name").unwrap_or_else(|| "default".to_owned());
+        if name != *member {
+            return Err(format!("etcd's name is {name}; set it to {member}"));
+        }
+        let storage = Storage::of(&launch, &settings, &directory);
+        if !resolved(&storage.data).starts_with(&directory) {
+            let (data, directory) = (storage.data.display(), directory.display());
+            return Err(format!(
+                "etcd's data-dir is {data}; set [gate] directory, now {directory}, to it"
+            ));
+        }
+        if let Some(place) =
+            launch.start_alone_setting(&[], true).map_err(|error| error.to_string())?
+        {
+            return Err(format!("the gate refuses {place}; remove it"));
+        }
+        let urls = match (settings.get(ADVERTISED), action.param("peer-url")) {
+            // A learner with a mistyped URL can catch up over its outgoing connections alone.
+            (Some(urls), Some(voted)) if urls != voted => {
+                return Err(format!("{ADVERTISED} is {urls}, not {voted}; leave out peer-url"));
+            }
+            (Some(urls), _) => urls,
+            (None, Some(voted)) => voted.to_owned(),
+            (None, None) => return Err(format!("set {ADVERTISED}, or add --param peer-url=URL")),
+        };
+        let peer_urls = peer_url::urls(&urls);
+        let is_url = |url: &&String| url.starts_with("http://") || url.starts_with("https://");
+        if let Some(url) = peer_urls.iter().find(|url| !is_url(url)) {
+            return Err(format!(
+                "the peer URL {url:?} is invalid; write it as http(s)://host:port"
+            ));
+        }
+        joining(&launch, &format!("{member}={urls}")).map_err(|error| error.to_string())?;
+        Ok(Site { service, peer_urls, directory, storage })
+    }
+}
+
+impl Site<'_> {
+    pub(super) fn join_file(&self) -> JoinFile {
+        JoinFile::of(&self.directory)
+    }
+
+    /// Checks whether the directory holds an earlier join that never reached its promotion.
+    pub(super) fn is_unfinished(&self) -> bool {
+        matches!(self.join_file().read(), Ok(Some(_)))
+    }
+
+    /// Checks whether the directory holds nothing that a join must not delete.
+    pub(super) async fn is_vacant(&self, place: &Place) -> io::Result<bool> {
+        let data = place.data()?;
+        if data.is_empty() || self.is_unfinished() {
+            return Ok(true);
+        }
+        Ok(data == ["member"] && self.is_false_start().await?)
+    }
+
+    /// Recognises the remains of a first start that the cluster turned away, as it does when a new host
+    /// starts with the old command: etcd has created its database, but no log and no key.
+    async fn is_false_start(&self) -> io::Result<bool> {
+        let member = self.directory.join("member");
+        let snap = member.join("snap");
+        let is_bare = entries(&member)? == ["snap"] && entries(&snap)? == ["db"];
+        Ok(is_bare && Store::new(&self.directory).summary().await.is_ok_and(|it| it.revision <= 1))
+    }
+
+    /// Empties the log's directory and the data directory. Quorate's files go last, so that an
+    /// interrupted wipe is still known as an unfinished join.
+    pub(super) fn wipe(&self) -> io::Result<()> {
+        empty(&self.storage.wal)?;
+        empty(&self.directory)
+    }
+}
+
+fn empty(directory: &Path) -> io::Result<()> {
+    let mut names = entries(directory)?;
+    // The data that a rollback replaced may hold the only copy of some writes.
+    names.retain(|name| !name.as_encoded_bytes().starts_with(REFUTED.as_bytes()));
+    names.sort_by_key(|name| name.as_encoded_bytes().starts_with(b".quorate-"));
+    for name in names {
+        let path = directory.join(name);
+        if path.symlink_metadata()?.is_dir() {
+            fs::remove_dir_all(&path)?;
+        } else {
+            fs::remove_file(&path)?;
+        }
+    }
+    Ok(())
+}

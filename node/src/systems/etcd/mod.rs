@@ -1,0 +1,484 @@
+//! The `etcd` adapter: `declare-dead` by `force-new-cluster` or `restore`, `add-member`, `remove-member` and
+//! `transfer-leader`, for etcd 3.4 to 3.6. The gate's `readmit` passes a rejoin on to [`join`].
+//!
+//! Witness: revision, number of keys, their hash at that revision, members, leader, term; never the
+//! cluster id, which two survivors share. etcd's reply is never the verdict: members and keys are
+//! read before and after.
+//!
+//! * [`config`]: the table. [`act`]: the action's parameters.
+//! * [`client`], [`measure`]: calls and their measurements. [`store`], [`bolt`]: the same from
+//!   disk. [`names`]: the member list there.
+//! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its single-node
+//!   start, the work after it, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
+//!   other members join the survivor.
+//! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
+//! * [`member`]: membership and leadership changes. [`roster`]: their calls.
+
+mod act;
+mod bolt;
+mod client;
+mod config;
+mod declare;
+mod intact;
+mod join;
+mod measure;
+mod member;
+mod names;
+mod peer_url;
+mod repair;
+mod restart;
+mod restore;
+mod roster;
+mod snapshot;
+mod store;
+mod survivor;
+mod voters;
+mod wal;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::MemberId;
+use quorate_attest::id::ProposalId;
+use quorate_attest::remediation::Kind;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use self::act::Act;
+use self::client::{CallFailed, Client, Contact};
+pub(crate) use self::config::build;
+pub use self::config::{EtcdConfig, EtcdConfigInvalid};
+use self::measure::{Held, Measured};
+use self::store::Store;
+use crate::action::{
+    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
+    PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared, RestartJudge, Snapshots,
+    Verdict, Witness,
+};
+use crate::host::{GateConfig, Supervisor};
+use crate::remediations::data::{Progress, Repository};
+use crate::remediations::declare::survivor::{put_back, verify_put_back};
+use crate::toolkit::copies::Copies;
+use crate::toolkit::service::Service;
+use crate::transport::Access;
+
+pub(crate) const PARAMETERS: Parameters = Parameters {
+    kinds: &Act::KINDS,
+    known: &[
+        Parameter::required(Kind::DeclareDead, "method", "force-new-cluster or restore"),
+        Parameter::required(Kind::DeclareDead, "backup", "its digest, from `quorate data list`")
+            .only_with("method", "restore"),
+        Parameter::optional(Kind::DeclareDead, "unverified", "`yes` accepts an untested backup")
+            .only_with("method", "restore"),
+        Parameter::optional(Kind::DeclareDead, act::BUMP, "the number to add to the revision"),
+        Parameter::required(Kind::AddMember, "peer-url", "http(s)://host:port of its peer URL"),
+        Parameter::optional(Kind::RemoveMember, "peer-url", "the peer URL of an unstarted member"),
+    ],
+    hands_on: false,
+};
+
+/// The longest wait for the member before its revision is read from its disk.
+const POSITION: Duration = Duration::from_secs(1);
+
+/// Acts on the etcd member beside this agent, and through it on its cluster.
+#[derive(Debug, Clone)]
+pub struct EtcdAdapter {
+    member: String,
+    own: Client,
+    /// Shared by all clones, because amendments add and move members.
+    peers: Arc<watch::Sender<BTreeMap<String, Client>>>,
+    copies: Copies,
+    store: Store,
+    service: Option<Service>,
+    permits: PermitOffers,
+    restore_program: Option<PathBuf>,
+    /// The store of `[adapter.data]`.
+    repository: Option<Repository>,
+    progress: Progress,
+    /// Whether the start command is checked. The caller of [`Self::new`] answers for its own.
+    checks_command: bool,
+}
+
+impl EtcdAdapter {
+    /// Creates the adapter for `member`. Without a `supervisor` it refuses `declare-dead`.
+    ///
+    /// # Errors
+    /// [`EtcdConfigInvalid`] for an invalid address, or copies inside the data directory.
+    pub fn new(
+        member: &str,
+        config: EtcdConfig,
+        supervisor: Option<Supervisor>,
+        permits: Permits,
+    ) -> Result<Self, EtcdConfigInvalid> {
+        let service = supervisor
+            .and_then(|it| Service::leaving(crate::toolkit::remains::Remains::of_process(&it)));
+        Self::with(member, config, &Access::default(), service, PermitOffers::new(permits))
+    }
+
+    fn with(
+        member: &str,
+        config: EtcdConfig,
+        access: &Access,
+        service: Option<Service>,
+        permits: PermitOffers,
+    ) -> Result<Self, EtcdConfigInvalid> {
+        let client = |key, url: &String| {
+            let wrong = |why| EtcdConfigInvalid { key, value: url.clone(), why };
+            Client::new(url, access).map_err(wrong)
+        };
+        if config.forensic_dir.starts_with(&config.data_dir) {
+            let value = config.forensic_dir.display().to_string();
+            let why = "it is inside data_dir".to_owned();
+            return Err(EtcdConfigInvalid { key: "forensic_dir", value, why });
+        }
+        let peers =
+            config.peers.iter().map(|(name, url)| Ok((name.clone(), client("peers", url)?)));
+        Ok(Self {
+            member: member.to_owned(),
+            own: client("url", &config.url)?,
+            peers: Arc::new(watch::Sender::new(peers.collect::<Result<_, _>>()?)),
+            store: Store::new(&config.data_dir),
+            copies: Copies::new(config.data_dir, config.forensic_dir),
+            service,
+            permits,
+            restore_program: None,
+            repository: None,
+            progress: Progress::default(),
+            checks_command: false,
+        })
+    }
+
+    /// The member of a name, if it is known how to ask it.
+    fn client(&self, name: &str) -> Option<Client> {
+        if name == self.member {
+            Some(self.own.clone())
+        } else {
+            self.peers.borrow().get(name).cloned()
+        }
+    }
+
+    /// Returns the other members by name.
+    fn peers(&self) -> BTreeMap<String, Client> {
+        self.peers.borrow().clone()
+    }
+
+    /// Asks these members at once for a sign of life. An error or an accepted connection is one.
+    async fn answering<'a>(
+        &self,
+        names: impl IntoIterator<Item = &'a String>,
+        deadline: Duration,
+    ) -> BTreeMap<String, Answering> {
+        let mut found = BTreeMap::new();
+        let mut asked = JoinSet::new();
+        for name in names {
+            found.insert(name.clone(), Answering::Unknown);
+            if let Some(client) = self.client(name) {
+                let name = name.clone();
+                asked.spawn(async move { (name, client.has_leader(deadline).await) });
+            }
+        }
+        while let Some(answered) = asked.join_next().await {
+            let Ok((name, has_leader)) = answered else { continue };
+            let answering = match has_leader {
+                Ok(true) => Answering::WithLeader,
+                Err(CallFailed::Silent { contact: Contact::None, .. }) => Answering::No,
+                Err(CallFailed::Silent { contact: Contact::Untried, .. }) => Answering::Unknown,
+                Ok(false) | Err(_) => Answering::Alone,
+            };
+            found.insert(name, answering);
+        }
+        found
+    }
+
+    /// Measures this member's revision, leader and members, but not its keys.
+    async fn membership(&self, deadline: Duration) -> Result<Measured, String> {
+        let named = |failed: CallFailed| format!("{}: {failed}", self.member);
+        let status = self.own.status(deadline).await.map_err(named)?;
+        let members = match self.own.members(deadline).await {
+            Ok(members) => members,
+            // A learner lists no members, but its store does.
+            Err(_) if status.is_learner => self.stored().await?.members,
+            Err(failed) => return Err(named(failed)),
+        };
+        let header = status.header.unwrap_or_default();
+        let (id, revision) = (header.member_id, header.revision);
+        Ok(Measured {
+            id,
+            leader: status.leader,
+            term: status.raft_term,
+            revision,
+            members,
+            held: None,
+        })
+    }
+
+    /// Measures the same and its keys at revision `at`, or at the newest one.
+    async fn measured(&self, at: Option<i64>, deadline: Duration) -> Result<Measured, String> {
+        let measured = self.membership(deadline).await?;
+        let held = Held::at(&self.own, at.unwrap_or(measured.revision), deadline).await;
+        Ok(Measured { held, ..measured })
+    }
+}
+
+/// Whether a member answers.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Answering {
+    /// It does, and knows a leader.
+    WithLeader,
+    /// It accepts connections, and is not known to have a leader.
+    Alone,
+    /// It accepts no connection.
+    No,
+    /// It cannot be asked from here.
+    Unknown,
+}
+
+#[async_trait]
+impl Adapter for EtcdAdapter {
+    fn note_address(&self, member: &MemberId, address: &str) {
+        let like = self.client(member.as_str()).unwrap_or_else(|| self.own.clone()).server;
+        let scheme = if like.is_secure() { "https" } else { "http" };
+        if let Ok(client) = Client::new(&format!("{scheme}://{address}"), like.access()) {
+            self.peers.send_modify(|peers| drop(peers.insert(member.to_string(), client)));
+        }
+    }
+
+    fn describe(&self) -> Description {
+        Description {
+            system: "etcd".into(),
+            kinds: Act::KINDS.to_vec(),
+            judges: Act::KINDS.to_vec(),
+            gaps: vec![
+                "after a compaction, keys are compared by count and by samples, not by hash".into(),
+                "a damaged write-ahead log is not found before the survivor is stopped".into(),
+            ],
+        }
+    }
+
+    fn parameters(&self) -> Parameters {
+        PARAMETERS
+    }
+
+    /// Unlike a probe, it does not hash the keys.
+    async fn signals(&self, _action: &Action, deadline: Duration) -> Observation {
+        let found = self.membership(deadline).await.ok();
+        let has_leader = |it: &Measured| if it.leader == 0 { "no" } else { "yes" }.to_owned();
+        let values = [
+            ("has-leader", found.as_ref().map(has_leader)),
+            ("term", found.as_ref().map(|it| it.term.to_string())),
+            ("revision", found.as_ref().map(|it| it.revision.to_string())),
+            ("member-count", found.as_ref().map(|it| it.members.len().to_string())),
+        ];
+        let measure = |(name, value): (&str, Option<String>)| {
+            (name.to_owned(), value.map_or(Measure::Unreachable, Measure::Value))
+        };
+        Observation { signals: values.map(measure).into() }
+    }
+
+    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
+        Observation::of(&match self.measured(None, deadline).await {
+            Ok(measured) => measured.witness(),
+            Err(_) => Witness::default().with("member", Measure::Unreachable),
+        })
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        // Whatever is asked first and whatever next, all of it stays within the deadline.
+        let each = deadline / 3;
+        let (witness, preconditions) = match Act::of(action)? {
+            // The fenced may answer until their own agents have stopped them.
+            Act::Declare(declared) => {
+                let dead = declared.dead.iter().collect();
+                let examined = if declared.restores {
+                    Box::pin(self.examine_restore((&declared, action), dead, each, false)).await?
+                } else {
+                    self.examine(&declared, dead, each).await?
+                };
+                (examined.witness, examined.preflight.preconditions)
+            }
+            Act::Add { name, peer_url } => self.before_adding(&name, &peer_url, each).await?,
+            Act::Remove { name, peer_url } => {
+                self.before_removing(&name, peer_url.as_deref(), each).await?
+            }
+            Act::Lead { name } => self.before_leading(&name, each).await?,
+        };
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        let Act::Declare(declared) = Act::of(action)? else {
+            let prepared = self.prepare(action, plan, deadline).await?;
+            let position = self.position(deadline).await;
+            return Ok(Preflight { position, ..Preflight::new(prepared.preconditions) });
+        };
+        let dead = declared.dead.iter().collect();
+        let mut preflight = if declared.restores {
+            let examined = self.examine_restore((&declared, action), dead, deadline / 3, true);
+            Box::pin(examined).await?.preflight
+        } else {
+            self.examine(&declared, dead, deadline / 3).await?.preflight
+        };
+        if let (None, Some(service)) = (declared.bump, &self.service) {
+            let launch = service.launch().await.unwrap_or_default();
+            preflight.warnings.push(self.reused_revisions(&launch).await);
+        }
+        Ok(preflight)
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        let revision = match self.own.status(POSITION.min(deadline / 2)).await {
+            Ok(status) => {
+                if status.leader != 0 {
+                    self.own.try_password(POSITION.min(deadline / 3)).await;
+                }
+                status.header?.revision
+            }
+            // A start that the cluster turned away leaves a store without members. Its revision
+            // must not replace the last one of the host that was lost.
+            Err(_) => self.store.summary().await.ok().filter(|it| !it.members.is_empty())?.revision,
+        };
+        u64::try_from(revision).ok()
+    }
+
+    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let mut members = self.peers();
+        members.insert(self.member.clone(), self.own.clone());
+        let asked = members.into_iter().map(|(name, client)| async move {
+            let version = client.status(deadline).await.ok().map(|status| status.version);
+            (name, version)
+        });
+        futures::future::join_all(asked).await.into_iter().collect()
+    }
+
+    async fn voters_outside(
+        &self,
+        members: &BTreeSet<MemberId>,
+        deadline: Duration,
+    ) -> BTreeMap<MemberId, bool> {
+        self.other_voters(members, deadline).await
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let act = match Act::of(&prepared.action) {
+            Ok(act) => act,
+            Err(refused) => {
+                return Execution::new(Answer::RefusedPrecondition, refused.to_string());
+            }
+        };
+        match act {
+            Act::Declare(declared) if declared.restores => {
+                Box::pin(self.restore(&declared, prepared, order)).await
+            }
+            Act::Declare(declared) => self.declare(&declared, prepared, order).await,
+            Act::Add { name, peer_url } => self.add(&name, &peer_url, order).await,
+            Act::Remove { name, .. } => self.remove(&name, prepared, order).await,
+            Act::Lead { name } => self.lead(&name, order).await,
+        }
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let act = match Act::of(&prepared.action) {
+            Ok(act) => act,
+            Err(refused) => return inconclusive(refused.to_string()),
+        };
+        match act {
+            Act::Declare(declared) => self.verify_declaration(&declared, prepared, deadline).await,
+            Act::Add { name, peer_url } => {
+                self.verify_added(prepared, &name, &peer_url, deadline).await
+            }
+            Act::Remove { name, .. } => self.verify_removed(prepared, &name, deadline).await,
+            Act::Lead { name } => self.verify_leader(prepared, &name, deadline).await,
+        }
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        if matches!(Act::of(&prepared.action), Ok(Act::Declare(declared)) if declared.restores) {
+            self.resume_restore(prepared);
+        }
+        if let (None, Ok(Act::Add { peer_url, .. })) =
+            (prepared.why_not(), Act::of(&prepared.action))
+            && let Err(failure) = self.remove_learner(&peer_url).await
+        {
+            tracing::warn!(%failure, %peer_url, "cannot remove the learner of an interrupted add-member");
+        }
+    }
+
+    fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        Some(Arc::new(join::Joiner { etcd: self.clone(), gate: gate.clone() }))
+    }
+
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn progress(&self) -> Option<String> {
+        self.progress.now()
+    }
+
+    fn starts_alone(&self) -> bool {
+        true
+    }
+
+    async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
+        // A restore downloads a backup, whose size says nothing about its time.
+        let is_copied = matches!(Act::of(action), Ok(Act::Declare(it)) if !it.restores);
+        if is_copied { self.copies.bytes().await } else { None }
+    }
+
+    fn copies(&self, kind: Kind) -> bool {
+        kind == Kind::DeclareDead
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        match Act::of(&prepared.action) {
+            Ok(Act::Declare(declared)) if declared.restores => {
+                self.roll_back_restore(prepared).await
+            }
+            Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
+            Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => Execution::new(
+                Answer::RefusedPrecondition,
+                "this action has no rollback; propose a new decision",
+            ),
+            Err(refused) => Execution::new(Answer::RefusedPrecondition, refused.to_string()),
+        }
+    }
+
+    async fn verify_rollback(
+        &self,
+        prepared: &Prepared,
+        proposal: &ProposalId,
+        deadline: Duration,
+    ) -> Verdict {
+        match Act::of(&prepared.action) {
+            Ok(Act::Declare(declared)) if declared.restores => {
+                self.verify_restore_undone(prepared).await
+            }
+            Ok(Act::Declare(_)) => {
+                verify_put_back(self.service.as_ref(), &self.copies, proposal).await
+            }
+            Ok(_) | Err(_) => self.verify(prepared, deadline).await,
+        }
+    }
+}
+
+fn inconclusive(difference: String) -> Verdict {
+    Verdict { effect: Effect::Inconclusive, after: Witness::default(), difference }
+}

@@ -1,0 +1,238 @@
+//! Work on a survivor around its start alone: completing its log, freeing space, and bumping its revision.
+
+use std::fs;
+use std::io;
+use std::os::unix::fs::{MetadataExt as _, lchown};
+use std::path::{Path, PathBuf};
+use std::process::{Output, Stdio};
+use std::time::Duration;
+
+use rustix::fs::{CWD, RenameFlags, renameat_with};
+use tokio::process::Command;
+use tokio::time::Instant;
+
+use super::EtcdAdapter;
+use super::client::CallFailed;
+use super::intact::is_compacted;
+use super::measure::Measured;
+use super::survivor::quota;
+use super::wal;
+use crate::host::launch::Launch;
+use crate::toolkit::forensic::STAGING;
+use crate::toolkit::service::Service;
+
+const HELP: Duration = Duration::from_secs(10);
+/// The way to let members join a cluster whose log does not lead to its store. After the second start,
+/// a member sends a snapshot.
+pub(super) const SEND_SNAPSHOTS: &str =
+    "restart the cluster's members once with etcd's setting snapshot-count=1, and then without it";
+
+impl EtcdAdapter {
+    async fn wal_dir(&self) -> PathBuf {
+        let set = self.settings().await.and_then(|it| it.path("wal-dir"));
+        // A path that does not exist here may be one inside a container.
+        set.filter(|it| it.exists()).unwrap_or_else(|| self.copies.data_dir.join(wal::WAL))
+    }
+
+    /// Returns a warning if [`Self::complete_log`] would lack the permission.
+    pub(super) async fn unwritable_log(&self) -> Option<String> {
+        let folder = self.wal_dir().await;
+        let kinds = [io::ErrorKind::PermissionDenied, io::ErrorKind::ReadOnlyFilesystem];
+        let error = wal::open(&folder).err().filter(|error| kinds.contains(&error.kind()))?;
+        Some(format!(
+            "the agent cannot write the log in {} ({error}); unless it can, members may be unable \
+             to rejoin a survivor that was killed",
+            folder.display()
+        ))
+    }
+
+    /// Makes the start alone keep every entry that the store contains. Returns what is worth reporting.
+    /// A failure does not prevent the start: the survivor's own data is intact either way.
+    pub(super) async fn complete_log(&self) -> Option<String> {
+        let folder = self.wal_dir().await;
+        let raised = async {
+            let (applied, folder) = (self.store.summary().await?.applied, folder.clone());
+            let raised = tokio::task::spawn_blocking(move || wal::commit_up_to(&folder, applied));
+            raised.await.unwrap_or_else(|it| Err(it.into())).map_err(|error| error.to_string())
+        };
+        match raised.await {
+            Ok(0) => None,
+            Ok(by) => Some(format!("its log's commit index was raised by {by}")),
+            Err(why) => Some(format!(
+                "the log in {} was not compared with the store ({why}); before a rejoin, {SEND_SNAPSHOTS}",
+                folder.display()
+            )),
+        }
+    }
+
+    /// Makes a store at its quota writable. History is discarded only if defragmenting is not enough.
+    pub(super) async fn free_space(
+        &self,
+        launch: &Launch,
+        end: Instant,
+    ) -> Result<String, CallFailed> {
+        let left = || end.saturating_duration_since(Instant::now());
+        self.own.defragment(left()).await?;
+        let status = self.own.status(left()).await?;
+        let mut done = "defragmented".to_owned();
+        if status.db_size.unsigned_abs() > quota(launch) / 5 * 4 {
+            let revision = status.header.unwrap_or_default().revision;
+            match self.own.compact(revision, left()).await {
+                Err(failed) if !is_compacted(&failed) => return Err(failed),
+                Ok(()) | Err(_) => self.own.defragment(left()).await?,
+            }
+            done = format!("compacted at revision {revision}, defragmented");
+        }
+        self.own.clear_no_space(left()).await?;
+        Ok(format!("{done}, NOSPACE alarm cleared"))
+    }
+
+    /// Finds a program whose `snapshot restore` can bump revisions.
+    pub(super) async fn restorer(&self, launch: &Launch) -> Result<PathBuf, String> {
+        self.restore_tool(launch, true).await
+    }
+
+    /// Finds a program with `snapshot restore`: the configured one, the one beside etcd, or one on
+    /// the path.
+    pub(super) async fn restore_tool(
+        &self,
+        launch: &Launch,
+        bumps: bool,
+    ) -> Result<PathBuf, String> {
+        let flag = if bumps { "--bump-revision" } else { "--initial-cluster-token" };
+        let etcd = launch.etcd_program().and_then(|program| launch.find(&program));
+        let find = |name: &str| match &etcd {
+            // A tool from another directory may write a store of another version.
+            Some(etcd) => Some(etcd.with_file_name(name)),
+            None => launch.find(Path::new(name)),
+        };
+        let candidates: Vec<PathBuf> = match &self.restore_program {
+            Some(program) => vec![program.clone()],
+            None => ["etcdutl", "etcdctl"].into_iter().filter_map(find).collect(),
+        };
+        for program in candidates {
+            let help = run(restore(&program).arg("--help"), HELP).await;
+            if help.is_ok_and(|it| String::from_utf8_lossy(&it.stdout).contains(flag)) {
+                return Ok(program);
+            }
+        }
+        if !bumps {
+            return Err(
+                "neither etcdutl nor etcdctl is installed beside etcd; install one, or name \
+                        it in [adapter.etcd] restore_program"
+                    .to_owned(),
+            );
+        }
+        Err("no etcdutl or etcdctl with `snapshot restore --bump-revision` is installed beside etcd; \
+             name one in [adapter.etcd] restore_program, or leave bump-revision out and restart \
+             etcd's clients"
+            .to_owned())
+    }
+
+    /// Describes what reused revisions do to clients, and the remedy that this installation offers.
+    pub(super) async fn reused_revisions(&self, launch: &Launch) -> String {
+        Self::revision_warning(self.restorer(launch).await.is_ok())
+    }
+
+    /// The parameter of a declaration that adds a number to the survivor's revision.
+    pub const BUMP_PARAM: &'static str = super::act::BUMP;
+    /// The largest value of [`Self::BUMP_PARAM`].
+    pub const BUMP_MAX: u64 = super::act::BUMP_MAX.unsigned_abs();
+
+    /// Returns the warning for a declaration that does not bump the revision.
+    #[must_use]
+    pub fn revision_warning(can_bump: bool) -> String {
+        let remedy = if can_bump {
+            "add --param bump-revision=1000000000, or restart them afterwards"
+        } else {
+            "restart them afterwards (the installed etcd cannot bump revisions)"
+        };
+        format!(
+            "clients that cache revisions, such as Kubernetes, may miss changes after the \
+             recovery; {remedy}"
+        )
+    }
+
+    /// Replaces the store of the stopped member by a restored one with a higher revision.
+    ///
+    /// The exchange is atomic: after a failure or a crash the member has one of the two stores.
+    pub(super) async fn bump(
+        &self,
+        service: &Service,
+        alone: &Measured,
+        by: i64,
+        end: Instant,
+    ) -> Result<(), String> {
+        let program = self.restorer(&service.launch().await?).await?;
+        let own = alone.voters().next().ok_or("it lists no voter")?;
+        let staged = self.copies.data_dir.join(format!("{STAGING}bump"));
+        let remove = || match fs::remove_dir_all(&staged) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => {
+                Err(format!("cannot remove {}: {error}", staged.display()))
+            }
+            Ok(()) | Err(_) => Ok(()),
+        };
+        remove()?;
+        let cluster: Vec<String> =
+            own.peer_urls.iter().map(|url| format!("{}={url}", own.name)).collect();
+        let mut command = restore(&program);
+        command.arg(&self.store.path).arg("--data-dir").arg(&staged).args([
+            "--skip-hash-check".to_owned(),
+            "--mark-compacted".to_owned(),
+            format!("--bump-revision={by}"),
+            format!("--name={}", own.name),
+            format!("--initial-cluster={}", cluster.join(",")),
+            format!("--initial-advertise-peer-urls={}", own.peer_urls.join(",")),
+            // A cluster id of its own, so that the old members cannot talk to it.
+            format!("--initial-cluster-token=bumped-{:x}-{}", own.id, alone.revision),
+        ]);
+        let restored = run(&mut command, end.saturating_duration_since(Instant::now())).await;
+        let exchanged = restored.and_then(|_| {
+            let (old, new) = (self.copies.data_dir.join("member"), staged.join("member"));
+            exchange(&old, &new)
+                .map_err(|error| format!("cannot replace {}: {error}", old.display()))
+        });
+        if let Err(why) = remove() {
+            tracing::warn!(why, "delete it by hand");
+        }
+        exchanged
+    }
+}
+
+pub(super) fn restore(program: &Path) -> Command {
+    let mut command = Command::new(program);
+    command.args(["snapshot", "restore"]).env_clear().env("ETCDCTL_API", "3");
+    command.stdin(Stdio::null()).kill_on_drop(true);
+    command
+}
+
+pub(super) async fn run(command: &mut Command, within: Duration) -> Result<Output, String> {
+    let output = tokio::time::timeout(within, command.output()).await;
+    let output = output.map_err(|_| format!("the restore did not end within {within:?}"))?;
+    let output = output.map_err(|error| format!("cannot start the restore: {error}"))?;
+    if output.status.success() {
+        return Ok(output);
+    }
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let last = errors.lines().last().unwrap_or_default();
+    Err(format!("the restore ended with {}; its last line: {last}", output.status))
+}
+
+/// Exchanges two directories, after giving `new` the owner of `old` and syncing it.
+fn exchange(old: &Path, new: &Path) -> io::Result<()> {
+    let owner = fs::metadata(old)?;
+    let mut open = vec![new.to_owned()];
+    while let Some(path) = open.pop() {
+        if fs::metadata(&path)?.uid() != owner.uid() {
+            lchown(&path, Some(owner.uid()), Some(owner.gid()))?;
+        }
+        fs::File::open(&path)?.sync_all()?;
+        if path.is_dir() {
+            for entry in fs::read_dir(&path)? {
+                open.push(entry?.path());
+            }
+        }
+    }
+    renameat_with(CWD, old, CWD, new, RenameFlags::EXCHANGE)?;
+    quorate_proto::file::sync_directory(old.parent().unwrap_or(old))
+}

@@ -1,0 +1,325 @@
+//! `declare-dead` by `restore`: the survivor starts as a single-node cluster on a backup, once.
+//!
+//! ```text
+//! every precondition holds ─► fetch the backup, compare it with the witness ─► `snapshot restore`
+//!     ─► stop ─► the others are still silent ─► exchange the data ─► one permission offered
+//!     ─► start through the gate ─► it is the only voter, holds the backup's keys and takes a write
+//! ```
+//!
+//! The declaration is an ordinary one, so its tombstones and its one permission are too. Restored
+//! data would serve alone without any flag, so it is taken out again unless the gate took the
+//! permission. The new cluster has an id of its own, which no old member accepts.
+
+use std::time::Duration;
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use tokio::time::Instant;
+
+use super::EtcdAdapter;
+use super::act::Declared;
+use super::measure;
+use super::repair::{restore, run};
+use super::snapshot::{AUTH, voters};
+use super::survivor::{Examined, no_leader, roster};
+use crate::action::{
+    Action, Execution, Held, Measure, Order, Precondition, Preflight, PrepareRefused, Prepared,
+    Verdict, Witness,
+};
+use crate::host::launch::{EtcdSettings, Launch};
+use crate::remediations::data;
+use crate::remediations::data::{
+    Backup, BackupError, Directory, Repository, Swap, remove_tree, with_work_folder,
+};
+use crate::toolkit::service::Service;
+
+/// The time limit of one call.
+const ASK: Duration = Duration::from_secs(1);
+/// The time that a member without a quorum gets to shut down.
+const STOP_GRACE: Duration = Duration::from_secs(2);
+/// The space of the write-ahead log that etcd allocates.
+const LOG_BYTES: u64 = 128 << 20;
+/// The folder, in the work folder, into which the backup is unpacked.
+const FETCHED: &str = "fetched";
+
+/// The name and the peer URLs under which the survivor starts.
+struct Seat {
+    name: String,
+    peer_urls: String,
+}
+
+fn no_witness(why: impl ToString) -> PrepareRefused {
+    PrepareRefused::NoWitness { why: why.to_string() }
+}
+
+impl EtcdAdapter {
+    fn directory(&self) -> Directory {
+        Directory::new(&self.copies.data_dir)
+    }
+
+    async fn backup(&self, action: &Action) -> Result<(&Repository, Backup), PrepareRefused> {
+        let refused = |why: String| PrepareRefused::ParamRefused {
+            kind: action.kind,
+            key: "backup".to_owned(),
+            why,
+        };
+        let repository = self.repository.as_ref().ok_or_else(|| {
+            refused("this agent has no backups; set [adapter.data] store and restart it".to_owned())
+        })?;
+        match repository.find(&data::required_backup(action)?).await {
+            Ok(backup) => Ok((repository, backup)),
+            Err(BackupError::Failed(why)) => Err(no_witness(why)),
+            Err(why) => Err(refused(why.to_string())),
+        }
+    }
+
+    /// Takes the witness, which describes the backup, and checks every precondition. The members in
+    /// `silent` must not answer. Only a preflight, which `is_thorough`, reads the archive.
+    pub(super) async fn examine_restore(
+        &self,
+        (declared, action): (&Declared, &Action),
+        silent: Vec<&String>,
+        each: Duration,
+        is_thorough: bool,
+    ) -> Result<Examined, PrepareRefused> {
+        let (conditions, own) = tokio::join!(self.silent(silent, each), Box::pin(self.own(each)));
+        let mut preflight = Preflight::new(conditions);
+        preflight.preconditions.push(no_leader(&own));
+        if declared.survivor != self.member {
+            return Ok(Examined { witness: Witness::default(), preflight });
+        }
+        let (repository, backup) = self.backup(action).await?;
+        let facts = &backup.manifest.facts;
+        let value = |text: &dyn ToString| Measure::Value(text.to_string());
+        let witness: Witness = facts.iter().map(|(key, it)| (key.clone(), value(it))).collect();
+        let witness = with_work_folder(witness).with("backup", value(&backup.digest));
+        measure::Held::of_witness(&witness)
+            .ok_or_else(|| no_witness("it is not a backup of etcd; choose another one"))?;
+        let thorough = is_thorough.then_some(&mut preflight);
+        let conditions = repository.conditions(&backup, action, thorough).await;
+        preflight.preconditions.extend(conditions);
+        (preflight.position, preflight.replaces_data) = (backup.manifest.position, true);
+        let bytes = backup.manifest.data_bytes.saturating_mul(2).saturating_add(LOG_BYTES);
+        let room = self.directory().room(bytes, &mut preflight);
+        preflight.estimate = Some(data::estimate(bytes));
+        let service = self.service.as_ref().ok_or_else(|| {
+            no_witness("this agent cannot start etcd; configure [member_process] or a unit")
+        })?;
+        let launch = service.launch().await.unwrap_or_default();
+        let mut backed_up = voters(facts);
+        self.name(&mut backed_up).await;
+        let program = self.restore_tool(&launch, declared.bump.is_some()).await;
+        let seat = self.seat(&launch, &backup).map(|it| format!("{} at {}", it.name, it.peer_urls));
+        let access = self.own.server.access();
+        let can_log_in = access.has_auth() || self.own.server.is_secure();
+        let verifiable = if facts.contains_key(AUTH) && !can_log_in {
+            Err("the backup has authentication turned on; set [adapter.etcd] auth".to_owned())
+        } else {
+            self.verifiable(&own, each, &mut preflight.warnings).await
+        };
+        preflight.preconditions.extend([
+            room,
+            Precondition::of("roster", roster(declared, &backed_up)),
+            Precondition::of("startable", self.startable(service, &own).await),
+            Precondition::of("verifiable", verifiable),
+            Precondition::of("restore-program", program.map(|it| it.display().to_string())),
+            Precondition::of("seat", seat),
+        ]);
+        Ok(Examined { witness, preflight })
+    }
+
+    /// Finds the survivor's name and peer URLs in its start settings, or else in the backup.
+    fn seat(&self, launch: &Launch, backup: &Backup) -> Result<Seat, String> {
+        let settings = EtcdSettings::read(launch).ok();
+        let setting = |name: &str| settings.as_ref().and_then(|it| it.get(name));
+        let wal_dir = settings.as_ref().and_then(|it| it.path("wal-dir"));
+        if wal_dir.is_some_and(|it| it != self.copies.data_dir.join("member/wal")) {
+            return Err(
+                "a restore puts the write-ahead log into the data directory; remove wal-dir \
+                        from etcd's start settings, and restart the agent"
+                    .to_owned(),
+            );
+        }
+        let name = setting("name").unwrap_or_else(|| self.member.clone());
+        let backed_up = voters(&backup.manifest.facts).into_iter().find(|it| it.name == name);
+        let peer_urls = setting("initial-advertise-peer-urls")
+            .or_else(|| backed_up.map(|voter| voter.peer_urls.join(",")))
+            .ok_or("its peer URL is unknown; set initial-advertise-peer-urls for etcd")?;
+        Ok(Seat { name, peer_urls })
+    }
+
+    /// Executes the declaration.
+    pub(super) async fn restore(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        order: &Order,
+    ) -> Execution {
+        let swap = self.directory().swap_of(&prepared.witness);
+        let (Some(swap), Some(service)) = (swap, &self.service) else {
+            let why =
+                format!("{} survives, this agent is beside {}", declared.survivor, self.member);
+            return Execution::new(Answer::RefusedPrecondition, why);
+        };
+        let end = Instant::now() + order.copy + order.deadline / 4;
+        let staged = tokio::select! {
+            () = order.stop.cancelled() => Err("abandoned".to_owned()),
+            () = tokio::time::sleep_until(end) => Err(
+                "the backup was not ready within the decision's window; propose it again with \
+                 --param work-ms=MILLISECONDS".to_owned()
+            ),
+            staged = Box::pin(self.stage(declared, prepared, service, &swap, end)) => staged,
+        };
+        let execution = match staged {
+            Ok(()) => Box::pin(self.start_restored(declared, service, &swap, order)).await,
+            Err(why) => {
+                swap.discard();
+                Execution::new(Answer::RefusedPrecondition, format!("{why}; nothing was changed"))
+            }
+        };
+        self.progress.clear();
+        execution
+    }
+
+    /// Checks the preconditions again and builds the new data directory. The member is not touched.
+    async fn stage(
+        &self,
+        declared: &Declared,
+        prepared: &Prepared,
+        service: &Service,
+        swap: &Swap,
+        end: Instant,
+    ) -> Result<(), String> {
+        let (action, ended) = (&prepared.action, declared.ended().collect());
+        let examined = self.examine_restore((declared, action), ended, ASK, false).await;
+        let conditions = examined.map_err(|why| why.to_string())?.preflight.preconditions;
+        if let Some(unmet) = conditions.iter().find(|it| it.held != Held::Yes) {
+            return Err(format!("{}: {}", unmet.name, unmet.fact));
+        }
+        let (repository, backup) = self.backup(action).await.map_err(|why| why.to_string())?;
+        let failed = |error| format!("cannot write {}: {error}", swap.new_data().display());
+        let fetched = swap.begin(FETCHED).map_err(failed)?;
+        repository.unpack(&backup, Some(&fetched), &self.progress).await?;
+        self.progress.step("building the new data directory");
+        // The verification compares samples with this scan if the revision is bumped.
+        let snapshot = self.store.sharing_scans_with(&fetched);
+        if Some(snapshot.scan().await?.held) != measure::Held::of_witness(&prepared.witness) {
+            return Err("the backup's keys differ from its manifest; choose another".to_owned());
+        }
+        let launch = service.launch().await?;
+        let Seat { name, peer_urls } = self.seat(&launch, &backup)?;
+        let cluster: Vec<String> =
+            peer_urls.split(',').map(|url| format!("{name}={url}")).collect();
+        let mut command = restore(&self.restore_tool(&launch, declared.bump.is_some()).await?);
+        command.arg(&snapshot.path).arg("--data-dir").arg(swap.new_data()).args([
+            format!("--name={name}"),
+            format!("--initial-cluster={}", cluster.join(",")),
+            format!("--initial-advertise-peer-urls={peer_urls}"),
+            format!("--initial-cluster-token=restored-{}", prepared.witness.digest()),
+        ]);
+        if let Some(by) = declared.bump {
+            command.args(["--mark-compacted".to_owned(), format!("--bump-revision={by}")]);
+        }
+        run(&mut command, end.saturating_duration_since(Instant::now())).await?;
+        let sealing = swap.clone();
+        let sealed = tokio::task::spawn_blocking(move || remove_tree(&fetched).and(sealing.seal()));
+        sealed.await.unwrap_or_else(|stopped| Err(stopped.into())).map_err(failed)
+    }
+
+    /// Exchanges the data and starts the member with the gate's permission.
+    async fn start_restored(
+        &self,
+        declared: &Declared,
+        service: &Service,
+        swap: &Swap,
+        order: &Order,
+    ) -> Execution {
+        let end = Instant::now() + order.deadline / 2;
+        self.progress.step("starting the member on the backup");
+        if let Err(why) = service.stop_within(STOP_GRACE).await {
+            swap.discard();
+            return Execution::new(Answer::Unknown, why);
+        }
+        let silent = self.silent(declared.ended().collect(), ASK).await;
+        // Nothing is awaited from the exchange to its commit, so it cannot be left half done.
+        let offered = match silent.iter().find(|it| it.held != Held::Yes) {
+            Some(back) => Err(format!("{}: {}", back.name, back.fact)),
+            None => swap.install().map_err(|error| error.to_string()).and_then(|()| {
+                let offered = self.permits.offer(order.token, order.deadline / 2);
+                let permission = offered.map_err(|why| why.to_string())?;
+                swap.commit().map(|()| permission).map_err(|error| error.to_string())
+            }),
+        };
+        let why = match offered {
+            Err(why) => why,
+            Ok(permission) => {
+                self.own.log_out();
+                let started = tokio::select! {
+                    () = order.stop.cancelled() => Err("abandoned".to_owned()),
+                    started = self.start_and_lead(service, end) => started,
+                };
+                let kept = format!("the old data is in {}", swap.old_data().display());
+                match (permission.withdraw() && !order.stop.is_cancelled(), started) {
+                    (true, Ok(_)) => {
+                        return Execution::new(Answer::Applied, format!("started alone; {kept}"));
+                    }
+                    (true, Err(why)) => {
+                        return Execution::new(Answer::Unknown, format!("{why}; {kept}"));
+                    }
+                    (false, Ok(_)) => "its gate was not asked".to_owned(),
+                    (false, Err(why)) => why,
+                }
+            }
+        };
+        let undone = self.undo(service, swap).await;
+        let answer = if undone.is_ok() { Answer::Failed } else { Answer::Unknown };
+        let state = undone.err().unwrap_or_else(|| "it is stopped, with its old data".to_owned());
+        Execution::new(answer, format!("it did not start alone: {why}; {state}"))
+    }
+
+    /// Stops the member and puts its old data back. The restored data stays in the work folder.
+    async fn undo(&self, service: &Service, swap: &Swap) -> Result<(), String> {
+        service.stop_within(STOP_GRACE).await?;
+        let old = swap.old_data();
+        swap.undo().map_err(|error| format!("cannot put {} back: {error}", old.display()))
+    }
+
+    /// Undoes a restore that a crash has interrupted before its commit.
+    pub(super) fn resume_restore(&self, prepared: &Prepared) {
+        if let Err(error) = self.directory().recover() {
+            tracing::error!(%error, "cannot undo an interrupted restore; the gate stays closed");
+        }
+        if let Some(swap) = self.directory().swap_of(&prepared.witness) {
+            swap.discard();
+        }
+    }
+
+    /// Returns whether the restored data of this declaration is in place.
+    pub(super) fn is_restored(&self, prepared: &Prepared) -> bool {
+        self.directory().swap_of(&prepared.witness).is_some_and(|swap| swap.is_installed())
+    }
+
+    /// Rolls a harmful restore back. The member stays stopped.
+    pub(super) async fn roll_back_restore(&self, prepared: &Prepared) -> Execution {
+        let swap = self.directory().swap_of(&prepared.witness);
+        let Some((swap, service)) = swap.zip(self.service.as_ref()) else {
+            return Execution::new(Answer::RefusedPrecondition, "this agent restored nothing");
+        };
+        match self.undo(service, &swap).await {
+            Ok(()) => Execution::new(Answer::Applied, "the old data is back"),
+            Err(why) => Execution::new(Answer::Unknown, why),
+        }
+    }
+
+    /// Verifies that the member is stopped and no longer has the restored data.
+    pub(super) async fn verify_restore_undone(&self, prepared: &Prepared) -> Verdict {
+        let (effect, difference) = if self.runs().await {
+            (Effect::Harmful, "the survivor still runs")
+        } else if self.is_restored(prepared) {
+            (Effect::Ineffective, "the old data is not back")
+        } else {
+            (Effect::Effective, "stopped; the old data is back")
+        };
+        let after = Witness::default().with("member", Measure::Unreachable);
+        Verdict { effect, after, difference: difference.to_owned() }
+    }
+}

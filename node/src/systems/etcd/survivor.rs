@@ -1,0 +1,464 @@
+//! The checks before a declaration: the survivor's witness, and everything that must hold so that its
+//! start alone can be finished and verified. None of them stops or changes the member.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_proto::foreign::etcd::{AlarmType, Member};
+
+use super::act::Declared;
+use super::client::{CallFailed, Contact};
+use super::measure::Measured;
+use super::store::{Scan, Summary};
+use super::{Answering, EtcdAdapter};
+use crate::action::{Held, Measure, Precondition, Preflight, PrepareRefused, Witness};
+use crate::host::launch::{EtcdSettings, FORCE_NEW_CLUSTER, Launch};
+use crate::toolkit::forensic;
+use crate::toolkit::service::Service;
+use crate::transport::Credentials;
+
+/// etcd's default `--quota-backend-bytes`.
+const QUOTA: u64 = 2 << 30;
+/// The free space that etcd needs on its own volume to start and take writes.
+const START_BYTES: u64 = 16 << 20;
+/// Three times the interval in which etcd commits its store.
+const COMMIT: Duration = Duration::from_millis(300);
+/// The assumed speed of a forensic copy, which is written once and read twice.
+const COPY_BYTES_PER_SECOND: u64 = 50 << 20;
+/// The assumed speed of loading and hashing keys.
+const KEYS_PER_SECOND: u64 = 100_000;
+/// The assumed time to stop, start and verify a small store.
+const START: Duration = Duration::from_secs(8);
+
+/// The witness of a declaration, with its preflight.
+pub(super) struct Examined {
+    pub(super) witness: Witness,
+    pub(super) preflight: Preflight,
+}
+
+/// The survivor's answers and its store.
+pub(super) struct Own {
+    has_leader: Result<bool, CallFailed>,
+    served: Result<Measured, String>,
+    stored: Result<Summary, String>,
+}
+
+/// Estimates the duration of a forensic copy of `bytes`.
+pub(super) fn copy_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes.div_ceil(COPY_BYTES_PER_SECOND))
+}
+
+impl EtcdAdapter {
+    /// Takes the witness and checks every precondition. The members in `silent` must not answer.
+    pub(super) async fn examine(
+        &self,
+        declared: &Declared,
+        silent: Vec<&String>,
+        each: Duration,
+    ) -> Result<Examined, PrepareRefused> {
+        let (conditions, own) = tokio::join!(self.silent(silent, each), Box::pin(self.own(each)));
+        let mut preflight = Preflight::new(conditions);
+        if declared.survivor != self.member {
+            let Ok(served) = &own.served else {
+                let witness = Witness::default().with("member", Measure::Unreachable);
+                return Ok(Examined { witness, preflight });
+            };
+            preflight
+                .preconditions
+                .extend([no_leader(&own), self.longest(declared, served.revision)]);
+            return Ok(Examined { witness: served.witness(), preflight });
+        }
+        let witnessed = self.witness_survivor(&own, each).await;
+        let (measured, scan) = witnessed.map_err(|why| PrepareRefused::NoWitness { why })?;
+        preflight.position = u64::try_from(measured.revision).ok();
+        preflight
+            .preconditions
+            .extend([no_leader(&own), self.longest(declared, measured.revision)]);
+        let Some(service) = &self.service else {
+            let why = "this agent cannot start etcd; configure [member_process] or \
+                       [adapter.systemd] unit, and restart the agent";
+            preflight.preconditions.push(Precondition::of("startable", Err(why.to_owned())));
+            return Ok(Examined { witness: measured.witness(), preflight });
+        };
+        let launch = service.launch().await.unwrap_or_default();
+        let settings = EtcdSettings::read(&launch).ok();
+        let startable = self.startable(service, &own).await;
+        let verifiable = self.verifiable(&own, each, &mut preflight.warnings).await;
+        let usable = self.usable(&own, &measured);
+        let room = self.room(&mut preflight, &measured);
+        let headroom = self.headroom(declared, &own, scan.as_deref(), &launch, &mut preflight);
+        preflight.preconditions.extend([
+            Precondition::of("roster", rosters(declared, &own, &measured)),
+            Precondition::of("startable", startable),
+            Precondition::of("verifiable", verifiable),
+            Precondition::of("store", usable),
+            Precondition::of("copy-space", room),
+            Precondition::of("data-space", headroom),
+        ]);
+        let wal_dir = settings.as_ref().and_then(|settings| settings.path("wal-dir"));
+        let wal_dir = wal_dir.filter(|it| !it.starts_with(self.copies.data_dir.join("member")));
+        if let Some(wal_dir) = &wal_dir {
+            preflight.warnings.push(format!(
+                "the forensic copy does not include the write-ahead log in {}; copy it by hand if \
+                 a rollback must be able to start",
+                wal_dir.display()
+            ));
+        }
+        preflight.warnings.extend(self.unwritable_log().await.filter(|_| own.stored.is_ok()));
+        if declared.bump.is_some() {
+            let can = match wal_dir {
+                Some(_) => {
+                    Err("it cannot be done with a separate wal-dir; leave bump-revision out \
+                                and restart etcd's clients"
+                        .to_owned())
+                }
+                None => self.restorer(&launch).await.map(|it| it.display().to_string()),
+            };
+            preflight.preconditions.push(Precondition::of("bump-revision", can));
+        }
+        Ok(Examined { witness: measured.witness(), preflight })
+    }
+
+    pub(super) async fn own(&self, each: Duration) -> Own {
+        let (has_leader, served, stored) =
+            tokio::join!(self.own.has_leader(each), self.membership(each), self.stored());
+        let stored = match (&served, stored) {
+            (Ok(served), Ok(stored)) if served.revision != stored.revision => {
+                tokio::time::sleep(COMMIT).await;
+                self.stored().await
+            }
+            (_, stored) => stored,
+        };
+        Own { has_leader, served, stored }
+    }
+
+    /// Measures the survivor's keys on its disk, or through its API if the file cannot be read.
+    async fn witness_survivor(
+        &self,
+        own: &Own,
+        each: Duration,
+    ) -> Result<(Measured, Option<Arc<Scan>>), String> {
+        let scan = match (&own.served, &own.stored) {
+            // The declaration is refused, and a store that takes writes cannot be scanned.
+            (Ok(served), _) if served.leader != 0 => return Ok((served.clone(), None)),
+            (_, Ok(stored)) if own.has_leader == Ok(true) => {
+                return Ok((Measured::stored(&self.member, stored), None));
+            }
+            (_, Ok(stored)) => self.store.scan().await.map(|scan| (stored, scan)),
+            (_, Err(why)) => Err(why.clone()),
+        };
+        match (scan, &own.served) {
+            (Ok((stored, scan)), served) => {
+                let known =
+                    served.clone().unwrap_or_else(|_| Measured::stored(&self.member, stored));
+                let (revision, held) = (scan.held.revision, Some(scan.held));
+                Ok((Measured { revision, held, ..known }, Some(scan)))
+            }
+            (Err(why), _) => match self.measured(None, each).await {
+                Ok(measured) if measured.held.is_some_and(|held| held.hash.is_some()) => {
+                    Ok((measured, None))
+                }
+                Ok(_) | Err(_) => Err(format!(
+                    "{why}, and {} does not count and hash its keys; check [adapter.etcd] data_dir \
+                     and its permissions, choose another survivor, or restore a backup: `quorate data list`",
+                    self.member
+                )),
+            },
+        }
+    }
+
+    /// Checks that none of these members accepts a connection.
+    pub(super) async fn silent(&self, names: Vec<&String>, each: Duration) -> Vec<Precondition> {
+        let condition = |(name, answering): (String, Answering)| {
+            let next = "stop it, or wait until the cluster has recovered by itself";
+            let (held, fact) = match answering {
+                Answering::No => (Held::Yes, "no answer".to_owned()),
+                Answering::WithLeader => {
+                    (Held::No, format!("it answers and knows a leader; {next}"))
+                }
+                Answering::Alone => (Held::No, format!("it accepts connections; {next}")),
+                Answering::Unknown => {
+                    let why = "it cannot be asked; check [adapter.etcd] peers and tls";
+                    (Held::Unknown, why.to_owned())
+                }
+            };
+            Precondition { name: format!("silent:{name}"), held, fact }
+        };
+        self.answering(names, each).await.into_iter().map(condition).collect()
+    }
+
+    /// Compares this member's revision with the one that the proposal gives for the survivor.
+    fn longest(&self, declared: &Declared, have: i64) -> Precondition {
+        let height = declared.heights.get(&declared.survivor).copied();
+        let (holds, fact) = match (height, declared.survivor == self.member) {
+            (Some(height), true) => {
+                (have >= height, format!("revision {have}, {height} was witnessed"))
+            }
+            (Some(height), false) => {
+                (height >= have, format!("revision {have} here, {height} at the survivor"))
+            }
+            (None, true) => (true, format!("revision {have}")),
+            (None, false) => {
+                let fact = "no `param height` says what the survivor holds".to_owned();
+                return Precondition { name: "longest".to_owned(), held: Held::Unknown, fact };
+            }
+        };
+        Precondition::of("longest", if holds { Ok(fact) } else { Err(fact) })
+    }
+
+    /// Checks that this agent can stop the member, and that its gate can start it alone.
+    pub(super) async fn startable(&self, service: &Service, own: &Own) -> Result<String, String> {
+        service.remains.can_stop().await?;
+        let (running, setting) = (service.running().await?, service.command_setting());
+        let is_absent = matches!(
+            own.has_leader,
+            Err(CallFailed::Silent { contact: Contact::None | Contact::Untried, .. })
+        );
+        if running.is_none() && !is_absent {
+            return Err(format!(
+                "something accepts connections at {}, but no process of {setting} runs; stop it",
+                self.own.server
+            ));
+        }
+        let state = running.map_or("stopped".to_owned(), |pid| format!("process {pid}"));
+        if !self.checks_command {
+            return Ok(state);
+        }
+        let command = service.command().await?;
+        let exists = |launch: &Launch| match launch.program() {
+            Some(program) if launch.find(program).is_some() => Ok(()),
+            Some(program) => Err(format!("{} is not found; correct {setting}", program.display())),
+            None => Err(format!("{setting} names no program; correct it")),
+        };
+        exists(&command)?;
+        let launch = match command.behind_gate() {
+            Some(launch) => launch,
+            // A script of the operator's, which may call the gate.
+            None if command.etcd_program().is_none() => return Ok(state),
+            None => {
+                return Err(format!(
+                    "only the gate can start etcd alone; put `quorate gate --config FILE --` in \
+                     front of etcd in {setting}"
+                ));
+            }
+        };
+        exists(&launch)?;
+        launch.with_etcd_settings(&[(FORCE_NEW_CLUSTER, "true")]).map_err(|it| it.to_string())?;
+        let actual = running.and_then(Launch::of_process).and_then(|it| it.etcd_config_file());
+        if launch.etcd_config_file().is_none() && actual.is_some() {
+            return Err(format!(
+                "the running etcd reads a configuration file that the gate cannot see; pass \
+                 --config-file in {setting}"
+            ));
+        }
+        let data_dir = EtcdSettings::read(&launch).ok().and_then(|it| it.path("data-dir"));
+        let real = |path: &std::path::Path| path.canonicalize().ok();
+        // A path that does not exist here may be one inside a container.
+        match data_dir.as_deref().and_then(real) {
+            Some(used) if Some(&used) != real(&self.copies.data_dir).as_ref() => Err(format!(
+                "etcd's data-dir is {}; set [adapter.etcd] data_dir to it",
+                used.display()
+            )),
+            Some(_) | None => service.check_directory().await.map(|()| state),
+        }
+    }
+
+    /// Checks that this agent will be able to read and write once the member serves.
+    pub(super) async fn verifiable(
+        &self,
+        own: &Own,
+        each: Duration,
+        warnings: &mut Vec<String>,
+    ) -> Result<String, String> {
+        if let Err(CallFailed::Silent { why, contact: Contact::Broken | Contact::Untried }) =
+            &own.has_leader
+        {
+            return Err(format!("{}: {why}; check [adapter.etcd] url and tls", self.own.server));
+        }
+        let administrators = own.stored.as_ref().ok().and_then(|it| it.administrators.as_ref());
+        let Some(administrators) = administrators else {
+            return Ok("no login is needed".to_owned());
+        };
+        let fix = "set [adapter.etcd] auth to a user with the role root, and restart the agent";
+        let credentials = self.own.server.access().credentials().map_err(|it| it.to_string())?;
+        let is_confirmed = if let Some(Credentials::Password { user, .. }) = &credentials {
+            if !administrators.contains(user) {
+                return Err(format!("etcd has no user {user} with the role root; {fix}"));
+            }
+            if self.own.password_accepted() == Some(false) {
+                return Err(format!(
+                    "etcd rejected the password of {user}; correct its password_file"
+                ));
+            }
+            self.own.password_accepted().is_some()
+        } else if own.has_leader.is_ok() {
+            let read = self.own.get(&[b"quorate/verify/"], 0, each).await;
+            read.map_err(|failed| format!("etcd refuses a read: {failed}; {fix}"))?;
+            true
+        } else if credentials.is_none() && !self.own.server.is_secure() {
+            return Err(format!("etcd has authentication turned on; {fix}"));
+        } else {
+            false
+        };
+        if !is_confirmed {
+            let doubt = "etcd cannot check the agent's credentials without a quorum; if they are \
+                         wrong, the outcome stays inconclusive until they are corrected";
+            warnings.push(doubt.to_owned());
+        }
+        Ok("credentials are configured".to_owned())
+    }
+
+    /// Checks that the store on disk is the member's, and that a single-node cluster can serve it.
+    fn usable(&self, own: &Own, measured: &Measured) -> Result<String, String> {
+        let path = self.store.path.display();
+        let other = "choose another survivor, or restore it with `etcdutl snapshot restore`";
+        if measured.members.iter().any(|member| member.id == measured.id && member.is_learner) {
+            return Err(format!(
+                "{} is a learner, which etcd cannot start alone; {other}",
+                self.member
+            ));
+        }
+        match (&own.stored, &own.served) {
+            (Ok(stored), _) if stored.alarms.contains(&AlarmType::Corrupt) => {
+                Err(format!("{path} has the CORRUPT alarm, so etcd would serve nothing; {other}"))
+            }
+            (Ok(stored), Ok(served))
+                if served.leader == 0 && served.revision != stored.revision =>
+            {
+                Err(format!(
+                    "{path} holds revision {}, but etcd serves {}; check [adapter.etcd] data_dir",
+                    stored.revision, served.revision
+                ))
+            }
+            (Err(why), _) if self.checks_command && !self.store.path.is_file() => {
+                Err(format!("{why}; check [adapter.etcd] data_dir"))
+            }
+            (Ok(_) | Err(_), _) => Ok(path.to_string()),
+        }
+    }
+
+    /// Checks that a forensic copy can be made, and estimates the duration of the action.
+    fn room(&self, preflight: &mut Preflight, measured: &Measured) -> Result<String, String> {
+        let next = "free space there or change [adapter.etcd] forensic_dir";
+        let (needed, free) = self.copies.space().map_err(|failure| {
+            format!("{failure}; the agent's user must read data_dir and write forensic_dir")
+        })?;
+        let keys = measured.held.map_or(0, |held| held.keys.unsigned_abs());
+        let load = Duration::from_secs(keys / KEYS_PER_SECOND);
+        preflight.estimate = Some(START + copy_time(needed) + load);
+        (preflight.needed_bytes, preflight.free_bytes) = (Some(needed), Some(free));
+        let into = self.copies.forensic_dir.display();
+        let fact = format!("the forensic copy needs {needed} bytes, {into} has {free} free");
+        if free >= needed { Ok(fact) } else { Err(format!("{fact}; {next}")) }
+    }
+
+    /// Checks that the member will take writes: its keys fit into its quota, and its volume has room.
+    fn headroom(
+        &self,
+        declared: &Declared,
+        own: &Own,
+        scan: Option<&Scan>,
+        launch: &Launch,
+        preflight: &mut Preflight,
+    ) -> Result<String, String> {
+        let (quota, live) = (quota(launch), scan.map_or(0, |scan| scan.live_bytes));
+        let size = own.stored.as_ref().map_or(0, |stored| stored.size);
+        let has_alarm = own.stored.as_ref().is_ok_and(|it| it.alarms.contains(&AlarmType::Nospace));
+        if has_alarm && live >= quota {
+            return Err(format!(
+                "the keys take about {live} bytes and etcd's quota is {quota}, so it would refuse \
+                 writes; raise quota-backend-bytes in etcd's start settings, and restart the agent"
+            ));
+        }
+        let mut needed = START_BYTES;
+        if has_alarm || size >= quota {
+            needed += size;
+            let consequence = "the store has reached its quota: if it refuses writes it is \
+                defragmented, its NOSPACE alarm cleared and, if needed, its history compacted; the \
+                forensic copy keeps the history";
+            preflight.warnings.push(consequence.to_owned());
+        } else if declared.bump.is_some() {
+            // The restored store and its write-ahead log.
+            needed += size + (128 << 20);
+        }
+        let data_dir = &self.copies.data_dir;
+        let free = forensic::free_bytes(data_dir).map_err(|failure| failure.to_string())?;
+        if forensic::share_a_volume(data_dir, &self.copies.forensic_dir) {
+            needed += preflight.needed_bytes.unwrap_or(0).saturating_sub(forensic::SPARE_BYTES);
+        }
+        let fact = format!("{} needs {needed} free bytes and has {free}", data_dir.display());
+        if free >= needed {
+            Ok(fact)
+        } else {
+            Err(format!("{fact}; free space or grow the volume"))
+        }
+    }
+}
+
+/// Returns the member's `quota-backend-bytes`. A negative value turns the quota off.
+pub(super) fn quota(launch: &Launch) -> u64 {
+    let setting = EtcdSettings::read(launch).ok().and_then(|it| it.get("quota-backend-bytes"));
+    match setting.and_then(|text| text.parse::<i64>().ok()) {
+        None | Some(0) => QUOTA,
+        Some(bytes) => u64::try_from(bytes).unwrap_or(u64::MAX),
+    }
+}
+
+/// Checks the member list of the witness. A member with a leader is only rehearsing, and may be stopped
+/// by the time of a declaration, so the list on its disk must pass as well.
+fn rosters(declared: &Declared, own: &Own, measured: &Measured) -> Result<String, String> {
+    let fact = roster(declared, &measured.members)?;
+    match &own.stored {
+        Ok(stored) if measured.leader != 0 => roster(declared, &stored.members).and(Ok(fact)),
+        Ok(_) | Err(_) => Ok(fact),
+    }
+}
+
+/// Checks that the voters which the declaration omits cannot form a quorum. No operator attests that they are stopped,
+/// and no gate keeps them from starting.
+pub(super) fn roster(declared: &Declared, members: &[Member]) -> Result<String, String> {
+    let listed: Vec<&String> = declared.ended().chain([&declared.survivor]).collect();
+    let voters = || members.iter().filter(|member| !member.is_learner);
+    let names: Vec<&String> = voters().map(|voter| &voter.name).collect();
+    let others: Vec<&Member> = voters().filter(|voter| !listed.contains(&&voter.name)).collect();
+    // Where etcd's names are not the charter's, only the numbers can be compared.
+    let missing = if names.contains(&&declared.survivor) {
+        others.len()
+    } else {
+        names.len().saturating_sub(listed.len())
+    };
+    let fact = format!("the declaration leaves out {missing} of etcd's {} voters", names.len());
+    if missing <= names.len() / 2 {
+        return Ok(fact);
+    }
+    let shown =
+        |it: &&Member| if it.name.is_empty() { it.peer_urls.join(",") } else { it.name.clone() };
+    let unnamed = if others.iter().any(|voter| voter.name.is_empty()) {
+        "if a URL is that of a member in the charter, add NAME=URL to initial-cluster in etcd's \
+         start settings and restart the agent; otherwise "
+    } else {
+        ""
+    };
+    let others: Vec<String> = others.iter().map(shown).collect();
+    Err(format!(
+        "{fact}, enough for a second cluster: {others:?}; {unnamed}stop them, add them to the \
+         charter (`quorate charter amend`) and to [adapter.etcd] peers, and list them as dead"
+    ))
+}
+
+/// Checks that this member knows no leader. One that is stopped, or waits for a quorum, knows none.
+pub(super) fn no_leader(own: &Own) -> Precondition {
+    let result = match (&own.has_leader, &own.served) {
+        (_, Ok(served)) => {
+            let fact = format!("leader {:x}, {} members", served.leader, served.members.len());
+            if served.leader == 0 { Ok(fact) } else { Err(format!("{fact}: it has a quorum")) }
+        }
+        (Ok(true), _) => Err("it knows a leader, so it has a quorum".to_owned()),
+        (Ok(false), _) => Ok("it knows no leader".to_owned()),
+        (Err(failed @ CallFailed::Answered { .. }), _) => {
+            Err(format!("its status cannot be read: {failed}; stop it"))
+        }
+        (Err(CallFailed::Silent { .. }), _) => Ok("it serves no clients".to_owned()),
+    };
+    Precondition::of("no-leader", result)
+}

@@ -1,0 +1,180 @@
+//! The table `[adapter.inferadb-ledger]`, read and checked at load.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::Deserialize;
+
+use super::LedgerAdapter;
+use super::client::Client;
+use super::cluster::{Node, Vault};
+use super::declare::{Declare, Sample};
+use super::recover::Copier;
+use crate::action::Adapter;
+use crate::host::Supervisor;
+use crate::host::program::Program;
+use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
+use crate::toolkit::copies::Copies;
+use crate::toolkit::remains::Remains;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::transport::Server;
+
+/// A graceful stop took 15 to 21 s where it was measured.
+const STOP_GRACE_MS_MIN: u64 = 30_000;
+
+/// One node: an entry of `nodes`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct NodeConfig {
+    /// Its member id.
+    member: String,
+    /// `http(s)://host:port` of its gRPC.
+    url: String,
+    /// The `host:port` at which the other nodes reach it, if it is not that of `url`.
+    address: Option<String>,
+}
+
+/// The ledger: the table `[adapter.inferadb-ledger]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct LedgerConfig {
+    /// Every node, those that are to join too.
+    nodes: Vec<NodeConfig>,
+    /// The user that version B wants to be told.
+    #[serde(default)]
+    caller: u64,
+    /// A program that copies this node's data directory aside and answers `{"digest", "path"}` of the
+    /// copy. Without it nothing is recovered: the call clears what it recovers.
+    forensic_copy: Option<Vec<String>>,
+    /// The settings for declarations. Without them none is executed.
+    declare: Option<DeclareConfig>,
+    /// Milliseconds until a change shows on every node.
+    #[serde(default = "verify_ms")]
+    verify_ms: u64,
+}
+
+fn verify_ms() -> u64 {
+    30_000
+}
+
+/// The table `[adapter.inferadb-ledger.declare]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct DeclareConfig {
+    /// The member's `--data`.
+    data_dir: PathBuf,
+    /// The directory for forensic copies. It must be outside the data directory, and have room for all of it.
+    forensic_dir: PathBuf,
+    /// The vault that takes the test write.
+    scratch: VaultConfig,
+    /// Keys whose values must be the same afterwards.
+    #[serde(default)]
+    samples: Vec<SampleConfig>,
+    /// Whether `CheckIntegrity` replays everything, or only computes a root.
+    #[serde(default)]
+    full_check: bool,
+    /// The operator's own procedure, for method `exec`.
+    procedure: Option<Vec<String>>,
+    /// Whether `recover-vault` is executed without `forensic_copy`, after a copy to `forensic_dir`.
+    #[serde(default)]
+    recovers_vaults: bool,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct VaultConfig {
+    organization: u64,
+    vault: u64,
+}
+
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SampleConfig {
+    organization: u64,
+    vault: u64,
+    key: String,
+}
+
+fn declare(
+    site: &Site<'_>,
+    table: &Table,
+    config: DeclareConfig,
+) -> Result<Declare, AdapterConfigError> {
+    let (data_dir, forensic_dir) = (site.path(&config.data_dir), site.path(&config.forensic_dir));
+    if forensic_dir.starts_with(&data_dir) {
+        let value = forensic_dir.display().to_string();
+        return Err(table.refuse("declare.forensic_dir", value, "it is inside data_dir"));
+    }
+    let Some(process) = site.process else {
+        let value = data_dir.display().to_string();
+        return Err(table.refuse(
+            "declare",
+            value,
+            "there is no [member_process] to stop and start",
+        ));
+    };
+    if process.stop_grace_ms < STOP_GRACE_MS_MIN {
+        let why = format!(
+            "the member's graceful stop may take 21 s: [member_process] stop_grace_ms must be \
+                 at least {STOP_GRACE_MS_MIN}"
+        );
+        return Err(table.refuse("declare", process.stop_grace_ms.to_string(), why));
+    }
+    let vault = |organization, slug| Vault { organization, slug };
+    let sample =
+        |one: SampleConfig| Sample { vault: vault(one.organization, one.vault), key: one.key };
+    let procedure = config.procedure.map(|command| {
+        ExecAdapter::new(ExecConfig {
+            command,
+            kinds: Vec::new(),
+            finds: Vec::new(),
+            directory: None,
+        })
+        .map_err(|refused| table.refuse("declare.procedure", &refused.word, "no such kind"))
+    });
+    let member = format!("{}/{}", site.cluster, site.member);
+    Ok(Declare {
+        copies: Copies::new(data_dir, forensic_dir),
+        scratch: vault(config.scratch.organization, config.scratch.vault),
+        samples: config.samples.into_iter().map(sample).collect(),
+        full_check: config.full_check,
+        procedure: procedure.transpose()?,
+        supervisor: Supervisor::new(process.clone(), &member),
+        remains: Remains::of(site, None),
+        permits: site.permit_offers(),
+        place: site.gate.clone(),
+    })
+}
+
+/// The adapter of a table.
+pub(crate) fn build(
+    site: &Site<'_>,
+    mut table: Table,
+) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
+    let access = table.take_access(site)?;
+    let config: LedgerConfig = table.clone().read()?;
+    let node = |node: NodeConfig| {
+        let server = Server::new(&node.url, &access)
+            .map_err(|why| table.refuse("nodes.url", &node.url, why))?;
+        let address = node.address.unwrap_or_else(|| server.authority().to_owned());
+        Ok(Node { member: node.member, address, client: Client(server) })
+    };
+    let copies_itself = config.declare.as_ref().is_some_and(|declare| declare.recovers_vaults);
+    let declare = config.declare.map(|config| declare(site, &table, config)).transpose()?;
+    let nodes = config.nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
+    let uses_tls = nodes.iter().any(|node| node.client.0.is_secure());
+    access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
+    let directory = declare.as_ref().map(|declare| declare.copies.data_dir.clone());
+    let program = config.forensic_copy.map(|command| Program { command, directory: None });
+    let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
+    Ok(Arc::new(LedgerAdapter {
+        directory: directory.or_else(|| site.gate.directory.clone()),
+        member: site.member.to_string(),
+        nodes,
+        caller: config.caller,
+        declare: declare.map(Arc::new),
+        forensic: program.map(Copier::Program).or(own.map(Copier::Agent)),
+        verify: Duration::from_millis(config.verify_ms),
+    }))
+}

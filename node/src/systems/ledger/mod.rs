@@ -1,0 +1,439 @@
+//! `inferadb-ledger`: membership and vault recovery of a ledger, verified by measurement.
+//!
+//! | kind | target, parameters | call |
+//! |--|--|--|
+//! | `remove-member` | `member:<id>`, `node-id`, `alive yes` for one that answers | `LeaveCluster` at the leader |
+//! | `add-member` | `member:<id>`, `node-id`, `address` | `JoinCluster` at the leader |
+//! | `recover-vault` | `member:<own>`, `organization`, `vault` | `RecoverVault` at that node |
+//! | `declare-dead` | see [`declare`] | start a seat; `LeaveCluster` of the dead |
+//! | `readmit` | `method join` | `LeaveCluster` of the old id, start, `JoinCluster` |
+//!
+//! `LeaveCluster` says success for ids that were never members, `RecoverVault` for a cluster of
+//! which one node was rebuilt, and health says HEALTHY with nothing in it. So the witness holds the
+//! members, heights and state roots of *all* nodes, and losing a vault is harmful.
+
+mod client;
+mod cluster;
+mod config;
+mod declare;
+mod judge;
+mod parameters;
+mod preflight;
+mod recover;
+mod replica;
+mod restart;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::id::ProposalId;
+use quorate_attest::remediation::Kind;
+use tokio::time::Instant;
+
+use self::cluster::{Cluster, Node, Vault, ask};
+pub(crate) use self::config::build;
+use self::declare::Declare;
+use self::judge::{diverged, done, floor, lost, stopped_first};
+pub(crate) use self::parameters::PARAMETERS;
+use self::recover::{Copier, differs};
+use self::replica::{COMPARED_MAX, Comparison};
+use crate::action::{
+    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Plan,
+    Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+};
+use crate::host::GateConfig;
+
+const POLL: Duration = Duration::from_millis(200);
+
+#[derive(Debug, Clone)]
+struct LedgerAdapter {
+    member: String,
+    nodes: Vec<Node>,
+    caller: u64,
+    forensic: Option<Copier>,
+    declare: Option<Arc<Declare>>,
+    /// The own member's data directory, if the configuration names it.
+    directory: Option<PathBuf>,
+    verify: Duration,
+}
+
+/// The requested action, with its parameters parsed.
+#[derive(Debug, Clone)]
+enum Wanted {
+    Remove { id: u64, alive: bool },
+    Add { id: u64, address: String },
+    Recover { vault: Vault },
+}
+
+fn condition(name: &str, held: bool, fact: String) -> Precondition {
+    Precondition { name: name.into(), held: if held { Held::Yes } else { Held::No }, fact }
+}
+
+fn wanted(action: &Action) -> Result<Wanted, PrepareRefused> {
+    let refused = |key: &str, why: &str| PrepareRefused::ParamRefused {
+        kind: action.kind,
+        key: key.into(),
+        why: why.into(),
+    };
+    let text = |key: &str| action.param(key).ok_or_else(|| refused(key, "it is missing"));
+    let number = |key: &str| text(key)?.parse().map_err(|_| refused(key, "it is not a number"));
+    if action.kind == Kind::RemoveMember {
+        return Ok(Wanted::Remove {
+            id: number("node-id")?,
+            alive: action.param("alive") == Some("yes"),
+        });
+    }
+    if action.kind == Kind::AddMember {
+        return Ok(Wanted::Add { id: number("node-id")?, address: text("address")?.to_owned() });
+    }
+    if action.kind == Kind::RecoverVault {
+        let vault = Vault { organization: number("organization")?, slug: number("vault")? };
+        return Ok(Wanted::Recover { vault });
+    }
+    Err(PrepareRefused::KindUnknown { kind: action.kind })
+}
+
+/// Returns the member of `member:<id>`. As in the rules, no other spelling names a member.
+fn member(action: &Action) -> &str {
+    action.target.as_str().strip_prefix("member:").unwrap_or("")
+}
+
+impl LedgerAdapter {
+    async fn ask(&self, deadline: Duration) -> Cluster<'_> {
+        ask(&self.nodes, self.caller, deadline.min(Duration::from_secs(4))).await
+    }
+
+    fn conditions(&self, action: &Action, wanted: &Wanted, now: &Cluster<'_>) -> Vec<Precondition> {
+        let leader = now.leader();
+        let members = leader.map(|(_, says)| says.members.clone()).unwrap_or_default();
+        let known = now.leader_known();
+        let target = now.of(member(action));
+        match wanted {
+            Wanted::Remove { id, alive } => vec![
+                known,
+                condition("is-member", members.contains_key(id), format!("members {members:?}")),
+                floor(&members, Some(*id), now),
+                condition(
+                    "target-silent",
+                    target.is_none() || *alive,
+                    format!("answers: {}", target.is_some()),
+                ),
+                // The name and the number that were voted on must mean one node.
+                condition(
+                    "target-is-id",
+                    target.is_none_or(|(_, says)| says.id == *id),
+                    format!("{:?} is {id}", target.map(|(_, says)| says.id)),
+                ),
+                stopped_first(&members, *id, now),
+            ],
+            Wanted::Add { id, .. } => vec![
+                known,
+                condition(
+                    "is-no-member",
+                    !members.contains_key(id),
+                    format!("members {members:?}"),
+                ),
+                floor(&members, None, now),
+                condition(
+                    "node-waits",
+                    target.is_some_and(|(_, says)| says.id == *id),
+                    format!("{:?} answers as {id}", target.map(|(_, says)| says.id)),
+                ),
+            ],
+            Wanted::Recover { vault } => {
+                let agreed = now.agreed(*vault);
+                let own = target.and_then(|(_, says)| says.tips.get(vault));
+                let says_so = target.is_some_and(|(_, says)| says.diverged.contains(vault));
+                let differs = differs(own, agreed.as_ref(), says_so);
+                let majority = match &agreed {
+                    Some(tip) => format!("root {} at height {}", tip.root, tip.height),
+                    None => "no majority reports one root; if a node has just caught up, write to \
+                             the vault and try again"
+                        .to_owned(),
+                };
+                vec![
+                    condition("majority-agrees", agreed.is_some(), majority),
+                    condition("replica-differs", differs, format!("{own:?}, diverged: {says_so}")),
+                    condition(
+                        "forensic-copy",
+                        self.forensic.is_some(),
+                        "the data directory is copied aside first".into(),
+                    ),
+                ]
+            }
+        }
+    }
+
+    async fn call(
+        &self,
+        action: &Action,
+        wanted: &Wanted,
+        now: &Cluster<'_>,
+        order: &Order,
+    ) -> Execution {
+        let deadline = order.deadline;
+        let leader = now.leader().map(|(node, _)| &node.client);
+        let said = match (wanted, leader) {
+            (Wanted::Remove { id, .. }, Some(leader)) => {
+                leader.leave(*id, deadline).await.map(|said| (said.success, said.message))
+            }
+            (Wanted::Add { id, address }, Some(leader)) => {
+                leader.join(*id, address, deadline).await.map(|said| (said.success, said.message))
+            }
+            (Wanted::Remove { .. } | Wanted::Add { .. }, None) => {
+                return Execution::new(Answer::RefusedPrecondition, "no leader");
+            }
+            (Wanted::Recover { vault }, _) => {
+                return self.recover(action, *vault, now, order).await;
+            }
+        };
+        answer(said)
+    }
+
+    async fn run(&self, prepared: &Prepared, order: &Order) -> Execution {
+        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
+        let wanted = match wanted(&prepared.action) {
+            Ok(wanted) => wanted,
+            Err(why) => return refused(why.to_string()),
+        };
+        if matches!(wanted, Wanted::Recover { .. }) && member(&prepared.action) != self.member {
+            return refused(format!("this agent runs beside member:{}", self.member));
+        }
+        let now = self.ask(order.deadline).await;
+        if prepared.unmet().is_none() && done(&wanted, &now) {
+            return Execution::new(Answer::AlreadyApplied, "every node that answers says so");
+        }
+        let conditions = self.conditions(&prepared.action, &wanted, &now);
+        if let Some(unmet) = conditions.iter().find(|one| one.held != Held::Yes) {
+            return refused(format!("{}: {}", unmet.name, unmet.fact));
+        }
+        tokio::select! {
+            () = order.stop.cancelled() => Execution::new(Answer::Unknown, "abandoned"),
+            execution = self.call(&prepared.action, &wanted, &now, order) => execution,
+        }
+    }
+
+    async fn judge(
+        &self,
+        prepared: &Prepared,
+        wanted: &Wanted,
+        now: &Cluster<'_>,
+        comparison: &mut Comparison,
+    ) -> (Effect, String) {
+        let removed = match wanted {
+            Wanted::Remove { .. } => Some(member(&prepared.action)),
+            Wanted::Add { .. } | Wanted::Recover { .. } => None,
+        };
+        if now.live().all(|(node, _)| Some(node.member.as_str()) == removed) {
+            return (Effect::Inconclusive, "no node answers".into());
+        }
+        if let Some(lost) = lost(&prepared.witness, removed, now) {
+            return (Effect::Harmful, lost);
+        }
+        if let Some(diverged) = diverged(&prepared.witness, removed, now, comparison).await {
+            return (Effect::Harmful, diverged);
+        }
+        let silent = now.nodes.iter().filter(|(node, says)| {
+            says.is_err()
+                && prepared.witness.get(&format!("members:{}", node.member)).value().is_some()
+        });
+        let silent: Vec<_> = silent
+            .map(|(node, _)| node.member.as_str())
+            .filter(|member| Some(*member) != removed)
+            .collect();
+        if !done(wanted, now) {
+            return (
+                Effect::Ineffective,
+                format!("not so on every node; leader {:?}", now.leader().map(|l| &l.0.member)),
+            );
+        }
+        if let Wanted::Add { .. } = wanted
+            && let Err(why) = self.serves(member(&prepared.action), prepared, now, comparison).await
+        {
+            return (Effect::Ineffective, why);
+        }
+        if !silent.is_empty() {
+            return (Effect::Inconclusive, format!("{silent:?} answered before and do not now"));
+        }
+        (Effect::Effective, "members, heights and data are as they should be on every node".into())
+    }
+}
+
+/// `success:false` is an answer; no answer is unknown.
+fn answer(said: Result<(bool, String), String>) -> Execution {
+    match said {
+        Ok((true, message)) => {
+            Execution::new(Answer::Applied, format!("it says success {message}"))
+        }
+        Ok((false, message)) => Execution::new(Answer::Failed, message),
+        Err(why) => Execution::new(Answer::Unknown, why),
+    }
+}
+
+#[async_trait]
+impl Adapter for LedgerAdapter {
+    fn describe(&self) -> Description {
+        let mut kinds = vec![Kind::AddMember, Kind::RemoveMember];
+        if self.forensic.is_some() {
+            kinds.push(Kind::RecoverVault);
+        }
+        let mut gaps = vec![
+            "GetVault.status, GetTip.block_hash, CheckIntegrity's chain_break and the quorum \
+                 metric are not used as evidence"
+                .to_owned(),
+            format!("where state roots differ, the first {COMPARED_MAX} entities and relationships of a vault are compared"),
+            "a test write is made only for a new member, and only with a scratch vault".to_owned(),
+            "LeaveCluster and JoinCluster cannot be fenced: between the check and the call another \
+             administrator may act"
+                .to_owned(),
+        ];
+        match &self.declare {
+            Some(declare) => {
+                kinds.push(Kind::DeclareDead);
+                gaps.extend(declare.gaps());
+            }
+            None => gaps.push("declare-dead needs [adapter.inferadb-ledger.declare]".to_owned()),
+        }
+        Description {
+            system: "inferadb ledger (A, B by GetNodeInfo)".into(),
+            judges: kinds.clone(),
+            kinds,
+            gaps,
+        }
+    }
+
+    fn parameters(&self) -> Parameters {
+        PARAMETERS
+    }
+
+    /// Declarations and joins are this agent's own work; everything else a node does when it is asked, and it
+    /// recovers a vault for as long as that takes.
+    fn goes_on(&self, kind: Kind) -> bool {
+        !matches!(kind, Kind::DeclareDead | Kind::Readmit)
+    }
+
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        self.declare.as_ref().map(|_| Arc::new(self.clone()) as Arc<dyn Adapter>)
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
+            self.clean_up_join(declare, prepared).await;
+        }
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        self.own_position(deadline).await
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        Ok(self.preflight_of(self.prepare(action, plan, deadline).await?))
+    }
+
+    async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
+        Observation::of(&self.ask(deadline).await.witness())
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        if let (Kind::DeclareDead, Some(declare)) = (action.kind, &self.declare) {
+            return self.before_declaration(declare, action, plan, deadline).await;
+        }
+        if let (Kind::Readmit, Some(declare)) = (action.kind, &self.declare) {
+            return self.before_join(declare, action, plan, deadline).await;
+        }
+        let wanted = wanted(action)?;
+        if !self.nodes.iter().any(|node| node.member == member(action)) {
+            let (target, why) = (action.target.to_string(), "no such node is configured".into());
+            return Err(PrepareRefused::TargetRefused { target, why });
+        }
+        let now = self.ask(deadline).await;
+        if now.live().next().is_none() {
+            return Err(PrepareRefused::NoWitness { why: now.leader_known().fact });
+        }
+        let preconditions = self.conditions(action, &wanted, &now);
+        let witness = now.witness();
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
+        if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.carry_out(declare, prepared, order).await;
+        }
+        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.join(declare, prepared, order).await;
+        }
+        self.run(prepared, order).await
+    }
+
+    async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.verify_declaration(declare, prepared, deadline).await;
+        }
+        if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.verify_join(declare, prepared, deadline).await;
+        }
+        let wanted = match wanted(&prepared.action) {
+            Ok(wanted) => wanted,
+            Err(why) => {
+                let (effect, after) = (Effect::Inconclusive, Witness::default());
+                return Verdict { effect, after, difference: why.to_string() };
+            }
+        };
+        let end = Instant::now() + self.verify.min(deadline);
+        let mut comparison = Comparison::new(self.caller);
+        loop {
+            let now = self.ask(deadline).await;
+            let (effect, difference) = self.judge(prepared, &wanted, &now, &mut comparison).await;
+            // Replicas that are a block apart agree a moment later; what is lost stays lost.
+            if effect == Effect::Effective || Instant::now() >= end {
+                return Verdict { effect, after: now.witness(), difference };
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
+        self.declare.as_ref()?.copies.bytes().await
+    }
+
+    fn copies(&self, kind: Kind) -> bool {
+        kind == Kind::DeclareDead
+    }
+
+    async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
+        if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.back(declare, prepared, order).await;
+        }
+        let why = "this action has no rollback; propose add-member, or restore the forensic copy";
+        Execution::new(Answer::RefusedPrecondition, why)
+    }
+
+    async fn verify_rollback(
+        &self,
+        prepared: &Prepared,
+        proposal: &ProposalId,
+        deadline: Duration,
+    ) -> Verdict {
+        if let (Kind::DeclareDead, Some(declare)) = (prepared.action.kind, &self.declare) {
+            return self.verify_back(declare, prepared, proposal).await;
+        }
+        self.verify(prepared, deadline).await
+    }
+}

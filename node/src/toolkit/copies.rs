@@ -1,0 +1,210 @@
+//! A member's forensic copies: made before an irreversible action, restored after a harmful one.
+//!
+//! Copy time grows with the data, so a copy has its own deadline. A caller that stops waiting also
+//! cancels it, because a late restore could replace the data of a running member (*single-effect*).
+
+use std::io;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::{Digest, ProposalId};
+use tokio::sync::{Mutex, watch};
+use tokio::task::spawn_blocking;
+
+use super::forensic::{self, ForensicError};
+
+/// A data directory, and where its copies are kept.
+#[derive(Debug, Clone)]
+pub(crate) struct Copies {
+    /// The member's data directory.
+    pub(crate) data_dir: PathBuf,
+    /// Outside of it.
+    pub(crate) forensic_dir: PathBuf,
+    /// Held during work on either directory. A cancelled copy still removes its partial files.
+    busy: Arc<Mutex<()>>,
+}
+
+/// Whether a caller still waits for a copy.
+#[derive(Debug, Clone)]
+pub(crate) struct Awaited(Arc<watch::Sender<bool>>);
+
+impl Default for Awaited {
+    fn default() -> Self {
+        Self(Arc::new(watch::Sender::new(true)))
+    }
+}
+
+impl Awaited {
+    /// Runs the step unless the caller has stopped waiting. The caller cannot stop waiting during the step.
+    pub(crate) fn step<T>(
+        &self,
+        step: impl FnOnce() -> Result<T, ForensicError>,
+    ) -> Result<T, ForensicError> {
+        let mut done = Err(ForensicError::GivenUp);
+        self.0.send_if_modified(|is_awaited| {
+            if *is_awaited {
+                done = step();
+            }
+            false
+        });
+        done
+    }
+
+    fn give_up(&self) {
+        self.0.send_replace(false);
+    }
+}
+
+/// Gives up when it is dropped.
+struct Waiting(Awaited);
+
+impl Drop for Waiting {
+    fn drop(&mut self) {
+        self.0.give_up();
+    }
+}
+
+impl Copies {
+    pub(crate) fn new(data_dir: PathBuf, forensic_dir: PathBuf) -> Self {
+        Self { data_dir, forensic_dir, busy: Arc::default() }
+    }
+
+    /// Whether there is room for a copy.
+    pub(crate) fn room(&self) -> Result<(), ForensicError> {
+        let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
+        std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
+        forensic::check_space(&self.data_dir, &self.forensic_dir)
+    }
+
+    /// Returns the bytes that a copy needs and the bytes that are free for it. Fails if the data cannot
+    /// be read or the copy cannot be written.
+    pub(crate) fn space(&self) -> Result<(u64, u64), ForensicError> {
+        let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
+        std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
+        forensic::space(&self.data_dir, &self.forensic_dir)
+    }
+
+    /// Returns the bytes that a copy needs, if they can be counted.
+    pub(crate) async fn bytes(&self) -> Option<u64> {
+        let here = self.clone();
+        Some(quorate_proto::blocking::run(move || here.space()).await.ok()?.ok()?.0)
+    }
+
+    /// Returns the data directory inside the most recent copy.
+    pub(crate) fn newest(&self) -> Option<PathBuf> {
+        let copies = std::fs::read_dir(&self.forensic_dir).ok()?.flatten().map(|it| it.path());
+        let made = |copy: PathBuf| {
+            Some((copy.join("manifest").metadata().ok()?.modified().ok()?, copy.join("data")))
+        };
+        copies.filter_map(made).max().map(|(_, data)| data)
+    }
+
+    /// Keeps the copy of this proposal. The member must not run.
+    pub(crate) async fn keep(
+        &self,
+        proposal: &ProposalId,
+        within: Duration,
+    ) -> Result<Digest, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(within, move |awaited| {
+            forensic::keep(&here.data_dir, &here.forensic_dir, &name, awaited)
+        })
+        .await
+    }
+
+    /// Puts the copy of this proposal back. The member must not run.
+    pub(crate) async fn put_back(
+        &self,
+        proposal: &ProposalId,
+        within: Duration,
+    ) -> Result<Digest, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(within, move |awaited| {
+            forensic::put_back(&here.data_dir, &here.forensic_dir, &name, awaited)
+        })
+        .await
+    }
+
+    /// Returns whether the data directory is identical to this proposal's copy.
+    pub(crate) async fn is_back(&self, proposal: &ProposalId) -> Result<bool, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(Duration::MAX, move |_| {
+            forensic::is_back(&here.data_dir, &here.forensic_dir, &name)
+        })
+        .await
+    }
+
+    /// Does the work when that before it has ended.
+    async fn on_a_thread<T: Send + 'static>(
+        &self,
+        within: Duration,
+        work: impl FnOnce(&Awaited) -> Result<T, ForensicError> + Send + 'static,
+    ) -> Result<T, ForensicError> {
+        let awaited = Awaited::default();
+        let _waiting = Waiting(awaited.clone());
+        let busy = Arc::clone(&self.busy);
+        let working = async {
+            let alone = busy.lock_owned().await;
+            let work = move || {
+                let _alone = alone;
+                work(&awaited)
+            };
+            spawn_blocking(work).await
+        };
+        match tokio::time::timeout(within, working).await {
+            Ok(Ok(done)) => done,
+            Ok(Err(stopped)) => Err(ForensicError::Stopped(io::Error::other(stopped))),
+            Err(_) => Err(ForensicError::TooSlow { within }),
+        }
+    }
+}
+
+/// The copy of a proposal: equal for every re-issue, so that the first one made is the one kept.
+pub(crate) fn name_of(proposal: &ProposalId) -> String {
+    let id = proposal.to_string();
+    id.rsplit(':').next().unwrap_or(&id).to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_copy_that_takes_too_long_leaves_nothing_in_place() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        let copies = Copies::new(at("data"), at("forensic"));
+        fs::create_dir(at("data")).unwrap();
+        fs::write(at("data/db"), b"before").unwrap();
+        let proposal = ProposalId::of_text("a declaration");
+        let (let_go, is_held) = std::sync::mpsc::channel::<()>();
+        let late = at("late");
+        let slow = copies.on_a_thread(Duration::ZERO, move |awaited| {
+            let _let_go = is_held.recv();
+            awaited.step(|| fs::write(&late, b"").map_err(|_| ForensicError::GivenUp))
+        });
+        assert!(matches!(slow.await, Err(ForensicError::TooSlow { .. })));
+        let next = copies.keep(&proposal, Duration::from_millis(1)).await;
+        assert!(matches!(next, Err(ForensicError::TooSlow { .. })), "it waits: {next:?}");
+        drop(let_go);
+        copies.keep(&proposal, Duration::MAX).await.unwrap();
+        assert!(!at("late").exists());
+        fs::write(at("data/db"), b"after").unwrap();
+        assert!(!copies.is_back(&proposal).await.unwrap());
+        copies.put_back(&proposal, Duration::MAX).await.unwrap();
+        assert!(copies.is_back(&proposal).await.unwrap());
+    }
+
+    #[test]
+    fn what_nobody_waits_for_any_more_takes_no_further_step() {
+        let awaited = Awaited::default();
+        let waiting = Waiting(awaited.clone());
+        awaited.step(|| Ok(())).unwrap();
+        drop(waiting);
+        let refused = awaited.step(|| -> Result<(), _> { panic!("it is not asked for") });
+        assert!(matches!(refused, Err(ForensicError::GivenUp)));
+    }
+}

@@ -1,0 +1,516 @@
+//! Forensic copies of a data directory, and their restoration.
+//!
+//! A copy is a directory `<name>/` with `data/` and a `manifest` that lists each file's digest,
+//! length and path, sorted by path. It is built under a temporary name and renamed once fsynced, so
+//! an existing copy is complete. A copy's digest is that of its manifest.
+//!
+//! An empty or unreadable `lost+found` belongs to the volume and is left alone.
+
+use std::fmt::Write as _;
+use std::fs::{self, File};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{FileExt as _, MetadataExt as _, lchown};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_attest::id::Digest;
+use quorate_proto::file;
+use rustix::fs::{Access, AtFlags, CWD, accessat};
+use sha2::{Digest as _, Sha256};
+use thiserror::Error;
+
+use super::copies::Awaited;
+
+/// The space that must stay free on the file system after a copy.
+pub(crate) const SPARE_BYTES: u64 = 16 * 1024 * 1024;
+/// The prefix of a directory inside a data directory in which its next contents are built.
+pub(crate) const STAGING: &str = ".quorate-restoring-";
+/// The prefix of a directory inside a data directory that keeps the contents that a rollback replaced.
+pub(crate) const REFUTED: &str = ".quorate-refuted-";
+const LOST_AND_FOUND: &str = "lost+found";
+
+/// The reason why a copy or its restoration failed. The source is unchanged.
+#[derive(Debug, Error)]
+pub(crate) enum ForensicError {
+    /// The disk says no.
+    #[error("{path}: {source}")]
+    Disk {
+        /// Where.
+        path: PathBuf,
+        /// Why.
+        source: io::Error,
+    },
+    /// A copy would fill the disk.
+    #[error(
+        "a copy of {directory} needs {need} bytes and {SPARE_BYTES} to spare, {into} has {free} free"
+    )]
+    NoSpace {
+        /// The source directory.
+        directory: PathBuf,
+        /// The destination.
+        into: PathBuf,
+        /// Its length.
+        need: u64,
+        /// The free bytes at the destination.
+        free: u64,
+    },
+    /// A link or a device: a copy would not hold what it stands for.
+    #[error("{path} is neither a file nor a directory, so a copy would be incomplete")]
+    NotPlain {
+        /// The path.
+        path: PathBuf,
+    },
+    /// The data that was read back differs from the source.
+    #[error("{path} holds {found}, its manifest says {wanted}")]
+    Differs {
+        /// Where.
+        path: PathBuf,
+        /// The digest of what is there.
+        found: Digest,
+        /// The digest of what was copied.
+        wanted: Digest,
+    },
+    /// It takes longer than there is.
+    #[error(
+        "the copy did not finish within {} s; propose it again with a longer --expires, and raise \
+         action.execute_ms if the disk is slow",
+        within.as_secs()
+    )]
+    TooSlow {
+        /// How long it could take.
+        within: Duration,
+    },
+    /// The caller has stopped waiting.
+    #[error("given up")]
+    GivenUp,
+    /// Its thread ended.
+    #[error("the copy was not finished: {0}")]
+    Stopped(io::Error),
+}
+
+fn disk(path: &Path) -> impl FnOnce(io::Error) -> ForensicError {
+    let path = path.to_owned();
+    move |source| ForensicError::Disk { path, source }
+}
+
+/// Copies `directory` to `<into>/<name>` and returns the copy's digest. An existing copy is kept, because it predates
+/// the action, which may have changed the directory since.
+///
+/// # Errors
+/// [`ForensicError`]; nothing is left but, after a crash, a directory `<name>.partial`.
+pub(crate) fn keep(
+    directory: &Path,
+    into: &Path,
+    name: &str,
+    awaited: &Awaited,
+) -> Result<Digest, ForensicError> {
+    let kept = into.join(name);
+    if kept.is_dir() {
+        return digest_of(&kept);
+    }
+    fs::create_dir_all(into).map_err(disk(into))?;
+    check_space(directory, into)?;
+    let partial = into.join(format!("{name}.partial"));
+    if partial.exists() {
+        fs::remove_dir_all(&partial).map_err(disk(&partial))?;
+    }
+    let copied = copy_into(&partial, directory, &kept, awaited);
+    if copied.is_err() {
+        // A partial copy would take the space of the next one.
+        let _left = fs::remove_dir_all(&partial);
+    }
+    let digest = copied?;
+    sync(into)?;
+    Ok(digest)
+}
+
+/// Builds the copy in `partial`; it is at `kept` when all of it is whole.
+fn copy_into(
+    partial: &Path,
+    directory: &Path,
+    kept: &Path,
+    awaited: &Awaited,
+) -> Result<Digest, ForensicError> {
+    copy_tree(directory, &partial.join("data"), awaited)?;
+    let manifest = manifest(&partial.join("data"))?;
+    // Compare the copy with the source, to detect a disk that corrupts writes.
+    let (found, wanted) = (Digest::of(manifest.as_bytes()), tree_digest(directory)?);
+    if found != wanted {
+        return Err(ForensicError::Differs { path: partial.to_owned(), found, wanted });
+    }
+    write_synced(&partial.join("manifest"), manifest.as_bytes())?;
+    sync(partial)?;
+    awaited.step(|| fs::rename(partial, kept).map_err(disk(kept)))?;
+    Ok(found)
+}
+
+/// Replaces `directory` with the copy `<into>/<name>`. The directory is moved aside, not deleted. A retry completes the
+/// work after a crash.
+///
+/// # Errors
+/// [`ForensicError`]; `directory` is as it was, or lies beside with the ending `.refuted-<name>`.
+pub(crate) fn put_back(
+    directory: &Path,
+    into: &Path,
+    name: &str,
+    awaited: &Awaited,
+) -> Result<Digest, ForensicError> {
+    let kept = into.join(name);
+    let wanted = digest_of(&kept)?;
+    if directory.exists() && !is_movable(directory) {
+        return put_back_inside(directory, &kept.join("data"), name, wanted, awaited);
+    }
+    let beside = |ending: &str| {
+        let file = directory.file_name().unwrap_or_default().to_string_lossy();
+        directory.with_file_name(format!("{file}.{ending}-{name}"))
+    };
+    let (restoring, refuted) = (beside("restoring"), beside("refuted"));
+    if restoring.exists() {
+        fs::remove_dir_all(&restoring).map_err(disk(&restoring))?;
+    }
+    check_space(&kept.join("data"), restoring.parent().unwrap_or(Path::new(".")))?;
+    copy_tree(&kept.join("data"), &restoring, awaited)?;
+    let found = tree_digest(&restoring)?;
+    if found != wanted {
+        return Err(ForensicError::Differs { path: restoring, found, wanted });
+    }
+    awaited.step(|| {
+        if directory.exists() && !refuted.exists() {
+            fs::rename(directory, &refuted).map_err(disk(directory))?;
+        }
+        // A crash here leaves no directory. The probe then reports that the copy is not restored, and a retry restores
+        // it.
+        fs::rename(&restoring, directory).map_err(disk(directory))
+    })?;
+    sync(directory.parent().unwrap_or(Path::new(".")))?;
+    Ok(found)
+}
+
+/// Returns false for a mount point, a link, and a directory whose parent this user cannot write.
+pub(crate) fn is_movable(directory: &Path) -> bool {
+    let parent = directory.join("..");
+    let mounts =
+        file::read_text("/proc/self/mountinfo", file::SYSTEM_BYTES_MAX).unwrap_or_default();
+    let real = directory.canonicalize().unwrap_or_default().to_string_lossy().replace(' ', "\\040");
+    let is_mounted = mounts.lines().any(|line| line.split(' ').nth(4) == Some(real.as_str()));
+    !is_mounted
+        && !directory.is_symlink()
+        && !directory.join(LOST_AND_FOUND).exists()
+        && may(&parent, Access::WRITE_OK).is_ok()
+}
+
+/// Replaces the contents of a directory that cannot be renamed. The old contents stay inside it.
+fn put_back_inside(
+    directory: &Path,
+    copy: &Path,
+    name: &str,
+    wanted: Digest,
+    awaited: &Awaited,
+) -> Result<Digest, ForensicError> {
+    let restoring = directory.join(format!("{STAGING}{name}"));
+    if restoring.exists() {
+        fs::remove_dir_all(&restoring).map_err(disk(&restoring))?;
+    }
+    check_space(copy, directory)?;
+    copy_tree(copy, &restoring, awaited)?;
+    let found = tree_digest(&restoring)?;
+    if found != wanted {
+        return Err(ForensicError::Differs { path: restoring, found, wanted });
+    }
+    // An attempt that crashed has left its own directory, which is kept too.
+    let mut attempts =
+        (1_u32..).map(|attempt| directory.join(format!("{REFUTED}{name}-{attempt}")));
+    let refuted = attempts.find(|path| !path.exists()).unwrap_or_default();
+    awaited.step(|| {
+        fs::create_dir(&refuted).map_err(disk(&refuted))?;
+        for (from, to) in [(directory, refuted.as_path()), (restoring.as_path(), directory)] {
+            for entry in entries(from)? {
+                fs::rename(entry.path(), to.join(entry.file_name()))
+                    .map_err(disk(&entry.path()))?;
+            }
+            sync(to)?;
+        }
+        fs::remove_dir(&restoring).map_err(disk(&restoring))
+    })?;
+    sync(directory)?;
+    Ok(found)
+}
+
+/// Returns whether `directory` exists and equals the copy `<into>/<name>` byte for byte.
+///
+/// # Errors
+/// [`ForensicError`] if one of them cannot be read.
+pub(crate) fn is_back(directory: &Path, into: &Path, name: &str) -> Result<bool, ForensicError> {
+    let wanted = digest_of(&into.join(name))?;
+    if !directory.try_exists().map_err(disk(directory))? {
+        return Ok(false);
+    }
+    Ok(tree_digest(directory)? == wanted)
+}
+
+/// Whether there is room for a copy of `directory` in `into`, which exists.
+///
+/// # Errors
+/// [`ForensicError::NoSpace`] if there is not.
+pub(crate) fn check_space(directory: &Path, into: &Path) -> Result<(), ForensicError> {
+    let (needed, free) = space(directory, into)?;
+    if free < needed {
+        let need = needed - SPARE_BYTES;
+        let (directory, into) = (directory.to_owned(), into.to_owned());
+        return Err(ForensicError::NoSpace { directory, into, need, free });
+    }
+    Ok(())
+}
+
+/// Returns the bytes that a copy of `directory` needs, spare included, and the free bytes in `into`.
+///
+/// # Errors
+/// [`ForensicError`] if this user cannot read every file, or cannot write `into`.
+pub(crate) fn space(directory: &Path, into: &Path) -> Result<(u64, u64), ForensicError> {
+    let mut needed = SPARE_BYTES;
+    for (path, _) in files(directory)? {
+        may(&path, Access::READ_OK)?;
+        needed = needed.saturating_add(fs::metadata(&path).map_err(disk(&path))?.len());
+    }
+    may(into, Access::WRITE_OK)?;
+    Ok((needed, free_bytes(into)?))
+}
+
+/// Returns the bytes that an unprivileged user can still write to the volume of `path`.
+pub(crate) fn free_bytes(path: &Path) -> Result<u64, ForensicError> {
+    let stat = rustix::fs::statvfs(path).map_err(|errno| disk(path)(errno.into()))?;
+    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+}
+
+/// Returns whether both paths exist and lie on one file system.
+pub(crate) fn share_a_volume(one: &Path, other: &Path) -> bool {
+    let device = |path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    device(one).is_some() && device(one) == device(other)
+}
+
+fn may(path: &Path, access: Access) -> Result<(), ForensicError> {
+    accessat(CWD, path, access, AtFlags::EACCESS).map_err(|errno| disk(path)(errno.into()))
+}
+
+/// Lists the entries of a directory that belong to the member's data.
+fn entries(directory: &Path) -> Result<Vec<fs::DirEntry>, ForensicError> {
+    let is_foreign = |entry: &fs::DirEntry| match entry.file_name().to_str() {
+        Some(LOST_AND_FOUND) => {
+            entry.path().is_dir()
+                && fs::read_dir(entry.path()).map_or(true, |mut found| found.next().is_none())
+        }
+        Some(name) => name.starts_with(STAGING) || name.starts_with(REFUTED),
+        None => false,
+    };
+    let all: io::Result<Vec<_>> = fs::read_dir(directory).and_then(Iterator::collect);
+    Ok(all.map_err(disk(directory))?.into_iter().filter(|entry| !is_foreign(entry)).collect())
+}
+
+/// Gives a copy the owner of its original, so that a member with a user of its own can open it again.
+fn keep_owner(original: &Path, copy: &Path) -> Result<(), ForensicError> {
+    if !rustix::process::geteuid().is_root() {
+        return Ok(());
+    }
+    let owner = fs::metadata(original).map_err(disk(original))?;
+    match lchown(copy, Some(owner.uid()), Some(owner.gid())) {
+        // Some file systems store no owners; the copy is still worth having.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => Ok(()),
+        result => result.map_err(disk(copy)),
+    }
+}
+
+/// The digest of a directory's manifest: of all its files, their names and lengths.
+///
+/// # Errors
+/// [`ForensicError`] if it cannot be read.
+fn tree_digest(directory: &Path) -> Result<Digest, ForensicError> {
+    Ok(Digest::of(manifest(directory)?.as_bytes()))
+}
+
+/// The largest manifest that is read: about two million files.
+const MANIFEST_BYTES_MAX: u64 = 256 << 20;
+
+fn digest_of(kept: &Path) -> Result<Digest, ForensicError> {
+    let path = kept.join("manifest");
+    Ok(Digest::of(&file::read(&path, MANIFEST_BYTES_MAX).map_err(disk(&path))?))
+}
+
+fn manifest(directory: &Path) -> Result<String, ForensicError> {
+    let mut text = String::from("quorate-forensic/v1\n");
+    for (path, name) in files(directory)? {
+        let (digest, length) = digest_file(&path)?;
+        let name = name.to_string_lossy();
+        let _ = writeln!(text, "{digest} {length} {}", name.escape_default());
+    }
+    Ok(text)
+}
+
+/// Every file below `directory` with its path from there, in the order of those.
+fn files(directory: &Path) -> Result<Vec<(PathBuf, PathBuf)>, ForensicError> {
+    let mut found = Vec::new();
+    let mut open = vec![PathBuf::new()];
+    while let Some(name) = open.pop() {
+        let here = directory.join(&name);
+        for entry in entries(&here)? {
+            let (path, kind) = (entry.path(), entry.file_type().map_err(disk(&here))?);
+            let name = name.join(entry.file_name());
+            if kind.is_dir() {
+                open.push(name);
+            } else if kind.is_file() {
+                found.push((path, name));
+            } else {
+                return Err(ForensicError::NotPlain { path });
+            }
+        }
+    }
+    found.sort_by(|(_, a), (_, b)| a.cmp(b));
+    Ok(found)
+}
+
+/// Returns a file's SHA-256 and its length.
+pub(crate) fn digest_file(path: &Path) -> Result<(Digest, u64), ForensicError> {
+    let mut file = File::open(path).map_err(disk(path))?;
+    let (mut hasher, mut length, mut buffer) = (Sha256::new(), 0, vec![0; 65_536]);
+    loop {
+        let read = file.read(&mut buffer).map_err(disk(path))?;
+        if read == 0 {
+            return Ok((Digest::from_bytes(hasher.finalize().into()), length));
+        }
+        hasher.update(&buffer[..read]);
+        length += read as u64;
+    }
+}
+
+/// Copies files and empty directories too: a system may refuse a directory that lacks one.
+pub(crate) fn copy_tree(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicError> {
+    fs::create_dir_all(to).map_err(disk(to))?;
+    let permissions = fs::metadata(from).map_err(disk(from))?.permissions();
+    fs::set_permissions(to, permissions).map_err(disk(to))?;
+    keep_owner(from, to)?;
+    for entry in entries(from)? {
+        let (path, kind) = (entry.path(), entry.file_type().map_err(disk(from))?);
+        let copy = to.join(entry.file_name());
+        awaited.step(|| Ok(()))?;
+        if kind.is_dir() {
+            copy_tree(&path, &copy, awaited)?;
+        } else if kind.is_file() {
+            copy_file(&path, &copy, awaited)?;
+            keep_owner(&path, &copy)?;
+            sync(&copy)?;
+        } else {
+            return Err(ForensicError::NotPlain { path });
+        }
+    }
+    sync(to)
+}
+
+/// Clones a file where the file system can. Otherwise copies it, with holes for its zeros: a
+/// preallocated log is mostly zeros.
+fn copy_file(from: &Path, to: &Path, awaited: &Awaited) -> Result<(), ForensicError> {
+    let mut original = File::open(from).map_err(disk(from))?;
+    let copy = File::create(to).map_err(disk(to))?;
+    let permissions = original.metadata().map_err(disk(from))?.permissions();
+    copy.set_permissions(permissions).map_err(disk(to))?;
+    if rustix::fs::ioctl_ficlone(&copy, &original).is_ok() {
+        return Ok(());
+    }
+    let (mut buffer, zeros, mut length) = (vec![0_u8; 1 << 20], vec![0_u8; 1 << 20], 0);
+    loop {
+        awaited.step(|| Ok(()))?;
+        let read = original.read(&mut buffer).map_err(disk(from))?;
+        if read == 0 {
+            return copy.set_len(length).map_err(disk(to));
+        }
+        if buffer[..read] != zeros[..read] {
+            copy.write_all_at(&buffer[..read], length).map_err(disk(to))?;
+        }
+        length += read as u64;
+    }
+}
+
+fn write_synced(path: &Path, bytes: &[u8]) -> Result<(), ForensicError> {
+    let mut file = File::create(path).map_err(disk(path))?;
+    file.write_all(bytes).map_err(disk(path))?;
+    file.sync_all().map_err(disk(path))
+}
+
+fn sync(path: &Path) -> Result<(), ForensicError> {
+    File::open(path).and_then(|file| file.sync_all()).map_err(disk(path))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tree() -> tempfile::TempDir {
+        let root = tempfile::tempdir().unwrap();
+        fs::create_dir_all(root.path().join("d/member/snap")).unwrap();
+        fs::write(root.path().join("d/member/snap/db"), b"all keys").unwrap();
+        fs::write(root.path().join("d/member/wal"), b"entries").unwrap();
+        root
+    }
+
+    #[test]
+    fn a_copy_goes_back_whole_and_what_was_there_is_moved_aside() {
+        let root = tree();
+        let (data, into) = (root.path().join("d"), root.path().join("forensic"));
+        let before = tree_digest(&data).unwrap();
+        assert_eq!(keep(&data, &into, "p1", &Awaited::default()).unwrap(), before);
+        fs::write(data.join("member/snap/db"), b"nothing").unwrap();
+        fs::write(data.join("member/new"), b"new").unwrap();
+        assert_eq!(
+            keep(&data, &into, "p1", &Awaited::default()).unwrap(),
+            before,
+            "the first copy is kept"
+        );
+        assert_eq!(put_back(&data, &into, "p1", &Awaited::default()).unwrap(), before);
+        assert_eq!(tree_digest(&data).unwrap(), before);
+        assert!(root.path().join("d.refuted-p1/member/new").is_file(), "moved aside, not deleted");
+    }
+
+    #[test]
+    fn what_a_crash_left_between_the_renames_is_not_back_and_the_next_try_puts_it_back() {
+        let root = tree();
+        let (data, into) = (root.path().join("d"), root.path().join("forensic"));
+        let before = keep(&data, &into, "p1", &Awaited::default()).unwrap();
+        fs::write(data.join("member/new"), b"new").unwrap();
+        assert!(!is_back(&data, &into, "p1").unwrap());
+        fs::rename(&data, root.path().join("d.refuted-p1")).unwrap();
+        fs::create_dir_all(root.path().join("d.restoring-p1/member")).unwrap();
+        assert!(!is_back(&data, &into, "p1").unwrap(), "nothing is no copy");
+        assert_eq!(put_back(&data, &into, "p1", &Awaited::default()).unwrap(), before);
+        assert!(is_back(&data, &into, "p1").unwrap());
+        assert!(root.path().join("d.refuted-p1/member/new").is_file(), "kept");
+        assert!(!root.path().join("d.restoring-p1").exists());
+    }
+
+    #[test]
+    fn a_copy_that_was_damaged_since_is_not_put_back() {
+        let root = tree();
+        let (data, into) = (root.path().join("d"), root.path().join("forensic"));
+        keep(&data, &into, "p1", &Awaited::default()).unwrap();
+        let before = tree_digest(&data).unwrap();
+        fs::write(into.join("p1/data/member/wal"), b"other").unwrap();
+        assert!(matches!(
+            put_back(&data, &into, "p1", &Awaited::default()),
+            Err(ForensicError::Differs { .. })
+        ));
+        assert_eq!(tree_digest(&data).unwrap(), before, "nothing was touched");
+    }
+
+    #[test]
+    fn what_a_crash_left_half_made_is_no_copy_and_a_link_is_refused() {
+        let root = tree();
+        let (data, into) = (root.path().join("d"), root.path().join("forensic"));
+        fs::create_dir_all(into.join("p1.partial/data")).unwrap();
+        fs::write(into.join("p1.partial/data/half"), b"x").unwrap();
+        keep(&data, &into, "p1", &Awaited::default()).unwrap();
+        assert!(!into.join("p1/data/half").exists());
+        std::os::unix::fs::symlink("/etc", data.join("elsewhere")).unwrap();
+        assert!(matches!(
+            keep(&data, &into, "p2", &Awaited::default()),
+            Err(ForensicError::NotPlain { .. })
+        ));
+        assert!(!into.join("p2").exists());
+    }
+}

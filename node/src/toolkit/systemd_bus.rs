@@ -1,0 +1,169 @@
+//! Calls to systemd's manager over D-Bus. Errors distinguish a refusal from a missing reply.
+
+use std::time::Duration;
+
+use serde::Serialize;
+use zbus::zvariant::DynamicType;
+use zbus::{Connection, OwnedObjectPath, OwnedVariant};
+
+use crate::action::{Measure, Witness};
+use crate::probe::Reading;
+
+const MANAGER: &str = "org.freedesktop.systemd1";
+const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
+const UNIT: &str = "org.freedesktop.systemd1.Unit";
+pub(crate) const SERVICE: &str = "org.freedesktop.systemd1.Service";
+
+/// A unit's state, by the manager and the probe.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct State {
+    pub(crate) active: String,
+    /// The job that is queued or runs for it; 0 is none.
+    pub(crate) job: u32,
+    pub(crate) pid: u32,
+    pub(crate) started: u64,
+    pub(crate) restarts: u32,
+    /// `None` without a probe.
+    pub(crate) answers: Option<Reading>,
+}
+
+impl State {
+    /// Reads the state of a loaded unit from the manager.
+    pub(crate) async fn of(address: &str, unit: &str) -> Result<Self, BusFailed> {
+        let bus = connect(address).await?;
+        let path: OwnedObjectPath = call(&bus, "LoadUnit", &unit).await?;
+        let loaded: String = property(&bus, &path, UNIT, "LoadState").await?;
+        if loaded != "loaded" {
+            return Err(BusFailed::Said(format!("{unit} is {loaded}")));
+        }
+        // First the job: one that ends between the two has left its state behind.
+        let (job, _): (u32, OwnedObjectPath) = property(&bus, &path, UNIT, "Job").await?;
+        let active: String = property(&bus, &path, UNIT, "ActiveState").await?;
+        let mut started: u64 = property(&bus, &path, SERVICE, "ExecMainStartTimestamp").await?;
+        if started == 0 && active == "active" {
+            // A forking service whose main process systemd could not determine.
+            started = property(&bus, &path, UNIT, "ActiveEnterTimestamp").await?;
+        }
+        Ok(Self {
+            job,
+            active,
+            pid: property(&bus, &path, SERVICE, "MainPID").await?,
+            started,
+            restarts: property(&bus, &path, SERVICE, "NRestarts").await?,
+            answers: None,
+        })
+    }
+
+    /// Whether systemd is not done with it: a stop may take 90 s before the start of a restart.
+    /// `activating` alone is none of it, for so is a unit between two crashes.
+    pub(crate) fn is_changing(&self) -> bool {
+        self.job != 0 || self.active == "deactivating"
+    }
+
+    /// Returns whether the unit has no process and systemd will not start one by itself.
+    pub(crate) fn is_at_rest(&self) -> bool {
+        self.pid == 0 && self.job == 0 && matches!(self.active.as_str(), "inactive" | "failed")
+    }
+
+    /// Returns whether it is active and answers. A oneshot unit that stands for other units, such as
+    /// Debian's `postgresql.service`, has no main process.
+    pub(crate) fn works(&self) -> bool {
+        self.active == "active" && self.answers.is_none_or(|r| r == Reading::Up)
+    }
+
+    pub(crate) fn witness(&self) -> Witness {
+        let value = |value: String| Measure::Value(value);
+        let answers = match self.answers {
+            None => Measure::Absent,
+            Some(Reading::Unreachable) => Measure::Unreachable,
+            Some(reading) => value(reading.word().into()),
+        };
+        Witness::default()
+            .with("active", value(self.active.clone()))
+            .with("pid", value(self.pid.to_string()))
+            .with("started", value(self.started.to_string()))
+            .with("restarts", value(self.restarts.to_string()))
+            .with("answers", answers)
+    }
+}
+
+/// The reason why a call to the manager failed.
+#[derive(Debug)]
+pub(crate) enum BusFailed {
+    /// It answered with an error.
+    Said(String),
+    /// There was no response.
+    Silent(String),
+}
+
+impl From<zbus::Error> for BusFailed {
+    fn from(error: zbus::Error) -> Self {
+        let said = matches!(error, zbus::Error::MethodError(..) | zbus::Error::FDO(_));
+        if said { Self::Said(error.to_string()) } else { Self::Silent(error.to_string()) }
+    }
+}
+
+impl BusFailed {
+    pub(crate) fn text(self) -> String {
+        match self {
+            Self::Said(why) | Self::Silent(why) => why,
+        }
+    }
+}
+
+/// Within the deadline, or silent.
+pub(crate) async fn within<T>(
+    deadline: Duration,
+    asked: impl Future<Output = Result<T, BusFailed>>,
+) -> Result<T, BusFailed> {
+    let late = |_| Err(BusFailed::Silent(format!("no answer in {} ms", deadline.as_millis())));
+    tokio::time::timeout(deadline, asked).await.unwrap_or_else(late)
+}
+
+/// One property, as it is now: nothing is cached.
+pub(crate) async fn property<T>(
+    bus: &Connection,
+    path: &OwnedObjectPath,
+    interface: &str,
+    name: &str,
+) -> Result<T, BusFailed>
+where
+    T: TryFrom<OwnedVariant, Error: std::fmt::Display>,
+{
+    let properties = Some("org.freedesktop.DBus.Properties");
+    let answer =
+        bus.call_method(Some(MANAGER), path, properties, "Get", &(interface, name)).await?;
+    let value: OwnedVariant = answer.body().deserialize()?;
+    T::try_from(value).map_err(|why| BusFailed::Silent(format!("{name}: {why}")))
+}
+
+/// Opens a new connection for each poll, so that no cached state is used.
+pub(crate) async fn connect(address: &str) -> Result<Connection, BusFailed> {
+    Ok(zbus::connection::Builder::address(address).build().await?)
+}
+
+/// A method of the manager that answers with a path.
+pub(crate) async fn call<B: Serialize + DynamicType + Sync>(
+    bus: &Connection,
+    method: &str,
+    body: &B,
+) -> Result<OwnedObjectPath, BusFailed> {
+    Ok(send(bus, method, body).await?.body().deserialize()?)
+}
+
+/// Clears a unit's failures, which count towards its start limit even for a requested start.
+pub(crate) async fn reset_failed(bus: &Connection, unit: &str) {
+    if let Err(failed) = send(bus, "ResetFailedUnit", &unit).await {
+        tracing::debug!(unit, why = failed.text(), "start limit not reset");
+    }
+}
+
+/// Calls a method of the manager.
+pub(crate) async fn send<B: Serialize + DynamicType + Sync>(
+    bus: &Connection,
+    method: &str,
+    body: &B,
+) -> Result<zbus::Message, BusFailed> {
+    let manager = Some("org.freedesktop.systemd1.Manager");
+    Ok(bus.call_method(Some(MANAGER), MANAGER_PATH, manager, method, body).await?)
+}

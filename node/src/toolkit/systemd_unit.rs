@@ -1,0 +1,158 @@
+//! The member's own systemd unit, for adapters that stop and start it within an action.
+
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_proto::file;
+use tokio::time::Instant;
+use zbus::OwnedObjectPath;
+
+use super::systemd_bus::{
+    BusFailed, SERVICE, State, call, connect, property, reset_failed, send, within,
+};
+use crate::host::launch::Launch;
+
+const POLL: Duration = Duration::from_millis(100);
+/// The timeout of one exchange with the manager.
+const CALL: Duration = Duration::from_secs(3);
+/// Longer than systemd's default `TimeoutStopSec=`.
+const STOP: Duration = Duration::from_secs(100);
+const SIGKILL: i32 = 9;
+
+/// An entry of `ExecStart`: program, arguments, and the status of its last run.
+type Exec = (String, Vec<String>, bool, u64, u64, u64, u64, u32, i32, i32);
+
+/// A service unit, and the bus address of its manager.
+#[derive(Debug, Clone)]
+pub(crate) struct MemberUnit {
+    pub(crate) address: String,
+    pub(crate) name: String,
+}
+
+/// Returns the default address of the manager.
+pub(crate) fn system_bus() -> String {
+    "unix:path=/run/dbus/system_bus_socket".into()
+}
+
+/// Returns the member's own unit from the table `[adapter.systemd]`. Its adapter reports mistakes.
+pub(crate) fn unit_in(table: &config::Value) -> Option<MemberUnit> {
+    let mut keys = table.clone().into_table().ok()?;
+    let mut text = |key: &str| keys.remove(key)?.into_string().ok();
+    Some(MemberUnit { name: text("unit")?, address: text("address").unwrap_or_else(system_bus) })
+}
+
+impl MemberUnit {
+    pub(crate) async fn state(&self) -> Result<State, String> {
+        self.ask("read", State::of(&self.address, &self.name)).await
+    }
+
+    /// Queues a start. Earlier failures are cleared first, because they count towards the start limit.
+    pub(crate) async fn start(&self) -> Result<(), String> {
+        let start = async {
+            let bus = connect(&self.address).await?;
+            reset_failed(&bus, &self.name).await;
+            call(&bus, "StartUnit", &(self.name.as_str(), "replace")).await
+        };
+        self.ask("start", start).await.map(drop)
+    }
+
+    /// Stops the unit, which also cancels a pending automatic restart, and kills it after `grace`.
+    pub(crate) async fn stop(&self, grace: Duration) -> Result<(), String> {
+        let name = self.name.as_str();
+        let stop =
+            async { call(&connect(&self.address).await?, "StopUnit", &(name, "replace")).await };
+        self.ask("stop", stop).await?;
+        let (begin, mut killed) = (Instant::now(), false);
+        loop {
+            let state = self.state().await?;
+            if state.is_at_rest() {
+                return Ok(());
+            }
+            if begin.elapsed() >= STOP {
+                return Err(format!("{name} is still {} after {STOP:?}", state.active));
+            }
+            if begin.elapsed() >= grace && !killed {
+                killed = true;
+                let kill = async {
+                    send(&connect(&self.address).await?, "KillUnit", &(name, "all", SIGKILL)).await
+                };
+                if let Err(why) = self.ask("kill", kill).await {
+                    tracing::warn!(why, "waiting for systemd's own stop timeout");
+                }
+            }
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    /// Reads `ExecStart=` with the unit's environment. Unreadable environment files are skipped.
+    pub(crate) async fn command(&self) -> Result<Launch, String> {
+        let read = async {
+            let bus = connect(&self.address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
+            let commands: Vec<Exec> = property(&bus, &path, SERVICE, "ExecStart").await?;
+            let lines: Vec<String> = property(&bus, &path, SERVICE, "Environment").await?;
+            let files: Vec<(String, bool)> =
+                property(&bus, &path, SERVICE, "EnvironmentFiles").await?;
+            let directory: String = property(&bus, &path, SERVICE, "WorkingDirectory").await?;
+            Ok((commands, lines, files, directory))
+        };
+        let (commands, mut lines, files, directory) = self.ask("read", read).await?;
+        for (path, _) in files {
+            let read = move || file::read_text(path, file::TEXT_BYTES_MAX).unwrap_or_default();
+            let text = tokio::task::spawn_blocking(read).await.unwrap_or_default();
+            lines.extend(text.lines().map(str::to_owned));
+        }
+        let variables: BTreeMap<&str, &str> = lines
+            .iter()
+            .filter_map(|line| line.trim().split_once('='))
+            .filter(|(name, _)| !name.starts_with(['#', ';']))
+            .map(|(name, value)| (name.trim(), value.trim().trim_matches(['"', '\''])))
+            .collect();
+        let words = commands.into_iter().next().map(|exec| exec.1).unwrap_or_default();
+        let command: Vec<String> = words.iter().flat_map(|word| expand(word, &variables)).collect();
+        let environment =
+            variables.iter().map(|(name, value)| (OsString::from(name), OsString::from(value)));
+        let directory = directory.trim_start_matches(['!', '-']);
+        let directory = PathBuf::from(if directory.is_empty() { "/" } else { directory });
+        Ok(Launch::new(command, environment, Some(directory)))
+    }
+
+    /// Returns whether `ExecCondition=` or `ExecStartPre=` runs the gate and obeys its refusal.
+    pub(crate) async fn has_gate_condition(&self) -> Result<bool, String> {
+        let read = async {
+            let bus = connect(&self.address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
+            let mut commands: Vec<Exec> = property(&bus, &path, SERVICE, "ExecCondition").await?;
+            commands.extend(property::<Vec<Exec>>(&bus, &path, SERVICE, "ExecStartPre").await?);
+            Ok(commands)
+        };
+        let is_gate = |(_, words, ignores_failure, ..): &Exec| {
+            !ignores_failure && words.iter().any(|word| word == "gate")
+        };
+        Ok(self.ask("read", read).await?.iter().any(is_gate))
+    }
+
+    async fn ask<T>(
+        &self,
+        verb: &str,
+        asked: impl Future<Output = Result<T, BusFailed>>,
+    ) -> Result<T, String> {
+        within(CALL, asked).await.map_err(|failed| {
+            let (name, why) = (&self.name, failed.text());
+            format!("cannot {verb} {name}: {why}; check that the agent's user may manage this unit")
+        })
+    }
+}
+
+/// Expands a word as systemd does: `$NAME` into words, `${NAME}` in place.
+fn expand(word: &str, variables: &BTreeMap<&str, &str>) -> Vec<String> {
+    if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
+        let value = variables.get(name).copied().unwrap_or_default();
+        return value.split_whitespace().map(str::to_owned).collect();
+    }
+    let replace =
+        |word: String, (name, value): (&&str, &&str)| word.replace(&format!("${{{name}}}"), value);
+    vec![variables.iter().fold(word.to_owned(), replace)]
+}

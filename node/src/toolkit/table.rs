@@ -1,0 +1,249 @@
+//! An adapter's configuration: its table `[adapter.NAME]`, and the agent's other settings.
+//!
+//! Each adapter reads its own table. Errors name the key, the value and the file.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::redact;
+use quorate_attest::remediation::Kind;
+use serde::de::DeserializeOwned;
+use thiserror::Error;
+
+use super::guarded::Guarded;
+use crate::action::{PermitOffers, Permits};
+use crate::host::{GateConfig, ProcessConfig};
+use crate::probe::ProbeConfig;
+use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
+
+/// The settings that an adapter may use besides its own table.
+#[derive(Debug, Clone, Copy)]
+pub struct Site<'a> {
+    /// The guarded cluster.
+    pub cluster: &'a ClusterId,
+    /// The member this agent runs beside.
+    pub member: &'a MemberId,
+    /// The configuration file: relative paths start beside it.
+    pub file: &'a Path,
+    /// The probe settings.
+    pub probe: &'a ProbeConfig,
+    /// The member's process, where this agent runs it.
+    pub process: Option<&'a ProcessConfig>,
+    /// How long verifying may take, the stability window included.
+    pub verify: Duration,
+    /// The settings of the member's gate.
+    pub gate: &'a GateConfig,
+    /// The permission to start the member alone, for an adapter that executes declarations.
+    pub permits: &'a Permits,
+}
+
+impl Site<'_> {
+    pub(crate) fn permit_offers(&self) -> PermitOffers {
+        PermitOffers::new(self.permits.clone())
+    }
+
+    /// How long verifying may take, in milliseconds.
+    #[must_use]
+    pub fn verify_ms(&self) -> u128 {
+        self.verify.as_millis()
+    }
+
+    /// Returns whether a start and the whole stability window fit into the time to verify.
+    #[must_use]
+    pub fn covers(&self, start_ms: u64, stable_ms: u64) -> bool {
+        u128::from(start_ms) + u128::from(stable_ms) <= self.verify_ms()
+    }
+
+    /// Resolves `path` relative to the configuration file.
+    #[must_use]
+    pub fn path(&self, path: &Path) -> PathBuf {
+        self.file.parent().unwrap_or(Path::new(".")).join(path)
+    }
+}
+
+/// One table `[adapter.NAME]` as it was read.
+#[derive(Debug, Clone)]
+pub struct Table {
+    name: String,
+    file: PathBuf,
+    value: config::Value,
+    /// All tables of the configuration.
+    all: Arc<BTreeMap<String, config::Value>>,
+    guarded: Guarded,
+    agent: AgentSettings,
+}
+
+/// The agent's settings that adapters need and that the released [`Site`] lacks.
+#[derive(Debug, Clone)]
+pub(crate) struct AgentSettings {
+    /// The agent's data directory.
+    pub(crate) data_dir: PathBuf,
+    /// The time limit of an action's effect.
+    pub(crate) execute: Duration,
+}
+
+impl Table {
+    /// Returns the table `name` of `all`, which must have it.
+    pub(crate) fn new(
+        name: &str,
+        site: &Site<'_>,
+        all: &Arc<BTreeMap<String, config::Value>>,
+        guarded: &Guarded,
+        agent: &AgentSettings,
+    ) -> Self {
+        Self {
+            name: name.to_owned(),
+            file: site.file.to_owned(),
+            value: all[name].clone(),
+            all: Arc::clone(all),
+            guarded: guarded.clone(),
+            agent: agent.clone(),
+        }
+    }
+
+    /// Returns the agent's own settings.
+    pub(crate) const fn agent(&self) -> &AgentSettings {
+        &self.agent
+    }
+
+    /// Returns the guarded system's adapters. It is complete only in a capability's table.
+    pub(crate) fn guarded(&self) -> Guarded {
+        self.guarded.clone()
+    }
+
+    /// Reads the table.
+    ///
+    /// # Errors
+    /// [`AdapterConfigError::Read`] for an unknown key or a value of another type.
+    pub fn read<T: DeserializeOwned>(self) -> Result<T, AdapterConfigError> {
+        let Self { name: adapter, file, value, .. } = self;
+        let refused = |source: config::ConfigError| {
+            let source = Box::new(config::ConfigError::Message(redact::parser_message(&source)));
+            AdapterConfigError::Read { adapter, file, source }
+        };
+        value.try_deserialize().map_err(refused)
+    }
+
+    /// Returns another adapter's table of the same configuration.
+    pub(crate) fn sibling(&self, name: &str) -> Option<&config::Value> {
+        self.all.get(name)
+    }
+
+    /// Returns another adapter's table, to be read and checked like this one.
+    pub(crate) fn sibling_table(&self, name: &str) -> Option<Self> {
+        Some(Self { name: name.to_owned(), value: self.sibling(name)?.clone(), ..self.clone() })
+    }
+
+    /// Removes the tables `tls` and `auth` and checks them, so that [`Self::read`] sees only the
+    /// adapter's own keys.
+    ///
+    /// # Errors
+    /// [`AdapterConfigError::Refused`] for a bad key or file.
+    pub fn take_access(&mut self, site: &Site<'_>) -> Result<Access, AdapterConfigError> {
+        let config::ValueKind::Table(keys) = &mut self.value.kind else {
+            return Ok(Access::default());
+        };
+        let (tls, auth) = (keys.remove("tls"), keys.remove("auth"));
+        Access::new(&site.path(Path::new("")), tls, auth).map_err(|bad| self.refuse_access(bad))
+    }
+
+    /// Reports a bad `tls` or `auth` setting of this table.
+    #[must_use]
+    pub fn refuse_access(&self, invalid: AccessInvalid) -> AdapterConfigError {
+        self.refuse(invalid.key, invalid.value, invalid.why)
+    }
+
+    /// Parses the `url` of an adapter that has one HTTP server.
+    pub(crate) fn http_url(
+        &self,
+        url: &str,
+        access: &Access,
+    ) -> Result<HttpAddress, AdapterConfigError> {
+        let address =
+            HttpAddress::parse(url, "http").map_err(|why| self.refuse("url", url, why))?;
+        access
+            .check_tls_used(address.server().is_secure())
+            .map_err(|bad| self.refuse_access(bad))?;
+        Ok(address.with(access))
+    }
+
+    /// Returns an [`AdapterConfigError::Refused`] for the value of one key.
+    pub fn refuse(
+        &self,
+        key: &'static str,
+        value: impl Into<String>,
+        why: impl Into<String>,
+    ) -> AdapterConfigError {
+        let (value, why): (String, String) = (value.into(), why.into());
+        let value = if value.contains("://") { redact(&value) } else { value };
+        let (adapter, file) = (self.name.clone(), self.file.clone());
+        AdapterConfigError::Refused { adapter, key, value, file, why }
+    }
+}
+
+/// An invalid adapter configuration. Nothing was started.
+#[derive(Debug, Error)]
+pub enum AdapterConfigError {
+    /// There is no such adapter.
+    #[error("[adapter.{name}] of {file}: there is no such adapter; the adapters are {known}")]
+    Unknown {
+        /// The name of the table.
+        name: String,
+        /// The configuration file.
+        file: PathBuf,
+        /// All names.
+        known: String,
+    },
+    /// A table has an unknown key, misses one, or has a value of another type.
+    #[error("[adapter.{adapter}] of {file}: {source}")]
+    Read {
+        /// The name of the table.
+        adapter: String,
+        /// The configuration file.
+        file: PathBuf,
+        /// The parser's error, with key and value.
+        source: Box<config::ConfigError>,
+    },
+    /// A value is invalid.
+    #[error("[adapter.{adapter}] of {file}: {key} = {value:?}: {why}")]
+    Refused {
+        /// The name of the table.
+        adapter: String,
+        /// The key.
+        key: &'static str,
+        /// Its value.
+        value: String,
+        /// The configuration file.
+        file: PathBuf,
+        /// The cause.
+        why: String,
+    },
+    /// The stability window of a restart does not fit into the time to verify.
+    #[error(
+        "[member_process] of {file}: start_ms = {start_ms} and stable_ms = {stable_ms} are longer than \
+         action.verify_ms = {verify_ms}: the window would be cut short"
+    )]
+    Window {
+        /// The configuration file.
+        file: PathBuf,
+        /// Until the first answer.
+        start_ms: u64,
+        /// The stability window.
+        stable_ms: u64,
+        /// The time to verify.
+        verify_ms: u128,
+    },
+    /// Two adapters execute the same kind.
+    #[error("[adapter.{first}] and [adapter.{second}] both execute {kind}; keep one of them")]
+    Twice {
+        /// The kind.
+        kind: Kind,
+        /// One of them.
+        first: String,
+        /// The other.
+        second: String,
+    },
+}
