@@ -101,7 +101,8 @@ fn lost_absence() -> Option<&'static str> {
 fn abandoned_join() -> Option<&'static str> {
     let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
         let params = ["member n2", "host h2", "directory /new", "method join"];
-        world.decide(&world.proposal(Kind::Readmit, "member:n2", &["n2"], &params), None);
+        let proposal = world.proposal(Kind::Readmit, "member:n2", &["n2"], &params);
+        world.decide(&proposal, None);
         world
     });
     let behind = lost.trust();

@@ -28,7 +28,7 @@ pub(super) const SEND_SNAPSHOTS: &str =
     "restart the cluster's members once with etcd's setting snapshot-count=1, and then without it";
 
 impl EtcdAdapter {
-    async fn wal_dir(&self) -> PathBuf {
+    pub(super) async fn wal_dir(&self) -> PathBuf {
         let set = self.settings().await.and_then(|it| it.path("wal-dir"));
         // A path that does not exist here may be one inside a container.
         set.filter(|it| it.exists()).unwrap_or_else(|| self.copies.data_dir.join(wal::WAL))

@@ -34,6 +34,8 @@ pub(super) struct Summary {
     pub(super) size: u64,
     /// The entries as they are stored, which [`super::names`] completes.
     pub(super) members: Vec<Member>,
+    /// The ids of the members that were removed.
+    pub(super) removed: Vec<u64>,
     /// The voters in Raft's configuration, which etcd stores from 3.5 on.
     pub(super) raft_voters: Vec<u64>,
     /// The index of the last Raft entry that the store contains.
@@ -173,6 +175,8 @@ fn summary(bolt: &Bolt) -> io::Result<Summary> {
         let Stored { id, name, peer_urls, is_learner } = serde_json::from_slice(&value)?;
         members.push(Member { id, name, peer_urls, is_learner, client_urls: Vec::new() });
     }
+    let id = |key: &[u8]| u64::from_str_radix(str::from_utf8(key).ok()?, 16).ok();
+    let removed = bolt.entries("members_removed")?.iter().filter_map(|(key, _)| id(key)).collect();
     let mut alarms = Vec::new();
     for (key, _) in bolt.entries("alarm")? {
         alarms.push(AlarmMember::decode(key.as_slice())?.alarm());
@@ -190,6 +194,7 @@ fn summary(bolt: &Bolt) -> io::Result<Summary> {
         revision,
         size: bolt.length,
         members,
+        removed,
         raft_voters,
         applied,
         alarms,

@@ -84,7 +84,7 @@ impl EtcdAdapter {
         let settings = EtcdSettings::read(&launch).ok();
         let startable = self.startable(service, &own).await;
         let verifiable = self.verifiable(&own, each, &mut preflight.warnings).await;
-        let usable = self.usable(&own, &measured);
+        let usable = self.usable(&own, &measured).await;
         let room = self.room(&mut preflight, &measured);
         let headroom = self.headroom(declared, &own, scan.as_deref(), &launch, &mut preflight);
         preflight.preconditions.extend([
@@ -309,7 +309,7 @@ impl EtcdAdapter {
     }
 
     /// Checks that the store on disk is the member's, and that a single-node cluster can serve it.
-    fn usable(&self, own: &Own, measured: &Measured) -> Result<String, String> {
+    async fn usable(&self, own: &Own, measured: &Measured) -> Result<String, String> {
         let path = self.store.path.display();
         let other = "choose another survivor, or restore it with `etcdutl snapshot restore`";
         if measured.members.iter().any(|member| member.id == measured.id && member.is_learner) {
@@ -318,7 +318,12 @@ impl EtcdAdapter {
                 self.member
             ));
         }
+        let id = super::wal::member_id(&self.wal_dir().await);
         match (&own.stored, &own.served) {
+            (Ok(stored), _) if id.is_some_and(|id| stored.removed.contains(&id)) => Err(format!(
+                "{} was removed from its cluster, so etcd cannot start it alone; {other}",
+                self.member
+            )),
             (Ok(stored), _) if stored.alarms.contains(&AlarmType::Corrupt) => {
                 Err(format!("{path} has the CORRUPT alarm, so etcd would serve nothing; {other}"))
             }

@@ -22,6 +22,7 @@ use super::store::crc32c;
 
 /// The log's default place, relative to the data directory.
 pub(super) const WAL: &str = "member/wal";
+const METADATA: i64 = 1;
 const ENTRY: i64 = 2;
 const STATE: i64 = 3;
 const CHECKSUM: i64 = 4;
@@ -73,11 +74,18 @@ struct Snapshot {
     index: u64,
 }
 
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Metadata {
+    #[prost(uint64, tag = "1")]
+    member_id: u64,
+}
+
 /// The log after its last whole record.
 #[derive(Debug, Default)]
 struct Tail {
     offset: u64,
     checksum: u32,
+    member_id: Option<u64>,
     state: Option<HardState>,
     last_index: u64,
     /// The indexes of the entries that grant a lease.
@@ -97,6 +105,17 @@ impl Tail {
 
 /// Returns the last file of the log in `folder`, opened for writing, and the index of its first entry.
 pub(super) fn open(folder: &Path) -> io::Result<(File, u64)> {
+    let (path, index) = last_file(folder)?;
+    Ok((File::options().read(true).write(true).open(path)?, index))
+}
+
+/// Returns the id of the member that owns the log in `folder`. Every file names it in its first sector.
+pub(super) fn member_id(folder: &Path) -> Option<u64> {
+    let file = File::open(last_file(folder).ok()?.0).ok()?;
+    read(&file, file.metadata().ok()?.len().min(SECTOR.into()), 0).ok()?.member_id
+}
+
+fn last_file(folder: &Path) -> io::Result<(PathBuf, u64)> {
     let first_index = |path: &PathBuf| {
         let (_, index) = path.file_name()?.to_str()?.strip_suffix(".wal")?.split_once('-')?;
         u64::from_str_radix(index, 16).ok()
@@ -104,8 +123,7 @@ pub(super) fn open(folder: &Path) -> io::Result<(File, u64)> {
     let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
     let paths = paths.collect::<io::Result<Vec<_>>>()?;
     let last = paths.into_iter().filter_map(|path| first_index(&path).map(|it| (path, it))).max();
-    let (path, index) = last.ok_or_else(|| io::Error::other("it holds no log"))?;
-    Ok((File::options().read(true).write(true).open(path)?, index))
+    last.ok_or_else(|| io::Error::other("it holds no log"))
 }
 
 /// Raises the commit index of the log in `folder` to `applied`. Returns by how much.
@@ -163,6 +181,7 @@ fn read(file: &File, length: u64, first_index: u64) -> io::Result<Tail> {
         };
         let data = record.data.as_slice();
         match record.kind {
+            METADATA => tail.member_id = Some(Metadata::decode(data)?.member_id),
             ENTRY => tail.append(Entry::decode(data)?),
             SNAPSHOT => tail.last_index = tail.last_index.max(Snapshot::decode(data)?.index),
             STATE => tail.state = Some(HardState::decode(data)?),

@@ -9,6 +9,8 @@ found "$SHORT" "s/^(rule \\* version) 3/\\1 $RULES/"
 wal=$(echo host1/agent/member/member/wal/*.wal)
 # etcd would overwrite damage beyond its last record.
 printf damaged | dd of="$wal" bs=1 seek="$(grep -abom 1 'value of first' "$wal" | cut -d : -f 1)" conv=notrunc
+# A start alone keeps only what etcd has flushed.
+sleep 1
 stop host2/agent host3/agent
 eventually prints 'declare-dead --survivor n1' quorate status
 approve declare-dead --survivor n1 --dead n2=attest:powered-off --dead n3=attest:powered-off

@@ -98,6 +98,12 @@ fn status_names_a_second_choice_when_the_survivor_does_not_start() {
 }
 
 #[test]
+#[ignore = "half a minute; needs etcd and etcdctl"]
+fn the_preflight_refuses_a_survivor_that_etcd_has_removed() {
+    run("removed_survivor");
+}
+
+#[test]
 #[ignore = "two minutes; needs etcd and etcdctl"]
 fn an_upgrade_from_version_2_allows_a_second_choice() {
     run_under(2, "failed_survivor");
