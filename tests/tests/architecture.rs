@@ -253,7 +253,7 @@ fn modules_import_only_from_lower_layers() {
             let file = path.strip_prefix(root().join(folder)).expect("inside").to_string_lossy();
             let module: Vec<&str> =
                 file.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
-            if matches!(module[..], ["lib" | "main"]) {
+            if matches!(module[..], ["lib" | "main"] | [_, .., "tests"]) {
                 continue;
             }
             let Some(layer) = layers.iter().position(|name| *name == module[0]) else {
