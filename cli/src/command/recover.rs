@@ -19,6 +19,7 @@ use crate::env::{Env, block_on};
 use crate::exit::{Done, Exit};
 use crate::output::View as _;
 use crate::view::recover::{Aborted, PlanView, Step};
+use crate::view::settlement::attest_unknown;
 
 /// The pause between two attempts of `verify --wait`.
 const VERIFY_AGAIN: Duration = Duration::from_millis(500);
@@ -254,6 +255,8 @@ fn sign(plan: &mut Plan, args: &Signing, env: &Env) -> Result<(), Failure> {
         let mut paper = env.printer.aside();
         view.draw(&mut paper);
         env.printer.explain_page(paper);
+    } else if let Some(unheard) = plan.report().settlement.as_ref().and_then(attest_unknown) {
+        env.printer.explain(unheard);
     }
     let question = Question {
         danger: Danger::Irreversible,

@@ -7,10 +7,11 @@ use crate::output::{Paper, Tone, View};
 
 /// The attestation for a settlement in a live log, which stops no member by itself.
 pub(crate) const ATTEST_ONE_WRITER: &str = "Signers attest that with these changes only one member \
-    or cluster can take writes. Stop any other first.";
+    or cluster can take writes. Stop any other first. A member that this declares dead or isolates \
+    may have taken writes since the restore. They are lost with its data, so keep that.";
 
 /// Returns what the signers of a plan attest about the agents that were not heard.
-pub(super) fn attest_unknown(listing: &Listing) -> Option<String> {
+pub(crate) fn attest_unknown(listing: &Listing) -> Option<String> {
     let agents: Vec<_> = listing.unknown.iter().map(|it| it.agent.as_str()).collect();
     (!agents.is_empty()).then(|| {
         format!(

@@ -16,6 +16,8 @@ pub(super) struct OneSurvivor {
     started: bool,
     /// A readmission was decided since.
     has_grown: bool,
+    /// Whether the rules allow a survivor that has grown to be named again.
+    is_v3: bool,
     before: Option<Box<Self>>,
 }
 
@@ -55,6 +57,10 @@ impl OneSurvivor {
                 self.number = number;
                 self.not_before = leaf.number("not-before");
             }
+            "charter" => {
+                let mut rules = leaf.part("charter").into_iter().flat_map(|it| it.words("rule"));
+                self.is_v3 = rules.any(|rule| rule == "* version 3");
+            }
             "outcome" if number == self.number => {
                 let report = leaf.part("report");
                 self.runs |= report.is_some_and(|report| report.word("effect") == "effective");
@@ -75,7 +81,7 @@ impl OneSurvivor {
         let before = std::mem::take(self);
         let makes_way = before.survivor.as_ref().is_none_or(|former| {
             let dead = format!("dead {former} ");
-            let again = former == named && (!before.runs || before.has_grown);
+            let again = former == named && (!before.runs || before.has_grown && before.is_v3);
             again || proposal.words("param").any(|param| param.starts_with(&dead))
         });
         let refused = format!("{named} survives while {:?} is not declared dead", before.survivor);
@@ -83,6 +89,7 @@ impl OneSurvivor {
             survivor: Some(named.to_owned()),
             number: leaf.number("number"),
             not_before: leaf.number("not-before"),
+            is_v3: before.is_v3,
             before: Some(Box::new(before)),
             ..Self::default()
         };

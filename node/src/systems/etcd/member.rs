@@ -123,9 +123,11 @@ impl EtcdAdapter {
         if let Some(learner) = measured.members.iter().find(is_other) {
             let name = if learner.name.is_empty() { name } else { &learner.name };
             let urls = learner.peer_urls.join(",");
-            let fact = format!(
-                "etcd allows one learner, and has one at {urls}; propose `remove-member member:{name}`"
-            );
+            let next = match self.removal_by_hand(learner) {
+                Some(command) => format!("run `{command}`"),
+                None => format!("propose `remove-member member:{name}`"),
+            };
+            let fact = format!("etcd allows one learner, and has one at {urls}; {next}");
             conditions.push(condition("no-other-learner", false, fact));
         }
         Ok((measured.witness(), conditions))

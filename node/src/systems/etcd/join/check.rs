@@ -109,6 +109,9 @@ impl Joiner {
             return vec![condition("has-leader", "", Some(obstacle))];
         };
         let removal = |member: &Member| {
+            if let Some(command) = self.etcd.removal_by_hand(member) {
+                return command;
+            }
             let name = if member.name.is_empty() { &self.etcd.member } else { &member.name };
             let mut words =
                 ["quorate", "proposal", "create", "remove-member"].map(String::from).to_vec();
