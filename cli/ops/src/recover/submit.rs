@@ -94,7 +94,7 @@ pub async fn open_declaration(
     }
 }
 
-/// Refuses while the agent on a removed host follows the new log and does not keep its member stopped.
+/// Refuses while an agent on a host that is attested to be off follows the new log and does not keep its member stopped.
 /// Its gate is open until the declaration is decided.
 async fn check_hosts_are_off(
     plan: &Plan,
@@ -107,7 +107,8 @@ async fn check_hosts_are_off(
         let fate =
             it.member.parse().map(|member| plan.fate_of(&bundle.proposal().cluster, &member));
         let is_held = facts.iter().any(|fact| fact.agent == it.agent && fact.key == STOPPED_FACT);
-        matches!(fate, Ok(Fate::Removed(_)))
+        bundle.proposal().params("dead").any(|dead| dead.value.as_str() == it.member)
+            && matches!(fate, Ok(Fate::Removed(_) | Fate::Unknown))
             && it.agent_state() == AgentState::Live
             && it.tombstoned_by.is_empty()
             && !is_held

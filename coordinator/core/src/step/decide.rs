@@ -8,8 +8,9 @@
 use std::collections::BTreeSet;
 use std::hash::{BuildHasher as _, RandomState};
 
-use quorate_attest::declaration::Declaration;
-use quorate_attest::id::{ClusterId, ProposalId, Sentence, Word};
+use quorate_attest::charter::Charter;
+use quorate_attest::declaration::{Declaration, Readmission};
+use quorate_attest::id::{ClusterId, MemberId, ProposalId, Sentence};
 use quorate_attest::leaf::{Decision, Leaf, Void, VoidCause};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -112,15 +113,14 @@ impl Step<'_> {
             votes,
         });
         let cluster = proposal.cluster.clone();
-        let readmits = ledger.charter().is_v3() && proposal.kind == Kind::Readmit;
-        let returns = readmits.then(|| proposal.target.clone());
+        let returns = readmitted(ledger.charter(), proposal).filter(|_| ledger.charter().is_v3());
         let index = self.append(&leaf)?;
         if self.ledger()?.running(&cluster).is_some() {
             self.state.decided_on.insert(cluster.clone(), grounds);
         }
         self.state.open.remove(&id);
-        if let Some(target) = returns.filter(|_| !mutant::is("declaration-outlives-readmission")) {
-            self.end_declarations(&cluster, &target);
+        if let Some(member) = returns.filter(|_| !mutant::is("declaration-outlives-readmission")) {
+            self.end_declarations(&cluster, &member);
         }
         self.after_decision(&cluster);
         Ok(index)
@@ -128,10 +128,10 @@ impl Step<'_> {
 
     /// Ends the open declarations of `cluster`. Their attestations say nothing of the member that
     /// returns now (*one-writer*).
-    fn end_declarations(&mut self, cluster: &ClusterId, returns: &Word) {
+    fn end_declarations(&mut self, cluster: &ClusterId, returns: &MemberId) {
         let declares = |it: &Proposal| it.cluster == *cluster && Declaration::declares(it);
         let open = self.state.open.iter().filter(|(_, open)| declares(open.proposal()));
-        let why = format!("{returns} was readmitted after this declaration was proposed");
+        let why = format!("member:{returns} was readmitted after this declaration was proposed");
         for id in open.map(|(id, _)| *id).collect::<Vec<_>>() {
             let ended = self.end(id, VoidCause::Superseded, &why, None);
             debug_assert!(ended.is_ok(), "{ended:?}");
@@ -249,6 +249,12 @@ impl Step<'_> {
         }
         outcome
     }
+}
+
+/// Returns the member that `proposal` readmits, by itself or as part of a declaration.
+fn readmitted(charter: &Charter, proposal: &Proposal) -> Option<MemberId> {
+    let seat = || Declaration::of(charter, proposal).ok()??.readmits;
+    Readmission::of(charter, proposal).ok()?.or_else(seat).map(|it| it.member)
 }
 
 /// Returns the rejection for a number that is not the cluster's newest.

@@ -39,9 +39,10 @@ fn values(history: &History, bans: &Bans, isolations: &Isolations, of: &ClusterI
     all
 }
 
-/// Returns whether a readmission changes this kind of register.
-fn is_about_return(subject: &Subject) -> bool {
+/// Returns whether a readmission may have given `subject` this `value`. The last one clears the survivor.
+fn is_about_return(subject: &Subject, value: Option<&String>) -> bool {
     matches!(subject.topic(), Topic::Life | Topic::Absence)
+        || subject.topic() == Topic::Survivor && value.is_none()
 }
 
 impl Registers {
@@ -135,7 +136,7 @@ impl Registers {
             }
             // Ending a readmission that a recovery has cut off does not outweigh its lost success.
             let old = now.get(&subject);
-            let is_cut_off = is_about_return(&subject)
+            let is_cut_off = is_about_return(&subject, old.value.as_ref())
                 && self.before.entries.contains_key(&subject)
                 && old.stamp.incarnation < history.stamp().incarnation
                 && !mutant::is("abandon-outweighs-lost-rejoin");
@@ -157,18 +158,21 @@ impl Registers {
         let before = std::mem::take(&mut self.before.entries).into_iter();
         let (ended, others): (BTreeMap<_, _>, _) = before.partition(|(subject, _)| is_in(subject));
         self.before.entries = others;
-        let has_returned = |name: &str| {
-            let life = Subject::of(Topic::Life, cluster, &name);
-            known.is_some_and(|it| it.standing.readmitted.contains_key(name))
-                && ended.get(&life).is_some_and(|old| old.value.as_ref() != values.get(&life))
-        };
         let incarnation = history.stamp().incarnation;
+        // One that a recovery has cut off keeps its stamp, below whatever the lost log did next.
+        let has_returned = ended.iter().any(|(life, old)| {
+            let now = self.now.get(life);
+            life.topic() == Topic::Life
+                && known.is_some_and(|it| it.standing.readmitted.contains_key(life.name()))
+                && now.value != old.value
+                && now.stamp.incarnation == incarnation
+        });
         for (subject, old) in &ended {
             let value = values.get(subject).cloned();
             let is_taken_back = old.value == value
                 && survives.as_ref() != Some(subject)
                 && self.now.get(subject).stamp.incarnation == incarnation;
-            let entry = if is_about_return(subject) && has_returned(subject.name()) {
+            let entry = if has_returned && is_about_return(subject, value.as_ref()) {
                 // A backup may hold the readmission without its success.
                 Entry::new(history.stamp(), value)
             } else if is_taken_back && incarnation > 1 && old.stamp.incarnation < incarnation {
