@@ -14,7 +14,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Verdict, Veto, Vote};
 use quorate_node::gate::GateState;
 use quorate_ops::session::{Options, Session};
 use quorate_proto::client::CallError;
@@ -22,7 +22,7 @@ use quorate_proto::identity::Role;
 use quorate_proto::pb::v1::{self as pb, DecisionState, ProposalState};
 
 use super::Step;
-use super::world::{COORDINATORS, Host, World};
+use super::world::{COORDINATORS, Host, MEMBERS, World};
 use crate::sim::draft::Draft;
 use crate::sim::founding::{OPERATORS, cluster, seed_of};
 use crate::sim::party::Party;
@@ -247,6 +247,10 @@ impl Operators {
             }
             if !matches!(found.state(), ProposalState::Open | ProposalState::Approved) {
                 open = None;
+            } else if found.waiting_for.iter().any(|it| it.rule == "survivor-known") {
+                self.withdraw(proposal).await?;
+                open = None;
+                self.start_other_agents(executors).await?;
             }
             let waits: Vec<_> = found.waiting_for.iter().map(|it| it.message.as_str()).collect();
             let votes = found.tally.as_ref().map(|it| (it.have, it.need));
@@ -255,6 +259,33 @@ impl Operators {
         .await?;
         let no_end = || format!("decision {number} does not end");
         until(&what, async || end_of(&self.party, number).await.ok_or_else(no_end)).await
+    }
+
+    async fn withdraw(&self, proposal: &Proposal) -> Step {
+        let veto = Veto {
+            origin: proposal.origin.clone(),
+            epoch: proposal.epoch,
+            proposal: proposal.id(),
+            reason: "its hosts will be powered on".parse().expect("a sentence"),
+        };
+        let (note, request_id) =
+            (self.signers()[0].signed(veto).to_bytes(), self.party.request_id());
+        let request = pb::VetoProposalRequest { note, request_id, ..Default::default() };
+        self.session.client.veto_proposal(request).await.map(drop).map_err(text)
+    }
+
+    /// Runs the other members' agents until they have reported the roster, as `survivor-known` advises.
+    async fn start_other_agents(&self, executors: &[&str]) -> Step {
+        for member in MEMBERS.into_iter().filter(|it| !executors.contains(it)) {
+            let host = self.world.host(member);
+            if !host.is_revoked.get() {
+                self.world.event("roster-report", &host.name);
+                self.follow(&host).await?;
+                self.world.rest(3_000, 5_000).await;
+                host.power_off().await;
+            }
+        }
+        Ok(())
     }
 
     /// Opens `proposal` and votes on it, as far as that is still to do.
