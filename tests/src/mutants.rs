@@ -92,6 +92,8 @@ pub const ALL: &[Mutant] = &[
         "a lost readmission outweighs a declaration that was decided after the restore"),
     mutant("abandon-outweighs-lost-rejoin", "no-forgetting", "settlements",
         "ending a restored join tombstones a member whose join had succeeded"),
+    mutant("late-rejoin-outweighs-death", "no-forgetting", "settlements",
+        "a restored join that ends well hides the lost declaration that followed it"),
     mutant("absence-not-settled", "no-forgetting", "settlements",
         "a settlement restores a tombstone without the disks that it covers"),
     mutant("settled-lift-stays-out", "progress", "settlements",

@@ -22,6 +22,8 @@ pub(super) fn play(_: Seed) -> Vec<String> {
         repeated_tombstone,
         lost_absence,
         abandoned_join,
+        abandoned_last_join,
+        late_join_report,
         lifted_isolation,
         lost_enrolment,
     ];
@@ -97,14 +99,17 @@ fn lost_absence() -> Option<&'static str> {
         .then_some("no-forgetting: the settlement restores only a part of the declaration")
 }
 
+/// Decides that `member` joins on a new directory.
+fn begin_join(mut world: World, member: &str) -> World {
+    let params = [&format!("member {member}"), "host h2", "directory /new", "method join"];
+    let proposal = world.proposal(Kind::Readmit, &format!("member:{member}"), &[member], &params);
+    world.decide(&proposal, None);
+    world
+}
+
 /// The backup ends within the join of a new host, and that action is given up before the settlement.
 fn abandoned_join() -> Option<&'static str> {
-    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
-        let params = ["member n2", "host h2", "directory /new", "method join"];
-        let proposal = world.proposal(Kind::Readmit, "member:n2", &["n2"], &params);
-        world.decide(&proposal, None);
-        world
-    });
+    let [mut lost, mut restored] = [backup(), backup()].map(|world| begin_join(world, "n2"));
     let behind = lost.trust();
     lost.finish("n2", Effect::Effective);
     restored.restore(2);
@@ -114,6 +119,36 @@ fn abandoned_join() -> Option<&'static str> {
     }
     (!reopens(&restored, lost.trust()))
         .then_some("no-forgetting: a member that has joined stays dead")
+}
+
+/// The abandoned join is that of the last dead member, which ends the declaration.
+fn abandoned_last_join() -> Option<&'static str> {
+    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
+        declare_n1(&mut world);
+        for member in ["n2", "n3"] {
+            world = begin_join(world, member);
+            world.finish(member, Effect::Effective);
+        }
+        begin_join(world, "n4")
+    });
+    lost.finish("n4", Effect::Effective);
+    restored.restore(2);
+    restored.finish("n4", Effect::Ineffective);
+    restored.settle(&restored.draft(&[("n4", &lost.trust())], Accounts::default()).settlement);
+    (restored.history.registers(&cluster()) != lost.history.registers(&cluster()))
+        .then_some("no-forgetting: a cluster that has grown back keeps its survivor")
+}
+
+/// The backup ends within a join, whose report arrives again. The member was declared dead after it.
+fn late_join_report() -> Option<&'static str> {
+    let [mut lost, mut restored] = [backup(), backup()].map(|world| begin_join(world, "n2"));
+    lost.finish("n2", Effect::Effective);
+    declare_n1(&mut lost);
+    restored.restore(2);
+    restored.finish("n2", Effect::Effective);
+    restored.settle(&restored.draft(&[("n1", &lost.trust())], Accounts::default()).settlement);
+    let is_dead = ledger(&restored).tombstoned(&cluster()).iter().any(|it| it.as_str() == "n2");
+    (!is_dead).then_some("no-forgetting: an earlier join outweighs a lost declaration")
 }
 
 /// The backup has an isolation whose end is lost.

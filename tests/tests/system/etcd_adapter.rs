@@ -432,4 +432,21 @@ async fn a_learner_is_alive_and_has_a_witness() {
             .then_some(())
     })
     .await;
+
+    // No proposal can name a learner that the charter lacks.
+    let config = EtcdConfig {
+        url: url.clone(),
+        data_dir: stage.seats[0].data.clone(),
+        forensic_dir: stage.root.path().join("forensic"),
+        peers: stage.seats[1..3].iter().map(|it| (it.name.clone(), it.client_url())).collect(),
+    };
+    let adapter = EtcdAdapter::new("n1", config, None, Permits::default()).expect("an adapter");
+    let add = action(Kind::AddMember, "member:n5", &["peer-url http://127.0.0.1:1"]);
+    let plan = plan_of(&"etcd".parse().expect("a name"), &add);
+    let prepared = adapter.prepare(&add, &plan, WITHIN).await.expect("a preflight");
+    let obstacle = prepared.preconditions.iter().find(|it| it.name == "no-other-learner");
+    let advice = &obstacle.expect("the learner is an obstacle").fact;
+    let command = advice.split('`').nth(1).and_then(|it| it.strip_prefix("etcdctl "));
+    assert!(etcdctl(&url, &command.expect(advice).split(' ').collect::<Vec<_>>()));
+    assert_eq!(etcd::members(&url).await.expect("the members").len(), 3);
 }

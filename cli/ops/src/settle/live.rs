@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Settlement};
 use quorate_attest::export::Root;
 use quorate_attest::id::Origin;
 use quorate_attest::memory::{Subject, Topic, UNSETTLED_FACT};
@@ -94,6 +94,14 @@ pub(crate) async fn isolations(
         has_more = !page.next_page_token.is_empty();
         request.page_token = page.next_page_token;
     }
+    Ok(isolations_of(settlements, decisions))
+}
+
+/// Like [`isolations`], given each settlement under the index of its leaf.
+fn isolations_of(
+    settlements: BTreeMap<u64, Settlement>,
+    decisions: &[Decision],
+) -> BTreeMap<Subject, (u64, bool)> {
     let mut all = BTreeMap::new();
     for (index, settlement) in settlements {
         for (subject, entry) in settlement.entries {
@@ -111,5 +119,30 @@ pub(crate) async fn isolations(
             }
         }
     }
-    Ok(all)
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::memory::{Entry, Stamp};
+
+    use super::*;
+
+    #[test]
+    fn a_settlement_isolates_only_if_no_decision_overtook_it() {
+        let cluster = "kv".parse().unwrap();
+        let mut settlement = Settlement::default();
+        let closed = Entry::new(Stamp::new(1, 9), Some("closed 4".to_owned()));
+        settlement.entries.insert(Subject::of(Topic::Gate, &cluster, "n2"), closed);
+        settlement.decided.insert(cluster, 3);
+        let isolates = |cluster: &str, number, leaf_index| {
+            let decision =
+                Decision { cluster: cluster.to_owned(), number, leaf_index, ..Decision::default() };
+            !isolations_of([(20, settlement.clone())].into(), &[decision]).is_empty()
+        };
+        assert!(isolates("kv", 3, 19), "the signers saw this decision");
+        assert!(isolates("kv", 4, 21), "it follows the settlement");
+        assert!(isolates("other", 4, 19));
+        assert!(!isolates("kv", 4, 19));
+    }
 }

@@ -165,7 +165,8 @@ impl Registers {
             life.topic() == Topic::Life
                 && known.is_some_and(|it| it.standing.readmitted.contains_key(life.name()))
                 && now.value != old.value
-                && now.stamp.incarnation == incarnation
+                && (now.stamp.incarnation == incarnation
+                    || mutant::is("late-rejoin-outweighs-death"))
         });
         for (subject, old) in &ended {
             let value = values.get(subject).cloned();

@@ -29,8 +29,7 @@ fn read(name: &str) -> Plan {
 #[test]
 fn the_collections_reports_still_vouch_for_the_survivor() {
     let mut plan = recover::plan(&[fixture("collection")], "quorum lost", None).unwrap();
-    let ana = || Ok("example.org/prod/operator/ana".parse().unwrap());
-    recover::declare(&mut plan, &Declare::default(), "quorum lost", ana).unwrap();
+    declare(&mut plan, None);
     let review = plan.declarations()[0].review(plan.charter()).unwrap();
     assert_eq!(review.survivor.as_str(), "n2");
     let (_, reason) = review.overrides.iter().find(|it| it.0.as_str() == "survivor-known").unwrap();
@@ -73,4 +72,49 @@ fn a_rotated_operator_key_is_neither_dropped_nor_signed_unread() {
     plan.check_unread(Some(&pinned)).unwrap();
     let unread = plan.check_unread(None).unwrap_err();
     assert!(unread.message.contains("adds an operator's key"), "{}", unread.message);
+}
+
+/// Returns a plan whose settlement gives n3 a new host, without a coordinator.
+fn plan_with_n3_moved() -> Plan {
+    let files = [fixture("collection")];
+    let mut plan = recover::plan(&files, "quorum lost", None).expect("a plan");
+    let mut pinned = amendment::next(plan.previous_charter()).expect("a charter");
+    let old = pinned.agent[2].clone();
+    pinned.retire_agent(&old);
+    let key = NoteSigner::new(old.key.name().clone(), quorate_world::agent_secret("new"));
+    pinned.agent[2].key = key.vkey().clone();
+    pinned.remove_host(3);
+    let mut known = Known::default();
+    known.pinned = Some(amendment::finish(&pinned).expect("a charter"));
+    plan.settle(&files, &known).expect("a settlement");
+    plan
+}
+
+fn declare(plan: &mut Plan, survivor: Option<&str>) {
+    let mut choices = Declare::default();
+    choices.survivor = survivor.map(|it| it.parse().expect("a member"));
+    let ana = || Ok("example.org/prod/operator/ana".parse().expect("a name"));
+    recover::declare(plan, &choices, "quorum lost", ana).expect("a declaration");
+}
+
+#[test]
+fn a_member_that_has_moved_is_not_presumed_lost_with_its_former_host() {
+    let mut plan = plan_with_n3_moved();
+    declare(&mut plan, None);
+    assert!(plan.declarations().is_empty(), "n2 and n3 may still have their quorum");
+}
+
+#[test]
+fn a_plan_that_is_declared_again_from_its_file_keeps_the_former_hosts() {
+    let (mut plan, folder) = (plan_with_n3_moved(), tempfile::tempdir().unwrap());
+    let former = |plan: &Plan| {
+        Vec::from_iter(plan.declarations()[0].proposal().params("former").map(|it| it.to_string()))
+    };
+    declare(&mut plan, Some("n2"));
+    assert_eq!(former(&plan).len(), 1);
+    plan.write(&folder.path().join("plan")).unwrap();
+    let mut again = Plan::read(&folder.path().join("plan")).unwrap();
+    declare(&mut again, Some("n2"));
+    assert_ne!(again.declarations()[0].proposal().id(), plan.declarations()[0].proposal().id());
+    assert_eq!(former(&again), former(&plan));
 }
