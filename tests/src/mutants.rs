@@ -94,6 +94,8 @@ pub const ALL: &[Mutant] = &[
         "ending a restored join tombstones a member whose join had succeeded"),
     mutant("late-rejoin-outweighs-death", "no-forgetting", "settlements",
         "a restored join that ends well hides the lost declaration that followed it"),
+    mutant("late-report-outweighs-second-choice", "no-forgetting", "settlements",
+        "a restored declaration that ends well hides the lost choice of another survivor"),
     mutant("absence-not-settled", "no-forgetting", "settlements",
         "a settlement restores a tombstone without the disks that it covers"),
     mutant("settled-lift-stays-out", "progress", "settlements",

@@ -24,6 +24,7 @@ pub(super) fn play(_: Seed) -> Vec<String> {
         abandoned_join,
         abandoned_last_join,
         late_join_report,
+        late_declaration_report,
         lifted_isolation,
         lost_enrolment,
     ];
@@ -37,6 +38,15 @@ fn cluster() -> ClusterId {
 fn declare_n1(world: &mut World) {
     world.declare("n1", "n1", &[("n2", Digest::of(b"the old disk"))]);
     world.finish("n1", Effect::Effective);
+}
+
+/// Decides on n3 as the second choice after n1.
+fn choose_n3(world: &mut World) {
+    let mut params = vec!["survivor n3".to_owned(), "accept-loss unknown".to_owned()];
+    for (how, id) in [("dead", "n1"), ("fenced", "n2"), ("fenced", "n4")] {
+        params.extend([format!("{how} {id} attest:power-off"), format!("identity {id} -")]);
+    }
+    world.declare_as(&["n3"], &params.iter().map(String::as_str).collect::<Vec<_>>());
 }
 
 /// Restores `world`, and settles it with `agent`.
@@ -80,11 +90,7 @@ fn repeated_tombstone() -> Option<&'static str> {
     declare_n1(&mut lost);
     restore(&mut restored, &lost.trust());
     lost.carry_out(Kind::Readmit, "member:n2", "n2", &["member n2", "host h2", "directory /new"]);
-    let mut params = vec!["survivor n3".to_owned(), "accept-loss unknown".to_owned()];
-    for (how, id) in [("dead", "n1"), ("fenced", "n2"), ("fenced", "n4")] {
-        params.extend([format!("{how} {id} attest:power-off"), format!("identity {id} -")]);
-    }
-    restored.declare_as(&["n3"], &params.iter().map(String::as_str).collect::<Vec<_>>());
+    choose_n3(&mut restored);
     restored.finish("n3", Effect::Effective);
     reopens(&restored, lost.trust())
         .then_some("no-forgetting: a lost readmission outweighs a later tombstone")
@@ -149,6 +155,23 @@ fn late_join_report() -> Option<&'static str> {
     restored.settle(&restored.draft(&[("n1", &lost.trust())], Accounts::default()).settlement);
     let is_dead = ledger(&restored).tombstoned(&cluster()).iter().any(|it| it.as_str() == "n2");
     (!is_dead).then_some("no-forgetting: an earlier join outweighs a lost declaration")
+}
+
+/// The backup ends within a declaration, whose report arrives late. The lost log chose again.
+fn late_declaration_report() -> Option<&'static str> {
+    let [mut lost, mut restored] = [backup(), backup()].map(|mut world| {
+        world.declare_dead("n1");
+        world
+    });
+    lost.finish("n1", Effect::Ineffective);
+    choose_n3(&mut lost);
+    restored.restore(2);
+    restored.finish("n1", Effect::Effective);
+    restored.settle(&restored.draft(&[("n3", &lost.trust())], Accounts::default()).settlement);
+    let survivor =
+        restored.history.cluster(&cluster()).and_then(|it| it.standing.survivor.as_ref());
+    (survivor.is_none_or(|it| it.member.as_str() != "n3"))
+        .then_some("no-forgetting: the first survivor outweighs the second choice")
 }
 
 /// The backup has an isolation whose end is lost.

@@ -134,9 +134,11 @@ impl Registers {
                 now.entries.extend(old.map(|old| (subject, Entry::new(old.stamp, None))));
                 continue;
             }
-            // Ending a readmission that a recovery has cut off does not outweigh its lost success.
+            // The end of an action that a recovery has cut off does not outweigh what the lost log did next.
             let old = now.get(&subject);
-            let is_cut_off = is_about_return(&subject, old.value.as_ref())
+            let is_survivor = subject.topic() == Topic::Survivor
+                && !mutant::is("late-report-outweighs-second-choice");
+            let is_cut_off = (is_survivor || is_about_return(&subject, old.value.as_ref()))
                 && self.before.entries.contains_key(&subject)
                 && old.stamp.incarnation < history.stamp().incarnation
                 && !mutant::is("abandon-outweighs-lost-rejoin");

@@ -71,6 +71,15 @@ fn chosen<'a>(now: &'a Measured, witness: &Witness, name: &str) -> Option<&'a Me
     }
 }
 
+/// Describes a learner that blocks another. No proposal can name one that the charter lacks.
+pub(super) fn other_learner(learner: &Member) -> String {
+    format!(
+        "etcd allows one learner, and has one at {} (if it is not in the charter, run `etcdctl member remove {:x}`)",
+        learner.peer_urls.join(","),
+        learner.id
+    )
+}
+
 impl EtcdAdapter {
     fn roster(&self) -> Roster<'_> {
         Roster { etcd: self, contacts: vec![self.own.clone()] }
@@ -122,12 +131,7 @@ impl EtcdAdapter {
             |it: &&Member| it.is_learner && !it.peer_urls.iter().any(|at| at == peer_url);
         if let Some(learner) = measured.members.iter().find(is_other) {
             let name = if learner.name.is_empty() { name } else { &learner.name };
-            let urls = learner.peer_urls.join(",");
-            let next = match self.removal_by_hand(learner) {
-                Some(command) => format!("run `{command}`"),
-                None => format!("propose `remove-member member:{name}`"),
-            };
-            let fact = format!("etcd allows one learner, and has one at {urls}; {next}");
+            let fact = format!("{}; propose `remove-member member:{name}`", other_learner(learner));
             conditions.push(condition("no-other-learner", false, fact));
         }
         Ok((measured.witness(), conditions))

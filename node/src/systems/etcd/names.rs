@@ -23,13 +23,6 @@ impl EtcdAdapter {
         Ok(stored)
     }
 
-    /// Returns the command that removes a learner outside the charter, which no proposal can name.
-    pub(super) fn removal_by_hand(&self, member: &Member) -> Option<String> {
-        let name = &member.name;
-        let is_known = name.is_empty() || self.client(name).is_some();
-        (member.is_learner && !is_known).then(|| format!("etcdctl member remove {:x}", member.id))
-    }
-
     /// Returns etcd's start settings, if the agent can see them.
     pub(super) async fn settings(&self) -> Option<EtcdSettings> {
         EtcdSettings::read(&self.service.as_ref()?.launch().await.ok()?).ok()

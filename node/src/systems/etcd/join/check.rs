@@ -6,6 +6,7 @@ use quorate_proto::foreign::etcd::Member;
 use quorate_proto::shell;
 
 use super::super::client::{CallFailed, Contact};
+use super::super::member::other_learner;
 use super::super::peer_url::cure;
 use super::super::roster::{ASK, is_at};
 use super::Joiner;
@@ -109,9 +110,6 @@ impl Joiner {
             return vec![condition("has-leader", "", Some(obstacle))];
         };
         let removal = |member: &Member| {
-            if let Some(command) = self.etcd.removal_by_hand(member) {
-                return command;
-            }
             let name = if member.name.is_empty() { &self.etcd.member } else { &member.name };
             let mut words =
                 ["quorate", "proposal", "create", "remove-member"].map(String::from).to_vec();
@@ -145,12 +143,8 @@ impl Joiner {
             )
         });
         let learner = others().find(|member| member.is_learner).map(|member| {
-            let urls = member.peer_urls.join(",");
-            format!(
-                "etcd allows one learner, and has one at {urls}; unless it is being joined now, \
-                 remove it: {}",
-                removal(member)
-            )
+            let obstacle = other_learner(member);
+            format!("{obstacle}; unless it is being joined now, remove it: {}", removal(member))
         });
         let alarm = first.status.errors.iter().find(|error| error.contains("alarm")).map(|alarm| {
             format!(
