@@ -269,6 +269,10 @@ impl Assembled {
         let renewing = check::renew_while_refused(self.files.tls.clone(), self.config.tls.clone());
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(renewing));
         let Replica { handle, own, sign_once, .. } = &self.replica;
+        // A coordinator that a recovery left behind never passes the check, and has to retire.
+        let (wait, readiness) = (self.signer.hosts().clone(), self.served.readiness.clone());
+        let confirming = crate::tasks::hosts::confirm(wait, handle.clone(), readiness);
+        self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(confirming)));
         let asked = rollback::ask_newest(handle, sign_once.key(), *own).await;
         if let Err(rolled_back) = asked {
             self.stop.cancel();
@@ -320,9 +324,6 @@ impl Assembled {
         let leaves = handle.leaves().watch();
         self.tasks.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));
         self.tasks.spawn(raft::time_reset::compact_after_resets(handle.clone(), stop.clone()));
-        let (wait, readiness) = (self.signer.hosts().clone(), self.served.readiness.clone());
-        let confirming = crate::tasks::hosts::confirm(wait, handle.clone(), readiness);
-        self.tasks.spawn(stop.clone().run_until_cancelled_owned(Box::pin(confirming)));
         self.tasks.spawn(crate::tasks::alarms::tell(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::tasks::timers::tell(handle.clone(), stop.clone()));
         self.tasks.spawn(crate::telemetry::count_samples(stop.clone()));

@@ -9,10 +9,13 @@ refused 'shares the host of coordinator 2, which this plan says to power off' \
 plan_and_sign first.collection
 quorate recover apply recovery.plan "$(on host1)"
 
-boot host2
+# No agent calls the old coordinator any more, so it has to ask the survivor itself.
+live_agents() { [ "$(quorate status -o json | grep -c AGENT_STATE_LIVE)" = "$1" ]; }
+eventually live_agents 1
+start host2/coordinator/coordinator.toml
 eventually grep -qs 'state retired' host2/coordinator/data/host.state
-has_checked_in() { [ "$(quorate status -o json | grep -c AGENT_STATE_LIVE)" = 2 ]; }
-eventually has_checked_in
+start host2/agent/agent.toml
+eventually live_agents 2
 refused 'attests that n2 stay off, but their agents are running' quorate recover verify recovery.plan --wait
 quorate agent hold --config host2/agent/agent.toml --reason 'returned too early' --wait
 quorate recover verify recovery.plan --wait
