@@ -31,7 +31,7 @@ impl Task {
         let can_cosign = may_sign
             && self.stopped.is_none()
             && verified >= self.signed.max(1)
-            && self.is_accepted();
+            && self.is_accepted(self.handle.clock().now());
         gauge!("quorate_cosigner_ready").set(f64::from(u8::from(can_cosign)));
         gauge!("quorate_log_verified_size").set(precise(verified));
         self.progress.send_replace(Progress { can_cosign, verifying, resumed: self.resumed });

@@ -126,7 +126,7 @@ impl Task {
             return true;
         }
         // With too few peers in reach, we cannot know what they certified.
-        if more || self.stopped.is_some() || !self.is_accepted() {
+        if more || self.stopped.is_some() || !self.is_accepted(self.handle.clock().now()) {
             self.unexamined_since = None;
             return false;
         }

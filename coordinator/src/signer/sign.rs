@@ -8,7 +8,7 @@ use quorate_attest::{
     failpoint::Failpoint,
     head::CosignedHead,
     id::ProposalId,
-    log_time::{CosignTime, Span},
+    log_time::{CosignTime, LogTime, Span},
     merkle::{Hash, Head, root_at},
     number::{LeafIndex, TreeSize},
 };
@@ -138,7 +138,9 @@ impl Task {
     pub(super) async fn cosign(&mut self, view: LeavesView) {
         let signable = self.signable();
         let stale_after = self.charter.max_age.get() / 3 / 1_000;
-        let now = self.handle.clock().cosign_time();
+        // One reading: the clock may be set between two, and the date that is signed must be the one checked.
+        let reading = self.handle.clock().now();
+        let now = reading.to_cosign_time();
         let age = self.signed_time.borrow().map_or(0, |time| now.get().saturating_sub(time.get()));
         let situation = Situation {
             signed: self.signed,
@@ -151,15 +153,15 @@ impl Task {
         };
         let Some(size) = next_size(&situation) else { return };
         // Sign only what is on this disk, so that a certificate means k durable copies.
-        if !self.handle.is_flushed() || !self.is_accepted() {
+        if !self.handle.is_flushed() || !self.is_accepted(reading) {
             return;
         }
         self.sign(size, now, view).await;
     }
 
-    /// Returns whether enough peers would accept a signature dated now.
-    pub(super) fn is_accepted(&self) -> bool {
-        let acceptors = self.acceptors(self.handle.clock().now_ms());
+    /// Returns whether enough peers would accept a signature dated `date`.
+    pub(super) fn is_accepted(&self, date: LogTime) -> bool {
+        let acceptors = self.acceptors(date.get());
         let needed = usize::try_from(self.charter.threshold).unwrap_or(usize::MAX);
         if acceptors + 1 >= needed {
             return true;
