@@ -18,7 +18,8 @@ use crate::action::{
     Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameter,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::toolkit::command::{SiteCommand, settle};
+use crate::host::program::Program;
+use crate::toolkit::command::settle;
 use crate::toolkit::named::{OwnTargets, check_name, choose};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::undo_timer::{Undo, UndoFile};
@@ -65,14 +66,14 @@ struct ModeTable {
 #[derive(Debug)]
 struct Mode {
     kinds: Vec<Kind>,
-    enable: SiteCommand,
-    disable: SiteCommand,
+    enable: Program,
+    disable: Program,
     /// Exits with 0 while the mode is on, and with 1 while it is off.
-    check: SiteCommand,
+    check: Program,
     /// Prints the `{value}` that `disable` restores.
-    save: Option<SiteCommand>,
+    save: Option<Program>,
     /// Must succeed while the mode is on.
-    control: Option<SiteCommand>,
+    control: Option<Program>,
     max_ms: u64,
     undo: UndoFile,
 }
@@ -95,7 +96,7 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
             let why = format!("the mode {name} must list some of halt, quiesce and throttle");
             return Err(table.refuse("kinds", config.kinds.join(", "), why));
         };
-        let command = |key, words: &[String]| SiteCommand::new(site, &table, key, words);
+        let command = |key, words: &[String]| Program::configured(site, &table, key, words);
         let mode = Mode {
             kinds,
             enable: command("enable", &config.enable)?,

@@ -14,11 +14,10 @@ use quorate_attest::id::MemberId;
 use serde::Deserialize;
 
 use crate::action::{Adapter, Execution, Order};
-use crate::remediations::failover::call::run;
+use crate::host::program::{CallFailed, Output, Program};
 use crate::remediations::failover::promoter;
 use crate::remediations::failover::replication::{Group, Replication, Status};
 use crate::remediations::failover::route::{Route, RouteTable};
-use crate::toolkit::command::SiteCommand;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::transport::secret;
 
@@ -135,31 +134,32 @@ impl Postgres {
         Ok(format!("{connection} application_name={standby}{password}"))
     }
 
-    fn program(&self, name: &str, arguments: &[&str]) -> Result<SiteCommand, String> {
+    fn program(&self, name: &str, arguments: &[&str]) -> Result<Program, String> {
         let mut words = vec![self.bin_dir.join(name).to_string_lossy().into_owned()];
         words.extend(arguments.iter().map(|word| (*word).to_owned()));
-        let command = SiteCommand::in_directory(&words, &self.directory).ok_or("no program")?;
+        let command = Program::in_directory(&words, &self.directory).ok_or("no program")?;
         Ok(match self.password()? {
-            Some(password) => command.env("PGPASSWORD", password.as_str()),
+            Some(password) => {
+                let secrets = vec![password.as_str().to_owned()];
+                Program { secrets, ..command.env("PGPASSWORD", password.as_str()) }
+            }
             None => command,
         })
     }
 
-    async fn sql(
-        &self,
-        member: &MemberId,
-        statements: &str,
-        (order, deadline): (Option<&Order>, Duration),
-    ) -> Result<String, String> {
+    fn psql(&self, member: &MemberId, statements: &str) -> Result<Program, String> {
         // Terse errors never quote a statement, which may hold the password.
         let settings = ["-vON_ERROR_STOP=1", "-vVERBOSITY=terse"];
         let arguments = [&["-XAtqw", "-d", self.connection(member)?], settings.as_slice()].concat();
-        let psql = self.program("psql", &arguments)?.with_input(statements);
-        run(&psql, order, deadline).await.map_err(|why| format!("{member}: {why}"))
+        Ok(self.program("psql", &arguments)?.with_input(statements))
+    }
+
+    async fn query(&self, member: &MemberId, sql: &str, limit: Duration) -> Result<String, String> {
+        self.psql(member, sql)?.succeeds(limit).await.map_err(|why| format!("{member}: {why}"))
     }
 
     async fn change(&self, member: &MemberId, sql: &str, order: &Order) -> Result<String, String> {
-        self.sql(member, sql, (Some(order), order.deadline)).await
+        self.psql(member, sql)?.succeeds_for(order).await.map_err(|why| format!("{member}: {why}"))
     }
 
     /// Durably configures the stopped member as a standby.
@@ -182,16 +182,23 @@ impl Replication for Postgres {
     }
 
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String> {
-        Status::parse(&self.sql(member, STATUS, (None, deadline)).await?)
+        Status::parse(&self.query(member, STATUS, deadline).await?)
     }
 
     async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
-        // Once it has the request, the server goes on without its client.
-        match self.change(member, PROMOTE, order).await {
-            Ok(done) if done.trim() == "t" => Execution::new(Answer::Applied, "promoted"),
+        let psql = match self.psql(member, PROMOTE) {
+            Ok(psql) => psql,
+            Err(why) => return Execution::new(Answer::Unknown, why),
+        };
+        let output = psql.run(Some(&order.proposal), order.deadline, &order.stop).await;
+        // Once it has the request, the server goes on without its client. Only its own error is final.
+        match output.and_then(Output::answer) {
+            Ok(done) if done.trim_ascii() == b"t" => Execution::new(Answer::Applied, "promoted"),
             Ok(_) => Execution::new(Answer::Unknown, format!("{member} is still being promoted")),
-            Err(why) if why.contains("ERROR:") => Execution::new(Answer::Failed, why),
-            Err(why) => Execution::new(Answer::Unknown, why),
+            Err(CallFailed::Exit { summary }) if summary.contains("ERROR:") => {
+                Execution::new(Answer::Failed, format!("{member}: psql ended with {summary}"))
+            }
+            Err(why) => Execution::new(Answer::Unknown, format!("{member}: psql: {why}")),
         }
     }
 
@@ -223,12 +230,12 @@ impl Replication for Postgres {
         standbys: &[&MemberId],
         deadline: Duration,
     ) -> Result<(), String> {
-        let streaming = self.sql(primary, STREAMING, (None, deadline)).await?;
+        let streaming = self.query(primary, STREAMING, deadline).await?;
         let streams = |member: &MemberId| streaming.lines().any(|name| name == member.as_str());
         if let Some(standby) = standbys.iter().find(|member| !streams(member)) {
             return Err(format!("{standby} does not stream from {primary}; read its log"));
         }
-        let written = self.sql(primary, WRITE, (None, deadline)).await;
+        let written = self.query(primary, WRITE, deadline).await;
         written
             .map(drop)
             .map_err(|why| format!("a test commit failed ({why}); check synchronous_standby_names"))
@@ -249,7 +256,7 @@ impl Replication for Postgres {
             let (data_dir, source) = (self.data_dir.to_string_lossy(), self.connection(primary)?);
             let rewind =
                 self.program("pg_rewind", &["-D", &data_dir, "--source-server", source])?;
-            run(&rewind, Some(order), order.deadline).await.map_err(|why| {
+            rewind.succeeds_for(order).await.map_err(|why| {
                 format!("{why}; replace {data_dir} with `pg_basebackup -R`, and propose it again")
             })?;
         }

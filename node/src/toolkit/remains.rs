@@ -9,11 +9,11 @@ use std::time::Duration;
 use quorate_attest::mutant;
 use tokio::time::Instant;
 
-use super::command::SiteCommand;
 use super::service::Manager;
 use crate::action::Halted;
 use crate::host::launch::Container;
 use crate::host::locks::locked_file;
+use crate::host::program::Program;
 use crate::probe::{Presence, Probe};
 
 /// The time limit of one look at the member's addresses.
@@ -187,7 +187,7 @@ impl Engine {
         let Container { client, environment, .. } = &self.container;
         let mut words = client.clone();
         words.extend(arguments.iter().map(|word| (*word).to_owned()));
-        let command = SiteCommand::in_directory(&words, Path::new("/")).ok_or("no engine")?;
+        let command = Program::in_directory(&words, Path::new("/")).ok_or("no engine")?;
         let command = environment.iter().fold(command, |it, (name, value)| it.env(name, value));
         command.succeeds(deadline).await.map_err(|why| {
             format!(

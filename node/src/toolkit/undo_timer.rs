@@ -23,10 +23,11 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{ChildStdin, Command};
 use tokio::time::Instant;
 
-use super::command::{SiteCommand, StoredCommand};
+use super::command::StoredCommand;
 use crate::action::{Execution, Order};
 use crate::host::clock::Clock;
 use crate::host::orphan::kill_orphans;
+use crate::host::program::Program;
 use crate::host::{durable, reserve};
 
 const FOLDER: &str = "undo";
@@ -91,9 +92,9 @@ impl Undo {
     /// Runs the undo. It is not marked as a process of the action, because a service that it starts
     /// must outlive an abandon.
     pub(crate) async fn run(&self, deadline: Duration) -> Result<(), String> {
-        let command = SiteCommand::from(&self.command);
+        let command = Program::from(&self.command);
         let ran = command.succeeds(deadline).await.map(drop);
-        let Some(check) = self.check.as_ref().map(SiteCommand::from) else { return ran };
+        let Some(check) = self.check.as_ref().map(Program::from) else { return ran };
         match check.ask(deadline).await.map(|output| output.status.code()) {
             Ok(Some(1)) => Ok(()),
             Ok(_) | Err(_) => ran.and(Err(format!("{} does not confirm the undo", check.name()))),
@@ -145,7 +146,7 @@ impl UndoFile {
     pub(crate) async fn apply(
         &self,
         undo: &Undo,
-        change: &SiteCommand,
+        change: &Program,
         order: &Order,
         confirm: impl Future<Output = Result<(), String>>,
     ) -> Execution {
@@ -326,7 +327,7 @@ mod tests {
     fn version_1_reads_and_is_written_unchanged() {
         let undo = Undo::parse(FROZEN.as_bytes()).unwrap();
         assert_eq!(undo.remaining(), Some(Duration::ZERO));
-        assert_eq!(SiteCommand::from(&undo.command).name(), "redis-cli");
+        assert_eq!(Program::from(&undo.command).name(), "redis-cli");
         assert!(undo.proposal.parse::<ProposalId>().is_ok());
         assert_eq!(serde_json::to_string_pretty(&undo).unwrap(), FROZEN.trim_end());
     }

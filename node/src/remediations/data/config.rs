@@ -16,7 +16,7 @@ use super::swap::{Directory, Fixed};
 use super::system::System;
 use super::{Backups, Data, Progress};
 use crate::host::place::resolved;
-use crate::toolkit::command::SiteCommand;
+use crate::host::program::Program;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
@@ -97,7 +97,7 @@ impl DataTable {
             ("state_hash", &self.state_hash),
         ] {
             if let Some(words) = words {
-                commands.insert(key, SiteCommand::new(site, table, key, words)?);
+                commands.insert(key, Program::configured(site, table, key, words)?);
             }
         }
         for (key, needs) in [("repair", "check"), ("replay", "state_hash")] {

@@ -245,7 +245,7 @@ async fn a_copy_of_files_that_change_meanwhile_is_no_backup() {
     // The position is read once more after the files are listed.
     let mut backups = host.backups.clone();
     let words = ["sh", "-c", "echo x >> member/deep/log; echo 1"].map(str::to_owned);
-    let command = crate::toolkit::command::SiteCommand::in_directory(&words, host.root.path());
+    let command = crate::host::program::Program::in_directory(&words, host.root.path());
     backups.system.commands.insert("position", command.unwrap());
     let refused = backups.take(&Progress::default()).await.unwrap_err().to_string();
     assert!(refused.contains("changed during the copy"), "{refused}");

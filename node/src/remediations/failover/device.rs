@@ -12,7 +12,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 
 use crate::action::Order;
-use crate::toolkit::command::{Output, SiteCommand};
+use crate::host::program::{Output, Program};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::transport::secret;
 
@@ -56,7 +56,7 @@ impl fmt::Display for Power {
 /// The device of one member.
 #[derive(Debug, Clone)]
 pub(super) struct Device {
-    command: SiteCommand,
+    command: Program,
     options: BTreeMap<String, String>,
     secret_files: BTreeMap<String, PathBuf>,
     status_timeout: Duration,
@@ -95,7 +95,7 @@ impl Device {
         let waits = LOGIN + Duration::from_secs(waits.map(u64::from).sum());
         let default = waits.clamp(SWITCH, Duration::from_millis(TIMEOUT_MS_MAX));
         Ok(Self {
-            command: SiteCommand::new(site, table, "agent", &[agent])?,
+            command: Program::configured(site, table, "agent", &[agent])?,
             options,
             secret_files: secret_files.into_iter().map(|(key, at)| (key, site.path(&at))).collect(),
             status_timeout: timeout.unwrap_or(STATUS),
@@ -146,7 +146,7 @@ impl Device {
     }
 
     async fn call(&self, action: &str, order: Option<&Order>) -> Result<Output, String> {
-        let command = self.command.with_input(self.input(action)?);
+        let command = self.command(action)?;
         let ended = match order {
             Some(order) => {
                 command.run(Some(&order.proposal), self.switch_timeout, &order.stop).await
@@ -156,8 +156,8 @@ impl Device {
         ended.map_err(|why| format!("{} {action}: {why}", self.name()))
     }
 
-    fn input(&self, action: &str) -> Result<String, String> {
-        let mut input = format!("action={action}\n");
+    fn command(&self, action: &str) -> Result<Program, String> {
+        let (mut input, mut secrets) = (format!("action={action}\n"), Vec::new());
         for (key, value) in &self.options {
             // Writing to a String cannot fail.
             let _ = writeln!(input, "{key}={value}");
@@ -169,8 +169,9 @@ impl Device {
                 return Err(unusable("it must hold one line of text".to_owned()));
             }
             let _ = writeln!(input, "{key}={}", value.as_str());
+            secrets.push(value.as_str().to_owned());
         }
-        Ok(input)
+        Ok(Program { secrets, ..self.command.with_input(input) })
     }
 
     fn failed(&self, action: &str, output: &Output) -> String {

@@ -7,7 +7,6 @@
 //! 3. A fenced member returns only by a decision, and after a failover only as a standby.
 
 mod beside;
-pub(crate) mod call;
 mod commands;
 mod device;
 mod fence;

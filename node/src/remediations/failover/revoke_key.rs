@@ -10,12 +10,11 @@ use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::call::run;
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
     Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::toolkit::command::SiteCommand;
+use crate::host::program::Program;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 const OLD: &str = "old-key";
@@ -42,22 +41,22 @@ struct RevokeTable {
 
 #[derive(Debug)]
 struct RevokeKey {
-    list: SiteCommand,
-    revoke: SiteCommand,
+    list: Program,
+    revoke: Program,
 }
 
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let read: RevokeTable = table.clone().read()?;
     Ok(Arc::new(RevokeKey {
-        list: SiteCommand::new(site, &table, "list", &read.list)?,
-        revoke: SiteCommand::new(site, &table, "revoke", &read.revoke)?,
+        list: Program::configured(site, &table, "list", &read.list)?,
+        revoke: Program::configured(site, &table, "revoke", &read.revoke)?,
     }))
 }
 
 impl RevokeKey {
     /// Measures whether each key of `action` is valid. An empty list is no answer.
     async fn measure(&self, action: &Action, deadline: Duration) -> Result<Witness, String> {
-        let listed = run(&self.list, None, deadline).await?;
+        let listed = self.list.succeeds(deadline).await?;
         let keys: Vec<&str> = listed.split_whitespace().collect();
         if keys.is_empty() {
             return Err(format!("{} lists no key", self.list.name()));

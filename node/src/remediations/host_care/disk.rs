@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::sweep::{Found, Protected, Rule};
 use super::{Change, Remedy};
 use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
-use crate::toolkit::command::SiteCommand;
+use crate::host::program::Program;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 /// The most files that a witness names for one rule. Its digest covers all.
@@ -43,7 +43,7 @@ struct Cleaning {
     rule: Rule,
     min_free_mib: u64,
     /// Succeeds while the service can write.
-    check: Option<SiteCommand>,
+    check: Option<Program>,
 }
 
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl Disk {
             })?;
             let (folder, protected) = (base.join(&config.folder), protected.clone());
             let rule = Rule { folder, pattern, older_than, keep: config.keep, protected };
-            let check = config.check.map(|it| SiteCommand::new(site, table, "clean.check", &it));
+            let check = config.check.map(|it| Program::configured(site, table, "clean.check", &it));
             let min_free_mib = config.min_free_mib.unwrap_or(512);
             rules.insert(name, Cleaning { rule, min_free_mib, check: check.transpose()? });
         }

@@ -209,17 +209,19 @@ impl EtcdAdapter {
         let Seat { name, peer_urls } = self.seat(&launch, &backup)?;
         let cluster: Vec<String> =
             peer_urls.split(',').map(|url| format!("{name}={url}")).collect();
-        let mut command = restore(&self.restore_tool(&launch, declared.bump.is_some()).await?);
-        command.arg(&snapshot.path).arg("--data-dir").arg(swap.new_data()).args([
+        let program = self.restore_tool(&launch, declared.bump.is_some()).await?;
+        let paths = [snapshot.path.clone(), "--data-dir".into(), swap.new_data()];
+        let mut command = restore(&program).args(paths).args([
             format!("--name={name}"),
             format!("--initial-cluster={}", cluster.join(",")),
             format!("--initial-advertise-peer-urls={peer_urls}"),
             format!("--initial-cluster-token=restored-{}", prepared.witness.digest()),
         ]);
         if let Some(by) = declared.bump {
-            command.args(["--mark-compacted".to_owned(), format!("--bump-revision={by}")]);
+            command =
+                command.args(["--mark-compacted".to_owned(), format!("--bump-revision={by}")]);
         }
-        run(&mut command, end.saturating_duration_since(Instant::now())).await?;
+        run(&command, end.saturating_duration_since(Instant::now())).await?;
         let sealing = swap.clone();
         let sealed = tokio::task::spawn_blocking(move || remove_tree(&fetched).and(sealing.seal()));
         sealed.await.unwrap_or_else(|stopped| Err(stopped.into())).map_err(failed)

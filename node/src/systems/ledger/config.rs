@@ -166,7 +166,7 @@ pub(crate) fn build(
     let uses_tls = nodes.iter().any(|node| node.client.0.is_secure());
     access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     let directory = declare.as_ref().map(|declare| declare.copies.data_dir.clone());
-    let program = config.forensic_copy.map(|command| Program { command, directory: None });
+    let program = config.forensic_copy.map(Program::new);
     let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
     Ok(Arc::new(LedgerAdapter {
         directory: directory.or_else(|| site.gate.directory.clone()),

@@ -9,7 +9,7 @@ use serde::Deserialize;
 
 use super::cluster::{Cluster, Tip, Vault};
 use super::{Action, Execution, Held, LedgerAdapter, Order, Wanted, answer};
-use crate::host::program::Program;
+use crate::host::program::{Output, Program};
 use crate::toolkit::copies::Copies;
 
 /// The way in which a node's data is copied before its vault is cleared.
@@ -26,8 +26,9 @@ impl Copier {
         match self {
             Self::Program(program) => {
                 let input = format!("{{\"member\":\"{member}\",\"vault\":\"{vault}\"}}");
-                let (proposal, stop) = (Some(&order.proposal), &order.stop);
-                let answer = program.call(input.into_bytes(), proposal, order.deadline, stop).await;
+                let program = program.with_input(input);
+                let output = program.run(Some(&order.proposal), order.deadline, &order.stop).await;
+                let answer = output.and_then(Output::answer);
                 Copied::read(&answer.map_err(|failure| failure.to_string())?).map(drop)
             }
             Self::Agent(copies) => {

@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 use serde_json::{Value, json};
-use tokio_util::sync::CancellationToken;
 
 use super::chain::{Chain, Node};
 use super::consensus_log::{self, Round};
@@ -13,6 +12,7 @@ use super::{
     ALONE, Action, Finding, HEIGHT, Held, NeoAdapter, Precondition, PrepareRefused, STALLED,
     VERIFY_BLOCKS, ask_within,
 };
+use crate::host::program::Output;
 
 /// Three views of dBFT: block time × (2 + 4 + 8).
 const STALL_BLOCKS: u32 = 14;
@@ -115,9 +115,9 @@ impl NeoAdapter {
         let Some(program) = &self.committed else {
             return Ok(self.round(height).await? == Round::Committed);
         };
-        let input = json!({ "height": height }).to_string().into_bytes();
-        let answer = program.call(input, None, deadline, &CancellationToken::new()).await;
-        let answer = answer.map_err(|failure| failure.to_string())?;
+        let output =
+            program.with_input(json!({ "height": height }).to_string()).ask(deadline).await;
+        let answer = output.and_then(Output::answer).map_err(|failure| failure.to_string())?;
         let answer: Value = serde_json::from_slice(&answer).map_err(|why| why.to_string())?;
         answer["committed"].as_bool().ok_or_else(|| "its answer has no committed".to_owned())
     }

@@ -143,7 +143,7 @@ pub(crate) fn build(
         process: ProcessAdapter::new(cluster, member, process.clone(), own),
         program: config.program,
         nodes,
-        committed: config.committed.map(|command| Program { command, directory: None }),
+        committed: config.committed.map(Program::new),
         saves_context: config.saves_context,
         stall: config.stall_ms.map(Duration::from_millis),
         verify: config.verify_ms.map(Duration::from_millis),

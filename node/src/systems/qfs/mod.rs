@@ -36,7 +36,6 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 use serde_json::{Value, json};
-use tokio_util::sync::CancellationToken;
 
 use self::conditions::conditions;
 use self::judge::judge;
@@ -45,7 +44,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Held, Observation, Order, Parameter, Parameters, Plan,
     PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::host::program::{CallFailed, Program};
+use crate::host::program::{CallFailed, Output, Program};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -96,7 +95,7 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         return Err(table.refuse("command", "[]", "it names no program"));
     }
     let directory = config.directory.as_deref().map(|directory| site.path(directory));
-    let program = Program { command: config.command, directory };
+    let program = Program { directory, ..Program::new(config.command) };
     let kinds = KINDS.into_iter().filter(|kind| config.promotes || *kind != Kind::PromoteReplay);
     Ok(Arc::new(QfsAdapter { program, kinds: kinds.collect(), snapshot_ms: config.snapshot_ms }))
 }
@@ -153,10 +152,9 @@ impl QfsAdapter {
     }
 
     async fn ask(&self, input: &Value, deadline: Duration) -> Result<State, String> {
-        let input = input.to_string().into_bytes();
-        let answer = self.program.call(input, None, deadline, &CancellationToken::new()).await;
-        let answer = answer.map_err(|failure| {
-            if matches!(failure, CallFailed::TooLong) {
+        let output = self.program.with_input(input.to_string()).ask(deadline).await;
+        let answer = output.and_then(Output::answer).map_err(|failure| {
+            if matches!(failure, CallFailed::TooLong { .. }) {
                 return format!("{failure}; report `counts`, as the shipped bridge.py does");
             }
             failure.to_string()
@@ -165,10 +163,10 @@ impl QfsAdapter {
     }
 
     async fn act(&self, op: &str, prepared: &Prepared, order: &Order) -> Execution {
-        let input = self.input(op, &prepared.action, Some(order)).to_string().into_bytes();
-        let called =
-            self.program.call(input, Some(&order.proposal), order.deadline, &order.stop).await;
-        let answered = match called {
+        let program =
+            self.program.with_input(self.input(op, &prepared.action, Some(order)).to_string());
+        let output = program.run(Some(&order.proposal), order.deadline, &order.stop).await;
+        let answered = match output.and_then(Output::answer) {
             Ok(answer) => serde_json::from_slice::<Answered>(&answer).map_err(|e| e.to_string()),
             Err(failure) if failure.nothing_ran() => {
                 return Execution::new(Answer::Failed, failure.to_string());

@@ -62,7 +62,11 @@ impl Caller {
         stop: &CancellationToken,
     ) -> Result<Vec<u8>, CallFailed> {
         if let Self::Program(program) = self {
-            return program.call(document.to_string().into_bytes(), order, deadline, stop).await;
+            return program
+                .with_input(document.to_string())
+                .run(order, deadline, stop)
+                .await?
+                .answer();
         }
         tokio::select! {
             () = stop.cancelled() => Err(CallFailed::LeftAlone),

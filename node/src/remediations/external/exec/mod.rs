@@ -131,7 +131,7 @@ impl ExecAdapter {
     /// # Errors
     /// [`UnknownKind`] for the first kind that does not exist.
     pub fn new(config: ExecConfig) -> Result<Self, UnknownKind> {
-        let program = Program { command: config.command, directory: config.directory };
+        let program = Program { directory: config.directory, ..Program::new(config.command) };
         Self::by(Caller::Program(program), &config.kinds, &config.finds)
     }
 
