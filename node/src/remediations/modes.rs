@@ -19,10 +19,10 @@ use crate::action::{
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::program::Program;
-use crate::toolkit::command::settle;
 use crate::toolkit::named::{OwnTargets, check_name, choose};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::undo_timer::{Undo, UndoFile};
+use crate::toolkit::wait::Wait;
 
 const MODE: &str = "mode";
 const FOR_MS: &str = "for-ms";
@@ -49,6 +49,7 @@ const FOR_MS_MIN: u64 = 1_000;
 const ENDING: Duration = Duration::from_secs(10);
 /// The time limit of a command that measures, outside `prepare`.
 const ASK: Duration = Duration::from_secs(10);
+const POLL: Duration = Duration::from_millis(500);
 
 /// A table `[adapter.modes.NAME]`.
 #[derive(Debug, Deserialize)]
@@ -176,7 +177,9 @@ impl Mode {
         };
         let check = self.check.about(action).stored();
         let undo = Undo::new(&order.proposal, duration, disable, Some(check));
-        let confirm = settle(order.deadline / 4, || self.works(action));
+        // The wait begins after the change, when this is first polled.
+        let confirm =
+            async { Wait::at_most(order.deadline / 4, POLL).retry(|| self.works(action)).await };
         Ok(self.undo.apply(&undo, &self.enable.about(action), order, confirm).await)
     }
 

@@ -15,8 +15,6 @@ use crate::host::program::{CallFailed, Output, Program, QUOTED_CHARS_MAX, Stdout
 
 /// The placeholder of [`Program::with_value`].
 const VALUE: &str = "{value}";
-/// The pause between two tries of [`settle`].
-const POLL: Duration = Duration::from_millis(500);
 
 /// A configured command as an undo file stores it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -140,20 +138,5 @@ impl Program {
             Err(why) if why.nothing_ran() => Execution::new(Answer::Failed, why.to_string()),
             Err(why) => Execution::new(Answer::Unknown, format!("{name}: {why}")),
         }
-    }
-}
-
-/// Repeats `check` until it succeeds or `limit` has passed, and returns its last result.
-pub(crate) async fn settle<T, F: Future<Output = Result<T, String>>>(
-    limit: Duration,
-    check: impl Fn() -> F,
-) -> Result<T, String> {
-    let start = tokio::time::Instant::now();
-    loop {
-        let result = check().await;
-        if result.is_ok() || start.elapsed() >= limit {
-            return result;
-        }
-        tokio::time::sleep(POLL).await;
     }
 }

@@ -13,3 +13,4 @@ pub(crate) mod systemd_bus;
 pub(crate) mod systemd_unit;
 pub(crate) mod table;
 pub(crate) mod undo_timer;
+pub(crate) mod wait;

@@ -10,6 +10,7 @@ use quorate_attest::mutant;
 use tokio::time::Instant;
 
 use super::service::Manager;
+use super::wait::Wait;
 use crate::action::Halted;
 use crate::host::launch::Container;
 use crate::host::locks::locked_file;
@@ -75,12 +76,11 @@ impl Remains {
             halted = Halted::Stopped;
         }
         let is_unnamed = engine.is_none() && self.container().await.is_some();
-        let end = Instant::now() + if halted == Halted::Stopped { LINGER } else { Duration::ZERO };
+        let wait =
+            Wait::at_most(if halted == Halted::Stopped { LINGER } else { Duration::ZERO }, POLL);
         loop {
             match (self.look(engine.as_ref()).await, &halted) {
-                (Seen::Runs(_) | Seen::Unknown(_), _) if Instant::now() < end => {
-                    tokio::time::sleep(POLL).await;
-                }
+                (Seen::Runs(_) | Seen::Unknown(_), _) if wait.again().await => {}
                 (Seen::Runs(why) | Seen::Unknown(why), _) => return Halted::Runs(why),
                 (Seen::Nothing { is_closed: true }, Halted::Ended(_)) => return Halted::Stopped,
                 (Seen::Nothing { is_closed: false }, Halted::Stopped) if is_unnamed => {

@@ -22,7 +22,6 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{Digest, Word};
 use quorate_attest::remediation::Kind;
-use tokio::time::Instant;
 
 use self::lists::BANNED;
 pub(crate) use self::lists::Lists;
@@ -32,6 +31,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::toolkit::wait::Wait;
 
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&[Kind::BanPeer, Kind::UnbanPeer]);
 
@@ -220,13 +220,12 @@ impl<L: BanList> BanAdapter<L> {
         old: &Lists,
         before: &Lists,
     ) -> Result<Lists, String> {
-        let end = Instant::now() + self.list.patience();
+        let wait = Wait::at_most(self.list.patience(), self.list.patience() / 8);
         loop {
             let lists = self.list.read().await?;
-            if lists.holds(entry, wanted, before) || lists != *old || Instant::now() >= end {
+            if lists.holds(entry, wanted, before) || lists != *old || !wait.again().await {
                 return Ok(lists);
             }
-            tokio::time::sleep(self.list.patience() / 8).await;
         }
     }
 
@@ -234,13 +233,12 @@ impl<L: BanList> BanAdapter<L> {
     async fn judge(&self, prepared: &Prepared, entry: &str, deadline: Duration) -> Verdict {
         let wanted = wanted(prepared.action.kind);
         let before = Lists::of(&prepared.witness);
-        let end = Instant::now() + self.list.patience().min(deadline);
+        let wait = Wait::at_most(self.list.patience().min(deadline), self.list.patience() / 8);
         let mut after = self.read(deadline).await;
         while let (Ok(lists), Some(before)) = (&after, &before)
             && !lists.holds(entry, wanted, before)
-            && Instant::now() < end
+            && wait.again().await
         {
-            tokio::time::sleep(self.list.patience() / 8).await;
             after = self.read(deadline).await;
         }
         let (before, after) = match (before, after) {

@@ -9,11 +9,11 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use serde::Deserialize;
-use tokio::time::Instant;
 
 use crate::action::Order;
 use crate::host::program::{Output, Program};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::wait::Wait;
 use crate::transport::secret;
 
 /// The default time limit of a `status`.
@@ -125,7 +125,7 @@ impl Device {
     /// Switches the power, and waits until `status` confirms it. A fence agent that fails may have
     /// reached the device, so the device gets its full time in any case.
     pub(super) async fn switch(&self, to: Power, order: &Order) -> Result<(), String> {
-        let (action, end) = (to.to_string(), Instant::now() + self.switch_timeout);
+        let (action, wait) = (to.to_string(), Wait::at_most(self.switch_timeout, POLL));
         let sent = match self.call(&action, Some(order)).await {
             Ok(output) if output.status.success() => format!("{} accepted `{to}`", self.name()),
             Ok(output) => self.failed(&action, &output),
@@ -137,11 +137,10 @@ impl Device {
                 Ok(now) => format!("its status is {now}"),
                 Err(why) => why,
             };
-            if Instant::now() >= end || order.stop.is_cancelled() {
+            if order.stop.is_cancelled() || !wait.again().await {
                 let limit = self.switch_timeout.as_millis();
                 return Err(format!("{sent}, and after {limit} ms (timeout_ms) {seen}"));
             }
-            tokio::time::sleep_until(end.min(Instant::now() + POLL)).await;
         }
     }
 

@@ -7,7 +7,6 @@ use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::mutant;
 use serde::Deserialize;
-use tokio::time::Instant;
 
 use super::device::{Device, DeviceTable, Power};
 use crate::action::{Action, Execution, Order, Precondition, PrepareRefused, fencing};
@@ -15,6 +14,7 @@ use crate::log::trust::Isolation;
 use crate::probe::{Presence, Probe, Reading};
 use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::wait::Wait;
 
 /// The time limit of one look at a fenced member's address. A host without power never answers.
 const LOOK: Duration = Duration::from_millis(500);
@@ -131,15 +131,14 @@ impl Fence {
     /// Checks that nothing accepts connections at a fenced member's address. This catches a device
     /// that switches the wrong outlet.
     pub(super) async fn is_gone(&self, member: &MemberId) -> Result<(), String> {
-        let end = Instant::now() + FADE;
+        let wait = Wait::at_most(FADE, POLL);
         while self.presence(member).await == Presence::Somebody {
-            if Instant::now() >= end {
+            if !wait.again().await {
                 return Err(format!(
                     "{member} still accepts connections; check that its fencing device controls \
                      the right host, and that its start command has the gate"
                 ));
             }
-            tokio::time::sleep(POLL).await;
         }
         Ok(())
     }

@@ -8,7 +8,6 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
-use tokio::time::Instant;
 
 use super::device::Power;
 use super::fence::{Fence, POLL};
@@ -22,6 +21,7 @@ use crate::action::{
 use crate::host::{held, returning};
 use crate::log::trust::Succession;
 use crate::toolkit::service::Service;
+use crate::toolkit::wait::Wait;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::IsolateMember, Kind::UnisolateMember],
@@ -150,12 +150,12 @@ impl Isolate {
     }
 
     async fn stop(&self, order: &Order) -> Result<(), String> {
-        let end = Instant::now() + ASK;
+        let wait = Wait::at_most(ASK, POLL);
         loop {
             self.service()?.stop_within(order.deadline / 2).await?;
-            match self.is_stopped().await {
-                Err(_) if Instant::now() < end => tokio::time::sleep(POLL).await,
-                result => return result.map(drop),
+            let stopped = self.is_stopped().await;
+            if stopped.is_ok() || !wait.again().await {
+                return stopped.map(drop);
             }
         }
     }
@@ -211,18 +211,19 @@ impl Isolate {
     }
 
     async fn await_return(&self, limit: Duration) -> Result<String, String> {
-        let end = Instant::now() + limit;
+        let wait = Wait::at_most(limit, POLL * 2);
         loop {
             if !self.service()?.is_starting_or_running().await {
                 return Err(format!("{} does not run; read its log", self.fence.own));
             }
-            match self.is_back().await {
-                Err(why) if Instant::now() < end && self.service()?.running().await?.is_some() => {
-                    tracing::debug!(why, "the member is not back yet");
-                    tokio::time::sleep(POLL * 2).await;
-                }
-                result => return result,
+            let why = match self.is_back().await {
+                Ok(fact) => return Ok(fact),
+                Err(why) => why,
+            };
+            if self.service()?.running().await?.is_none() || !wait.again().await {
+                return Err(why);
             }
+            tracing::debug!(why, "the member is not back yet");
         }
     }
 

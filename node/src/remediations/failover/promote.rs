@@ -10,7 +10,6 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use tokio::sync::Mutex;
-use tokio::time::Instant;
 
 use super::fence::{Fence, POLL};
 use super::replication::Group;
@@ -21,6 +20,7 @@ use crate::action::{
     Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::log::trust::Succession;
+use crate::toolkit::wait::Wait;
 
 const GATE: &str = "`closed`: a fenced member stays stopped until an unisolate-member";
 const TO: &str = "the standby to promote; by default the most advanced one";
@@ -317,7 +317,7 @@ impl Adapter for Promote {
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
-        let end = Instant::now() + SETTLE.min(deadline / 2);
+        let wait = Wait::at_most(SETTLE.min(deadline / 2), POLL * 2);
         let lost = self.lost(&prepared.action).unwrap_or_default();
         let is_at_rest = self.is_at_rest.swap(false, SeqCst);
         let mut fences = Vec::new();
@@ -336,10 +336,7 @@ impl Adapter for Promote {
                 (Err(why), _) => (Effect::Ineffective, format!("nothing was promoted: {why}")),
                 (Ok(how), _) => match self.is_settled(&survey, &prepared.witness).await {
                     Ok(what) => (Effect::Effective, format!("{what}; {how}")),
-                    Err(_) if Instant::now() < end => {
-                        tokio::time::sleep(POLL * 2).await;
-                        continue;
-                    }
+                    Err(_) if wait.again().await => continue,
                     Err(why) => (Effect::Ineffective, why),
                 },
             };

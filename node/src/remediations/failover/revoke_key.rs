@@ -8,7 +8,6 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
-use tokio::time::Instant;
 
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
@@ -16,6 +15,7 @@ use crate::action::{
 };
 use crate::host::program::Program;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::wait::Wait;
 
 const OLD: &str = "old-key";
 const NEW: &str = "new-key";
@@ -133,7 +133,7 @@ impl Adapter for RevokeKey {
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
-        let end = Instant::now() + deadline.saturating_sub(LIST);
+        let wait = Wait::at_most(deadline.saturating_sub(LIST), POLL);
         loop {
             let (effect, after, difference) = match self.measure(&prepared.action, LIST).await {
                 Ok(now) => match missing(&prepared.action, &now) {
@@ -142,10 +142,9 @@ impl Adapter for RevokeKey {
                 },
                 Err(why) => (Effect::Inconclusive, Witness::default(), why),
             };
-            if effect == Effect::Effective || Instant::now() >= end {
+            if effect == Effect::Effective || !wait.again().await {
                 return Verdict { effect, after, difference };
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 

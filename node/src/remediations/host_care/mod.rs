@@ -25,7 +25,6 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
-use tokio::time::Instant;
 
 use self::member::Member;
 use self::trial::Trial;
@@ -33,10 +32,10 @@ use crate::action::{
     Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Plan,
     Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::toolkit::command::settle;
 use crate::toolkit::named::{OwnTargets, check_name, choose};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::undo_timer::UndoFile;
+use crate::toolkit::wait::Wait;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::RestartDependency, Kind::CleanDisk, Kind::SetLimits, Kind::RepairNetwork],
@@ -224,10 +223,10 @@ impl HostCare {
         before: &Prepared,
         stable: Duration,
     ) -> Result<String, String> {
-        let mut fact = settle(self.settle, || self.is_well(remedy, before)).await?;
-        let end = Instant::now() + stable;
-        while Instant::now() < end {
-            tokio::time::sleep_until(end.min(Instant::now() + POLL)).await;
+        let settling = Wait::at_most(self.settle, POLL / 2);
+        let mut fact = settling.retry(|| self.is_well(remedy, before)).await?;
+        let window = Wait::at_most(stable, POLL);
+        while window.again().await {
             let again = self.is_well(remedy, before).await;
             fact = again.map_err(|why| format!("it did not last: {why}"))?;
         }

@@ -21,6 +21,7 @@ use crate::host::{ProcessConfig, Running, Supervisor, SupervisorError, procfs};
 use crate::probe::{Probe, Reading};
 use crate::toolkit::remains::Remains;
 use crate::toolkit::startup::Startup;
+use crate::toolkit::wait::Wait;
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Restart]);
 
@@ -204,7 +205,7 @@ impl ProcessAdapter {
     /// Waits for a process that answers throughout a stability window, and returns it. Within
     /// `start_ms`, the start command may hand over to a daemon.
     async fn settles(&self, deadline: Duration) -> Result<Running, String> {
-        let end = Instant::now() + self.startup.limit.min(deadline);
+        let wait = Wait::at_most(self.startup.limit.min(deadline), POLL);
         loop {
             let why = match self.supervisor.find() {
                 None => "its process ended during its start".to_owned(),
@@ -224,10 +225,9 @@ impl ProcessAdapter {
             };
             let may_come =
                 self.supervisor.start_has_not_failed() || self.supervisor.find().is_some();
-            if !may_come || Instant::now() >= end {
+            if !may_come || !wait.again().await {
                 return Err(why);
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 

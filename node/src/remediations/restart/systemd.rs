@@ -25,6 +25,7 @@ use crate::toolkit::startup::Startup;
 use crate::toolkit::systemd_bus::{BusFailed, State, call, connect, reset_failed, within};
 use crate::toolkit::systemd_unit::system_bus;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::wait::Wait;
 
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&KINDS);
 const KINDS: [Kind; 2] = [Kind::Restart, Kind::RestartDependency];
@@ -198,7 +199,7 @@ impl SystemdAdapter {
     /// One that had none says nothing of a member that was started by hand, and a job that was queued has
     /// not stopped it yet.
     async fn halt(&self, unit: &Unit, deadline: Duration) -> Result<Halted, BusFailed> {
-        let end = Instant::now() + deadline;
+        let wait = Wait::at_most(deadline, POLL);
         let (mut asked, mut ran) = (false, false);
         loop {
             let now = self.state(unit).await?;
@@ -212,10 +213,9 @@ impl SystemdAdapter {
                 within(LOOK, self.job("StopUnit", unit)).await?;
                 asked = true;
             }
-            if Instant::now() >= end {
+            if !wait.again().await {
                 return Ok(Halted::Runs(format!("{}: {now:?}", unit.name)));
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 
@@ -272,11 +272,10 @@ impl SystemdAdapter {
                 let why = if other { "it does not work" } else { "it was never started anew" };
                 return Ok((effect, now, why.to_owned()));
             }
-            if Instant::now() >= last {
+            if !Wait::until(last, POLL).again().await {
                 let why = format!("still under way: {now:?}");
                 return Ok((Effect::Inconclusive, now, why));
             }
-            tokio::time::sleep(POLL).await;
         };
         let end = Instant::now() + self.stable;
         if end > last {
@@ -291,7 +290,7 @@ impl SystemdAdapter {
                 let why = format!("not stable: {first:?}, then {now:?}");
                 return Ok((Effect::Ineffective, now, why));
             }
-            if Instant::now() >= end {
+            if !Wait::until(end, POLL).again().await {
                 if let Some(probe) = &unit.probe
                     && let Some(why) = probe.examine(LOOK).await.warning
                 {
@@ -301,7 +300,6 @@ impl SystemdAdapter {
                 let why = format!("process {} since {}", now.pid, now.started);
                 return Ok((Effect::Effective, now, why));
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 }

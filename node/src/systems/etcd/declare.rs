@@ -25,6 +25,7 @@ use super::{Answering, EtcdAdapter, inconclusive};
 use crate::action::{Execution, Held, Measure, Order, Prepared, Verdict, Witness};
 use crate::remediations::declare::survivor::Survivor;
 use crate::toolkit::service::Service;
+use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(50);
 /// The timeout of one call.
@@ -125,10 +126,8 @@ impl EtcdAdapter {
             if !service.is_starting_or_running().await {
                 return Err("the process ended during its start; see etcd's log".to_owned());
             }
-            if Instant::now() >= end {
-                return Err(format!("it leads no cluster of one within the deadline: {seen}"));
-            }
-            tokio::time::sleep(POLL).await;
+            let late = format!("it leads no cluster of one within the deadline: {seen}");
+            Wait::until(end, POLL).again_or(late).await?;
         }
     }
 
@@ -204,10 +203,9 @@ impl EtcdAdapter {
                 }
             };
             let settled = matches!(verdict.effect, Effect::Effective | Effect::Harmful);
-            if settled || Instant::now() >= end || !self.runs().await {
+            if settled || !self.runs().await || !Wait::until(end, POLL).again().await {
                 return verdict;
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 

@@ -18,6 +18,7 @@ use super::{Answering, EtcdAdapter, inconclusive};
 use crate::action::{
     Execution, Held, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::toolkit::wait::Wait;
 
 /// The witness's name for the id of the member that is to be removed.
 const REMOVES: &str = "removes";
@@ -334,7 +335,7 @@ impl EtcdAdapter {
         deadline: Duration,
         judge: impl Fn(&Measured) -> Result<String, String> + Send + Sync,
     ) -> Verdict {
-        let end = Instant::now() + deadline;
+        let wait = Wait::at_most(deadline, POLL);
         loop {
             let verdict = match self.measured(revision_of(&prepared.witness), ASK).await {
                 Err(why) => inconclusive(why),
@@ -354,10 +355,9 @@ impl EtcdAdapter {
                 }
             };
             let settled = matches!(verdict.effect, Effect::Effective | Effect::Harmful);
-            if settled || Instant::now() >= end {
+            if settled || !wait.again().await {
                 return verdict;
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 }

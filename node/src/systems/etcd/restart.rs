@@ -7,12 +7,12 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::shell;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::client::{CallFailed, Contact};
 use super::measure::{Measured, revision_of};
 use super::{Answering, EtcdAdapter};
 use crate::action::{Held, Precondition, RestartJudge, Verdict, Witness};
+use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(200);
 const ASK: Duration = Duration::from_secs(1);
@@ -90,7 +90,7 @@ impl RestartJudge for EtcdAdapter {
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
-        let (end, was) = (Instant::now() + deadline, revision_of(before).unwrap_or(0));
+        let (wait, was) = (Wait::at_most(deadline, POLL), revision_of(before).unwrap_or(0));
         loop {
             let why = match self.membership(ASK).await {
                 Ok(now) => {
@@ -103,11 +103,8 @@ impl RestartJudge for EtcdAdapter {
             };
             let difference = match self.finds_a_quorum(ASK).await {
                 Err(fact) => format!("it runs and waits for a quorum: {fact}"),
-                Ok(_) if Instant::now() >= end => format!("it runs and serves no clients: {why}"),
-                Ok(_) => {
-                    tokio::time::sleep(POLL).await;
-                    continue;
-                }
+                Ok(_) if wait.again().await => continue,
+                Ok(_) => format!("it runs and serves no clients: {why}"),
             };
             return Verdict { effect: Effect::Ineffective, after: Witness::default(), difference };
         }

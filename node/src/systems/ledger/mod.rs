@@ -31,7 +31,6 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
-use tokio::time::Instant;
 
 use self::cluster::{Cluster, Node, Vault, ask};
 pub(crate) use self::config::build;
@@ -45,6 +44,7 @@ use crate::action::{
     Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
 use crate::host::GateConfig;
+use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(200);
 
@@ -396,16 +396,15 @@ impl Adapter for LedgerAdapter {
                 return Verdict { effect, after, difference: why.to_string() };
             }
         };
-        let end = Instant::now() + self.verify.min(deadline);
+        let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
         loop {
             let now = self.ask(deadline).await;
             let (effect, difference) = self.judge(prepared, &wanted, &now, &mut comparison).await;
             // Replicas that are a block apart agree a moment later; what is lost stays lost.
-            if effect == Effect::Effective || Instant::now() >= end {
+            if effect == Effect::Effective || !wait.again().await {
                 return Verdict { effect, after: now.witness(), difference };
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 

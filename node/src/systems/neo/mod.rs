@@ -37,6 +37,7 @@ use crate::action::{
 use crate::host::program::Program;
 use crate::remediations::restart::process::ProcessAdapter;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::wait::Wait;
 use crate::transport::HttpAddress;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -320,13 +321,13 @@ impl NeoAdapter {
             let is_level = is_in_step && kind != Kind::ResetPeers && !blocks.is_zero();
             let window =
                 if is_level { blocks } else { self.verify.unwrap_or(CATCH_UP.max(blocks)) };
-            if effect == Effect::Effective || start.elapsed() >= window.min(deadline) {
+            let wait = Wait::until(start + window.min(deadline), POLL);
+            if effect == Effect::Effective || !wait.again().await {
                 return match Self::forked(&prepared.witness, &chain).await {
                     Some(difference) => Verdict { effect: Effect::Harmful, after, difference },
                     None => Verdict { effect, after, difference },
                 };
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 }

@@ -16,7 +16,6 @@ use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
 use quorate_proto::resolve;
-use tokio::time::Instant;
 
 pub(crate) use self::peers::{Members, MembersConfig};
 use super::{PARAMETERS, WriteFailed};
@@ -24,6 +23,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameters, Plan,
     Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::toolkit::wait::Wait;
 
 /// The measurement of the target's addresses.
 const ADDRESSES: &str = "addresses";
@@ -168,7 +168,7 @@ impl<B: Blocker> AddressBan<B> {
     }
 
     async fn disconnected(&self, addresses: &Addresses, deadline: Duration) -> (Effect, String) {
-        let end = Instant::now() + DISCONNECT.min(deadline);
+        let wait = Wait::at_most(DISCONNECT.min(deadline), POLL);
         loop {
             let connected = match within(deadline, self.blocker.connected()).await {
                 Ok(connected) => &connected & addresses,
@@ -177,7 +177,7 @@ impl<B: Blocker> AddressBan<B> {
             if connected.is_empty() {
                 return (Effect::Effective, format!("blocked: {}", list(addresses)));
             }
-            if Instant::now() >= end {
+            if !wait.again().await {
                 let why = format!(
                     "{} is banned but still connected; remove it from the node's manual and \
                      allow-listed peers",
@@ -185,7 +185,6 @@ impl<B: Blocker> AddressBan<B> {
                 );
                 return (Effect::Ineffective, why);
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 }

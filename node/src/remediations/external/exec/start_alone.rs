@@ -27,6 +27,7 @@ use crate::remediations::declare::survivor::Survivor;
 use crate::toolkit::copies::Copies;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(100);
 /// The timeout of one probe.
@@ -155,10 +156,9 @@ impl StartAlone {
             if !self.service.is_starting_or_running().await {
                 return Err("the process ended during its start; see its log".to_owned());
             }
-            if Instant::now() >= end {
-                return Err("its probe did not pass within action.execute_ms".to_owned());
-            }
-            tokio::time::sleep(POLL).await;
+            Wait::until(end, POLL)
+                .again_or("its probe did not pass within action.execute_ms")
+                .await?;
         }
         Ok(())
     }

@@ -12,6 +12,7 @@ use super::check::Checked;
 use super::site::Site;
 use crate::action::{Execution, Held, Order, Prepared};
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate};
+use crate::toolkit::wait::Wait;
 
 /// The time for undoing a join. At most a quarter of an order's deadline is set aside for it.
 const UNDO: Duration = Duration::from_secs(10);
@@ -72,7 +73,9 @@ impl Joiner {
             removed.map_err(|failure| format!("cannot remove the old entry {id:x}: {failure}"))?;
             // A follower may still list it, and it would be taken for the new learner.
             while !matches!(roster.member(*id).await, Ok(None)) {
-                pause(end, || format!("the old entry {id:x} is still listed")).await?;
+                Wait::until(end, POLL)
+                    .again_or(format!("the old entry {id:x} is still listed"))
+                    .await?;
             }
         }
         Ok(())
@@ -91,7 +94,9 @@ impl Joiner {
             match roster.read().await {
                 Ok((_, members)) if members.iter().any(|member| member.id == id) => break members,
                 Ok(_) | Err(_) => {
-                    pause(end, || format!("the learner {id:x} is not listed")).await?
+                    Wait::until(end, POLL)
+                        .again_or(format!("the learner {id:x} is not listed"))
+                        .await?
                 }
             }
         };
@@ -124,7 +129,7 @@ impl Joiner {
                 if listed.is_some_and(|member| !member.name.is_empty()) {
                     return Ok(());
                 }
-                pause(end, slow).await?;
+                Wait::until(end, POLL).again_or(slow()).await?;
             }
             tokio::time::sleep(BETWEEN_STARTS).await;
         }
@@ -210,13 +215,4 @@ fn initial_cluster(members: &[Member], id: u64, name: &str) -> String {
         entries.extend(member.peer_urls.iter().map(|url| format!("{name}={url}")));
     }
     entries.join(",")
-}
-
-/// Waits for the next poll, or fails with `why` after `end`.
-async fn pause(end: Instant, why: impl FnOnce() -> String) -> Result<(), String> {
-    if Instant::now() >= end {
-        return Err(why());
-    }
-    tokio::time::sleep(POLL).await;
-    Ok(())
 }

@@ -11,6 +11,7 @@ use super::super::roster::ASK;
 use super::Joiner;
 use super::cluster::REVISION;
 use crate::action::{Prepared, Verdict};
+use crate::toolkit::wait::Wait;
 
 /// The pause between two attempts, each of which may scan all keys on two members.
 const AGAIN: Duration = Duration::from_millis(500);
@@ -44,13 +45,9 @@ impl Joiner {
         prepared: &Prepared,
         end: Instant,
     ) -> Result<String, String> {
-        loop {
-            let scan = end.saturating_duration_since(Instant::now()).max(ASK);
-            match self.serves(prepared, scan).await {
-                Err(_) if Instant::now() + AGAIN < end => tokio::time::sleep(AGAIN).await,
-                done => return done,
-            }
-        }
+        let scan = || end.saturating_duration_since(Instant::now()).max(ASK);
+        // An attempt that began at `end` would overrun it.
+        Wait::until(end - AGAIN, AGAIN).retry(|| self.serves(prepared, scan())).await
     }
 
     async fn serves(&self, prepared: &Prepared, scan: Duration) -> Result<String, String> {

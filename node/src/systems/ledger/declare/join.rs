@@ -24,6 +24,7 @@ use crate::action::{
     Witness,
 };
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate, with_marker};
+use crate::toolkit::wait::Wait;
 
 /// The witness's name for the id that the member had before.
 const OLD_ID: &str = "old-id";
@@ -150,10 +151,7 @@ impl LedgerAdapter {
             if !declare.still(running) {
                 return Err("the process ended during its start; see its log".to_owned());
             }
-            if Instant::now() >= end {
-                return Err(format!("{why}{said}"));
-            }
-            tokio::time::sleep(POLL).await;
+            Wait::until(end, POLL).again_or(format!("{why}{said}")).await?;
         }
     }
 
@@ -201,7 +199,7 @@ impl LedgerAdapter {
         prepared: &Prepared,
         deadline: Duration,
     ) -> Verdict {
-        let end = Instant::now() + self.verify.min(deadline);
+        let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
         loop {
             let now = self.ask(ASK).await;
@@ -209,7 +207,7 @@ impl LedgerAdapter {
                 true => self.serves(&self.member, prepared, &now, &mut comparison).await,
                 false => Err("the member does not run".to_owned()),
             };
-            let is_final = served.is_ok() || !declare.runs() || Instant::now() >= end;
+            let is_final = served.is_ok() || !declare.runs();
             // A join has no rollback, so a loss is reported as ineffective too, with its cause.
             let (effect, difference) = match served.and_then(|()| kept(&prepared.witness, &now)) {
                 Ok(()) => {
@@ -218,10 +216,9 @@ impl LedgerAdapter {
                 Err(why) if declare.runs() && now.leader().is_none() => (Effect::Inconclusive, why),
                 Err(why) => (Effect::Ineffective, why),
             };
-            if is_final {
+            if is_final || !wait.again().await {
                 return Verdict { effect, after: now.witness(), difference };
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 }

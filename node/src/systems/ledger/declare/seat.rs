@@ -19,6 +19,7 @@ use super::{ASK, CHANGE, Declare, POLL};
 use crate::action::{Action, Execution, Held, Order};
 use crate::host::Place;
 use crate::remediations::declare::readmit::open_gate;
+use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
     /// Executes the seat's part.
@@ -102,11 +103,7 @@ impl LedgerAdapter {
     }
 
     async fn wait(&self, end: Instant, what: &str) -> Result<(), Execution> {
-        if Instant::now() >= end {
-            return Err(Execution::new(Answer::Unknown, what));
-        }
-        tokio::time::sleep(POLL).await;
-        Ok(())
+        Wait::until(end, POLL).again_or(Execution::new(Answer::Unknown, what)).await
     }
 }
 

@@ -14,6 +14,7 @@ use super::{ASK, Declare, POLL};
 use crate::action::{Adapter as _, Execution, Held, Order, Precondition, Prepared};
 use crate::host::Running;
 use crate::remediations::external::exec::ExecAdapter;
+use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
     /// Executes the survivor's part.
@@ -85,10 +86,9 @@ impl LedgerAdapter {
             if !declare.still(running) {
                 return Execution::new(Answer::Failed, "the process ended during its start");
             }
-            if Instant::now() >= end {
+            if !Wait::until(end, POLL).again().await {
                 return Execution::new(Answer::Unknown, "started, no answer within the deadline");
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
-use tokio::time::Instant;
 
 use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, Version, parse};
@@ -13,6 +12,7 @@ use super::act::{Declared, Method, Seat};
 use super::measure::{Measured, PROCESS, sample_name};
 use super::{ASK, Declare, POLL, Part};
 use crate::action::{Measure, Prepared, Verdict, Witness};
+use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
     /// Measures the action's effect. [`super::back`] measures a rollback, because a running, complete survivor is the
@@ -24,7 +24,7 @@ impl LedgerAdapter {
         prepared: &Prepared,
         deadline: Duration,
     ) -> Verdict {
-        let end = Instant::now() + self.verify.min(deadline);
+        let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
         loop {
             let now = self.measured(declare, declared, ASK).await;
@@ -44,10 +44,9 @@ impl LedgerAdapter {
                 Part::Nobody => (Effect::Inconclusive, "this agent has no part in it".to_owned()),
             };
             // Replicas that are a block apart agree a moment later; what is lost stays lost.
-            if effect == Effect::Effective || Instant::now() >= end {
+            if effect == Effect::Effective || !wait.again().await {
                 return Verdict { effect, after, difference };
             }
-            tokio::time::sleep(POLL).await;
         }
     }
 
