@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use borsh::{BorshDeserialize, BorshSerialize};
+use futures::FutureExt as _;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{AdapterName, Digest, MemberId, ProposalId, Word};
 use quorate_attest::number::FencingToken;
@@ -173,6 +174,51 @@ pub struct Order {
     pub copy: Duration,
     /// Cancelled by an `abandon`: the process group of the action is killed at once.
     pub stop: CancellationToken,
+}
+
+impl Order {
+    /// Runs `work`, or drops it and returns `None` when operators abandon the action.
+    pub(crate) fn unless_abandoned<F: Future>(
+        &self,
+        work: F,
+    ) -> impl Future<Output = Option<F::Output>> {
+        // Boxed, because the steps of an action are large futures that would be stored twice.
+        let work = Box::pin(work);
+        async move {
+            tokio::select! {
+                // A step that watches `stop` itself must not preempt its caller's answer to the abandon.
+                biased;
+                () = self.stop.cancelled() => None,
+                done = work => Some(done),
+            }
+        }
+    }
+
+    /// Runs `work` for at most `limit`, unless operators abandon the action.
+    pub(crate) fn within<F: Future>(
+        &self,
+        limit: Duration,
+        work: F,
+    ) -> impl Future<Output = Result<F::Output, Interrupted>> {
+        self.unless_abandoned(tokio::time::timeout(limit, work))
+            .map(|ended| ended.ok_or(Interrupted::Abandoned)?.map_err(|_| Interrupted::TimedOut))
+    }
+}
+
+/// The reason why a step of an action was dropped. The caller knows whether it may have had an effect.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Error)]
+pub(crate) enum Interrupted {
+    #[error("operators abandoned the action")]
+    Abandoned,
+    #[error("no answer within the deadline")]
+    TimedOut,
+}
+
+impl Interrupted {
+    /// Returns the result of a step that may have had an effect.
+    pub(crate) fn unknown(self) -> Execution {
+        Execution::new(Answer::Unknown, self.to_string())
+    }
 }
 
 /// The result of [`Adapter::execute`].

@@ -24,7 +24,7 @@ use tokio::process::{ChildStdin, Command};
 use tokio::time::Instant;
 
 use super::command::StoredCommand;
-use crate::action::{Execution, Order};
+use crate::action::{Execution, Interrupted, Order};
 use crate::host::clock::Clock;
 use crate::host::orphan::kill_orphans;
 use crate::host::program::Program;
@@ -161,10 +161,10 @@ impl UndoFile {
         let changed = change.apply(&Order { deadline: quarter, ..order.clone() }).await;
         release(timer).await;
         let confirmed = if changed.answer == Answer::Applied {
-            let confirming = tokio::time::timeout(quarter * 2, confirm);
-            match order.stop.run_until_cancelled(confirming).await {
-                Some(confirmed) => confirmed.unwrap_or(Err("its check timed out".to_owned())),
-                None => Err("abandoned".to_owned()),
+            match order.within(quarter * 2, confirm).await {
+                Ok(confirmed) => confirmed,
+                Err(Interrupted::TimedOut) => Err("its check timed out".to_owned()),
+                Err(why) => Err(why.to_string()),
             }
         } else {
             Err(changed.detail.clone())

@@ -162,17 +162,12 @@ impl<L: BanList> BanAdapter<L> {
         order: &Order,
     ) -> Execution {
         let mut begun = false;
-        let changed = tokio::select! {
-            () = order.stop.cancelled() => Err("abandoned before the answer".to_owned()),
-            changed = tokio::time::timeout(
-                order.deadline,
-                self.change(entry, wanted, before, &mut begun),
-            ) => changed.map_err(|_| "no answer within the deadline".to_owned()),
-        };
+        let change = self.change(entry, wanted, before, &mut begun);
+        let changed = order.within(order.deadline, change).await;
         match changed {
             Ok(execution) => execution,
-            Err(why) if begun => Execution::new(Answer::Unknown, why),
-            Err(why) => Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) if begun => why.unknown(),
+            Err(why) => Execution::new(Answer::RefusedPrecondition, why.to_string()),
         }
     }
 

@@ -11,8 +11,8 @@ use quorate_attest::remediation::Kind;
 
 use super::{Backup, Backups, Progress};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Interrupted, Measure, Observation, Order, Parameters,
+    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Drill]);
@@ -87,15 +87,14 @@ impl Adapter for TestRestore {
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let restore = Box::pin(async {
+        let restore = async {
             let backup = self.witnessed(prepared).await?;
             self.backups.verify(&backup, &self.progress).await.map_err(|why| why.to_string())
-        });
-        let limited = tokio::time::timeout(order.deadline, restore);
-        let result = match order.stop.run_until_cancelled(limited).await {
-            Some(Ok(result)) => result,
-            Some(Err(_)) => Err(TOO_SLOW.to_owned()),
-            None => Err("it was abandoned".to_owned()),
+        };
+        let result = match order.within(order.deadline, restore).await {
+            Ok(result) => result,
+            Err(Interrupted::TimedOut) => Err(TOO_SLOW.to_owned()),
+            Err(why) => Err(why.to_string()),
         };
         self.progress.clear();
         match result {

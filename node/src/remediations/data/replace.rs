@@ -17,7 +17,7 @@ use super::request::Request;
 use super::stage::Job;
 use super::swap::Swap;
 use super::{Data, measure};
-use crate::action::{Execution, Held, Order, Prepared, Verdict, Witness};
+use crate::action::{Execution, Held, Interrupted, Order, Prepared, Verdict, Witness};
 use crate::probe::Reading;
 use crate::toolkit::service::Service;
 
@@ -26,6 +26,8 @@ const POLL: Duration = Duration::from_millis(250);
 const ASK: Duration = Duration::from_secs(5);
 /// The time for which a started member must keep serving.
 const STABLE: Duration = Duration::from_secs(2);
+const TOO_SLOW: &str = "the new data was not ready within the decision's window; propose it again \
+                        with --param work-ms=MILLISECONDS";
 
 /// A member that does not serve its new data.
 enum Unwell {
@@ -95,13 +97,11 @@ impl Data {
 
     /// Builds the new data. After a failure, a timeout or an abandon, nothing of it is left.
     async fn stage_in_time(&self, job: &Job<'_>) -> Result<(), String> {
-        let staged = tokio::select! {
-            () = job.order.stop.cancelled() => Err("abandoned".to_owned()),
-            () = tokio::time::sleep_until(job.end) => Err(
-                "the new data was not ready within the decision's window; propose it again with \
-                 --param work-ms=MILLISECONDS".to_owned()
-            ),
-            staged = Box::pin(self.stage(job)) => staged,
+        let left = job.end.saturating_duration_since(Instant::now());
+        let staged = match job.order.within(left, self.stage(job)).await {
+            Ok(staged) => staged,
+            Err(Interrupted::TimedOut) => Err(TOO_SLOW.to_owned()),
+            Err(why) => Err(why.to_string()),
         };
         if staged.is_err() {
             discard(job.swap.clone()).await;
@@ -146,9 +146,9 @@ impl Data {
         self.progress.step("starting the member");
         self.start(service, order).await?;
         let end = (Instant::now() + self.start_limit).min(job.end + order.deadline / 2);
-        let served = tokio::select! {
-            () = order.stop.cancelled() => return Ok(format!("abandoned during the start; {kept}")),
-            served = self.await_serving(service, &prepared.witness, end) => served,
+        let serving = self.await_serving(service, &prepared.witness, end);
+        let Some(served) = order.unless_abandoned(serving).await else {
+            return Ok(format!("abandoned during the start; {kept}"));
         };
         match served {
             Ok(fact) => Ok(format!("{fact}; {kept}")),

@@ -13,8 +13,8 @@ use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
 use crate::action::{
-    Action, Adapter, Description, Execution, Halted, Held, Measure, Observation, Order, Parameters,
-    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Halted, Held, Interrupted, Measure, Observation,
+    Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::supervisor::KILL_GRACE_MS;
 use crate::host::{ProcessConfig, Running, Supervisor, SupervisorError, procfs};
@@ -163,13 +163,8 @@ impl ProcessAdapter {
             return Execution::new(Answer::RefusedPrecondition, unmet.fact.clone());
         }
         let (now, left) = (self.supervisor.find(), order.deadline.saturating_sub(begin.elapsed()));
-        let replaced = tokio::select! {
-            // Stopped by operators, or too late: what was begun may or may not have happened.
-            () = order.stop.cancelled() => return self.give_up(now, "abandoned").await,
-            replaced = tokio::time::timeout(left, self.replace(now, left)) => replaced,
-        };
-        match replaced {
-            Err(_) => self.give_up(now, "the deadline passed").await,
+        match order.within(left, self.replace(now, left)).await {
+            Err(why) => self.give_up(now, why).await,
             Ok(Ok(running)) => {
                 Execution::new(Answer::Applied, format!("started {}", running.text()))
             }
@@ -186,7 +181,7 @@ impl ProcessAdapter {
 
     /// Kills what this action has started, so that nothing of it goes on by itself. A process
     /// that was there before is not the action's.
-    async fn give_up(&self, before: Option<Running>, why: &str) -> Execution {
+    async fn give_up(&self, before: Option<Running>, why: Interrupted) -> Execution {
         if let Some(running) = self.supervisor.find().filter(|found| Some(*found) != before)
             && let Err(failure) = self.supervisor.kill(running).await
         {

@@ -233,14 +233,11 @@ impl SystemdAdapter {
         if condition.held != Held::Yes {
             return Execution::new(Answer::RefusedPrecondition, condition.fact);
         }
-        let restarted = tokio::select! {
-            () = order.stop.cancelled() => return Execution::new(Answer::Unknown, "abandoned"),
-            restarted = within(order.deadline, self.job("RestartUnit", unit)) => restarted,
-        };
-        match restarted {
-            Ok(job) => Execution::new(Answer::Applied, format!("job {job:?} was queued")),
-            Err(BusFailed::Said(why)) => Execution::new(Answer::Failed, why),
-            Err(BusFailed::Silent(why)) => Execution::new(Answer::Unknown, why),
+        match order.within(order.deadline, self.job("RestartUnit", unit)).await {
+            Ok(Ok(job)) => Execution::new(Answer::Applied, format!("job {job:?} was queued")),
+            Ok(Err(BusFailed::Said(why))) => Execution::new(Answer::Failed, why),
+            Ok(Err(BusFailed::Silent(why))) => Execution::new(Answer::Unknown, why),
+            Err(why) => why.unknown(),
         }
     }
 

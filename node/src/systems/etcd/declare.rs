@@ -70,9 +70,9 @@ impl EtcdAdapter {
                 Err(failed) => failed,
             }
         };
-        tokio::select! {
-            () = order.stop.cancelled() => survivor.abandon().await,
-            done = Box::pin(recover) => done,
+        match order.unless_abandoned(recover).await {
+            Some(done) => done,
+            None => survivor.abandon().await,
         }
     }
 

@@ -16,7 +16,8 @@ use super::measure::{Measured, nothing_is_lost, revision_of, term_of};
 use super::roster::{ASK, POLL, Roster};
 use super::{Answering, EtcdAdapter, inconclusive};
 use crate::action::{
-    Execution, Held, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Execution, Held, Interrupted, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict,
+    Witness,
 };
 use crate::toolkit::wait::Wait;
 
@@ -159,12 +160,10 @@ impl EtcdAdapter {
                 Execution::new(Answer::Failed, why)
             })
         };
-        let Execution { answer, detail } = tokio::select! {
-            () = order.stop.cancelled() => Execution::new(Answer::Unknown, "abandoned"),
-            done = steps => match done {
-                Ok(id) => return Execution::new(Answer::Applied, format!("{id:x} is a voter")),
-                Err(failure) => failure,
-            },
+        let Execution { answer, detail } = match order.unless_abandoned(steps).await {
+            Some(Ok(id)) => return Execution::new(Answer::Applied, format!("{id:x} is a voter")),
+            Some(Err(failure)) => failure,
+            None => Interrupted::Abandoned.unknown(),
         };
         match self.remove_learner(peer_url).await {
             Ok(()) => Execution::new(answer, format!("{detail}; no learner is left")),
@@ -243,14 +242,10 @@ impl EtcdAdapter {
             return refused;
         }
         let roster = self.roster();
-        tokio::select! {
-            () = order.stop.cancelled() => {
-                Execution::new(Answer::Unknown, format!("abandoned; {id:x} may be removed"))
-            }
-            done = roster.remove(id, end) => match done {
-                Ok(()) => Execution::new(Answer::Applied, format!("{id:x} was removed")),
-                Err(failure) => failed(&failure),
-            },
+        match order.unless_abandoned(roster.remove(id, end)).await {
+            Some(Ok(())) => Execution::new(Answer::Applied, format!("{id:x} was removed")),
+            Some(Err(failure)) => failed(&failure),
+            None => Execution::new(Answer::Unknown, format!("abandoned; {id:x} may be removed")),
         }
     }
 

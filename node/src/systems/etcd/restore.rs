@@ -22,8 +22,8 @@ use super::repair::{restore, run};
 use super::snapshot::{AUTH, voters};
 use super::survivor::{Examined, no_leader, roster};
 use crate::action::{
-    Action, Execution, Held, Measure, Order, Precondition, Preflight, PrepareRefused, Prepared,
-    Verdict, Witness,
+    Action, Execution, Held, Interrupted, Measure, Order, Precondition, Preflight, PrepareRefused,
+    Prepared, Verdict, Witness,
 };
 use crate::host::launch::{EtcdSettings, Launch};
 use crate::remediations::data;
@@ -40,6 +40,8 @@ const STOP_GRACE: Duration = Duration::from_secs(2);
 const LOG_BYTES: u64 = 128 << 20;
 /// The folder, in the work folder, into which the backup is unpacked.
 const FETCHED: &str = "fetched";
+const TOO_SLOW: &str = "the backup was not ready within the decision's window; propose it again \
+                        with --param work-ms=MILLISECONDS";
 
 /// The name and the peer URLs under which the survivor starts.
 struct Seat {
@@ -160,14 +162,12 @@ impl EtcdAdapter {
                 format!("{} survives, this agent is beside {}", declared.survivor, self.member);
             return Execution::new(Answer::RefusedPrecondition, why);
         };
-        let end = Instant::now() + order.copy + order.deadline / 4;
-        let staged = tokio::select! {
-            () = order.stop.cancelled() => Err("abandoned".to_owned()),
-            () = tokio::time::sleep_until(end) => Err(
-                "the backup was not ready within the decision's window; propose it again with \
-                 --param work-ms=MILLISECONDS".to_owned()
-            ),
-            staged = Box::pin(self.stage(declared, prepared, service, &swap, end)) => staged,
+        let limit = order.copy + order.deadline / 4;
+        let staging = self.stage(declared, prepared, service, &swap, Instant::now() + limit);
+        let staged = match order.within(limit, staging).await {
+            Ok(staged) => staged,
+            Err(Interrupted::TimedOut) => Err(TOO_SLOW.to_owned()),
+            Err(why) => Err(why.to_string()),
         };
         let execution = match staged {
             Ok(()) => Box::pin(self.start_restored(declared, service, &swap, order)).await,
@@ -255,10 +255,8 @@ impl EtcdAdapter {
             Err(why) => why,
             Ok(permission) => {
                 self.own.log_out();
-                let started = tokio::select! {
-                    () = order.stop.cancelled() => Err("abandoned".to_owned()),
-                    started = self.start_and_lead(service, end) => started,
-                };
+                let started = order.unless_abandoned(self.start_and_lead(service, end)).await;
+                let started = started.unwrap_or_else(|| Err(Interrupted::Abandoned.to_string()));
                 let kept = format!("the old data is in {}", swap.old_data().display());
                 match (permission.withdraw() && !order.stop.is_cancelled(), started) {
                     (true, Ok(_)) => {

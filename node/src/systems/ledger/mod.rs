@@ -40,8 +40,8 @@ pub(crate) use self::parameters::PARAMETERS;
 use self::recover::{Copier, differs};
 use self::replica::{COMPARED_MAX, Comparison};
 use crate::action::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameters, Plan,
-    Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+    Action, Adapter, Description, Execution, Held, Interrupted, Observation, Order, Parameters,
+    Plan, Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
 use crate::host::GateConfig;
 use crate::toolkit::wait::Wait;
@@ -210,10 +210,9 @@ impl LedgerAdapter {
         if let Some(unmet) = conditions.iter().find(|one| one.held != Held::Yes) {
             return refused(format!("{}: {}", unmet.name, unmet.fact));
         }
-        tokio::select! {
-            () = order.stop.cancelled() => Execution::new(Answer::Unknown, "abandoned"),
-            execution = self.call(&prepared.action, &wanted, &now, order) => execution,
-        }
+        let called =
+            order.unless_abandoned(self.call(&prepared.action, &wanted, &now, order)).await;
+        called.unwrap_or_else(|| Interrupted::Abandoned.unknown())
     }
 
     async fn judge(

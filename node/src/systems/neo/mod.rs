@@ -34,6 +34,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order, Parameter,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::host::SupervisorError;
 use crate::host::program::Program;
 use crate::remediations::restart::process::ProcessAdapter;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -205,13 +206,13 @@ impl NeoAdapter {
         format!("member:{}", self.member)
     }
 
-    async fn act(&self, kind: Kind) -> Result<String, (Answer, String)> {
+    async fn act(&self, kind: Kind) -> Result<String, Execution> {
         let supervisor = self.process.supervisor();
-        let unknown =
-            |failure: crate::host::SupervisorError| (Answer::Unknown, failure.to_string());
+        let unknown = |why: SupervisorError| Execution::new(Answer::Unknown, why.to_string());
         let running = supervisor.find();
         if kind == Kind::ForceViewChange && self.program == Variant::NeoGo {
-            let running = running.ok_or((Answer::RefusedPrecondition, "it does not run".into()))?;
+            let running = running
+                .ok_or_else(|| Execution::new(Answer::RefusedPrecondition, "it does not run"))?;
             supervisor.tell(running, rustix::process::Signal::USR2).map_err(unknown)?;
             return Ok(format!("SIGUSR2 to {}", running.text()));
         }
@@ -221,7 +222,9 @@ impl NeoAdapter {
         if kind == Kind::ResetPeers
             && let Some(store) = &self.peer_store
         {
-            move_away(store).map_err(|e| (Answer::Unknown, format!("{}: {e}", store.display())))?;
+            move_away(store).map_err(|e| {
+                Execution::new(Answer::Unknown, format!("{}: {e}", store.display()))
+            })?;
         }
         let started = supervisor.start().await.map_err(unknown)?;
         Ok(format!("started {}", started.text()))
@@ -241,14 +244,10 @@ impl NeoAdapter {
                 }
             }
         }
-        let acted = tokio::select! {
-            () = order.stop.cancelled() => return Execution::new(Answer::Unknown, "abandoned"),
-            acted = tokio::time::timeout(order.deadline, self.act(prepared.action.kind)) => acted,
-        };
-        match acted {
-            Err(_) => Execution::new(Answer::Unknown, "the deadline passed"),
+        match order.within(order.deadline, self.act(prepared.action.kind)).await {
             Ok(Ok(done)) => Execution::new(Answer::Applied, done),
-            Ok(Err((answer, why))) => Execution::new(answer, why),
+            Ok(Err(failed)) => failed,
+            Err(why) => why.unknown(),
         }
     }
 

@@ -20,8 +20,8 @@ use quorate_proto::resolve;
 pub(crate) use self::peers::{Members, MembersConfig};
 use super::{PARAMETERS, WriteFailed};
 use crate::action::{
-    Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Held, Interrupted, Measure, Observation, Order,
+    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::toolkit::wait::Wait;
 
@@ -301,11 +301,7 @@ async fn within<T>(
 
 /// Runs `change` until the order's deadline, or until operators abandon it.
 async fn under(order: &Order, change: impl Future<Output = Execution>) -> Execution {
-    match order.stop.run_until_cancelled(tokio::time::timeout(order.deadline, change)).await {
-        Some(Ok(execution)) => execution,
-        Some(Err(_)) => Execution::new(Answer::Unknown, "no answer within the deadline"),
-        None => Execution::new(Answer::Unknown, "abandoned before the answer"),
-    }
+    order.within(order.deadline, change).await.unwrap_or_else(Interrupted::unknown)
 }
 
 fn answer(written: Result<(), WriteFailed>, done: String) -> Execution {

@@ -68,12 +68,10 @@ impl Caller {
                 .await?
                 .answer();
         }
-        tokio::select! {
-            () = stop.cancelled() => Err(CallFailed::LeftAlone),
-            answered = quorate_proto::resolve::timeout(deadline, self.send(call, document)) => {
-                answered.unwrap_or(Err(CallFailed::Silent { ms: deadline.as_millis() }))
-            }
-        }
+        let sending =
+            quorate_proto::resolve::timeout(deadline, Box::pin(self.send(call, document)));
+        let answered = stop.run_until_cancelled(sending).await.ok_or(CallFailed::LeftAlone)?;
+        answered.unwrap_or(Err(CallFailed::Silent { ms: deadline.as_millis() }))
     }
 
     /// To a server.

@@ -182,12 +182,10 @@ impl StartAlone {
             Survivor { service: &self.service, copies: &self.copies, permits: &self.permits };
         let silent = self.silent(action, ENDED);
         let started = survivor.start_alone(order, Duration::MAX, silent, |end| self.start(end));
-        tokio::select! {
-            () = order.stop.cancelled() => survivor.abandon().await,
-            started = Box::pin(started) => match started {
-                Ok(((), detail)) => Execution::new(Answer::Applied, detail),
-                Err(failed) => failed,
-            },
+        match order.unless_abandoned(started).await {
+            Some(Ok(((), detail))) => Execution::new(Answer::Applied, detail),
+            Some(Err(failed)) => failed,
+            None => survivor.abandon().await,
         }
     }
 }

@@ -10,7 +10,7 @@ use super::super::roster::{ASK, POLL, Roster, is_at};
 use super::Joiner;
 use super::check::Checked;
 use super::site::Site;
-use crate::action::{Execution, Held, Order, Prepared};
+use crate::action::{Execution, Held, Interrupted, Order, Prepared};
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate};
 use crate::toolkit::wait::Wait;
 
@@ -39,12 +39,10 @@ impl Joiner {
             self.enter(&site, &roster, end).await?;
             self.serves_by(prepared, end).await
         };
-        let why = tokio::select! {
-            () = order.stop.cancelled() => "the decision was abandoned".to_owned(),
-            done = steps => match done {
-                Ok(found) => return Execution::new(Answer::Applied, found),
-                Err(why) => [unreachable, vec![why]].concat().join("; "),
-            },
+        let why = match order.unless_abandoned(steps).await {
+            Some(Ok(found)) => return Execution::new(Answer::Applied, found),
+            Some(Err(why)) => [unreachable, vec![why]].concat().join("; "),
+            None => Interrupted::Abandoned.to_string(),
         };
         match self.undo(&site, &roster, &stale).await {
             Ok(()) => {

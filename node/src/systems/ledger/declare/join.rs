@@ -20,8 +20,8 @@ use super::super::{LedgerAdapter, condition};
 use super::survivor::{unmet, until};
 use super::{ASK, CHANGE, Declare, POLL};
 use crate::action::{
-    Action, Execution, Measure, Order, Plan, Precondition, PrepareRefused, Prepared, Verdict,
-    Witness,
+    Action, Execution, Interrupted, Measure, Order, Plan, Precondition, PrepareRefused, Prepared,
+    Verdict, Witness,
 };
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate, with_marker};
 use crate::toolkit::wait::Wait;
@@ -99,20 +99,18 @@ impl LedgerAdapter {
         if let Some(refused) = unmet(&self.join_conditions(declare, &prepared.action, &now).await) {
             return refused;
         }
-        let joining = Box::pin(async {
+        let joining = async {
             if let Some(old) = self.listed_id(&now) {
                 self.take_out(old, end).await.map_err(|stuck| stuck.detail)?;
             }
             open_gate(&declare.place, &prepared.action, order.token)
                 .map_err(|error| error.to_string())?;
             self.start_and_join(declare, prepared, end).await
-        });
-        let why = tokio::select! {
-            () = order.stop.cancelled() => "abandoned".to_owned(),
-            joined = joining => match joined {
-                Ok(()) => return Execution::new(Answer::Applied, "it joined under a new id"),
-                Err(why) => why,
-            },
+        };
+        let why = match order.unless_abandoned(joining).await {
+            Some(Ok(())) => return Execution::new(Answer::Applied, "it joined under a new id"),
+            Some(Err(why)) => why,
+            None => Interrupted::Abandoned.to_string(),
         };
         match self.undo_join(declare, prepared).await {
             Ok(()) => Execution::new(Answer::Failed, format!("{why}; the join was undone")),

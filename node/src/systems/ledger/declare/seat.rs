@@ -41,12 +41,10 @@ impl LedgerAdapter {
         if let Err(error) = open_gate(&declare.place, action, order.token) {
             return Execution::new(Answer::Failed, format!("cannot mark the directory: {error}"));
         }
-        tokio::select! {
-            () = order.stop.cancelled() => declare.abandoned().await,
-            done = self.sit(declare, declared, seat, end) => match done {
-                Ok(()) => Execution::new(Answer::Applied, "seated; every other dead id has left"),
-                Err(stuck) => stuck,
-            },
+        match order.unless_abandoned(self.sit(declare, declared, seat, end)).await {
+            Some(Ok(())) => Execution::new(Answer::Applied, "seated; every other dead id has left"),
+            Some(Err(stuck)) => stuck,
+            None => declare.abandoned().await,
         }
     }
 

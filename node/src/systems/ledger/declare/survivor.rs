@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::super::LedgerAdapter;
 use super::act::{Declared, Method};
 use super::{ASK, Declare, POLL};
-use crate::action::{Adapter as _, Execution, Held, Order, Precondition, Prepared};
+use crate::action::{Adapter as _, Execution, Held, Interrupted, Order, Precondition, Prepared};
 use crate::host::Running;
 use crate::remediations::external::exec::ExecAdapter;
 use crate::toolkit::wait::Wait;
@@ -36,9 +36,10 @@ impl LedgerAdapter {
         if let Err(failure) = declare.copies.room() {
             return Execution::new(Answer::RefusedPrecondition, failure.to_string());
         }
-        tokio::select! {
-            () = order.stop.cancelled() => declare.abandoned().await,
-            done = self.stop_copy_start(declare, declared, prepared, order) => done,
+        match order.unless_abandoned(self.stop_copy_start(declare, declared, prepared, order)).await
+        {
+            Some(done) => done,
+            None => declare.abandoned().await,
         }
     }
 
@@ -121,17 +122,13 @@ impl Declare {
     /// Tries to copy the running survivor's disk. A reseat does not depend on the copy, which fails if
     /// the node writes meanwhile, as it does during elections.
     async fn leave_running(&self, order: &Order) -> Execution {
-        let copied = tokio::select! {
-            () = order.stop.cancelled() => return Execution::new(Answer::Failed, "abandoned"),
-            copied = self.copies.keep(&order.proposal, order.copy) => copied,
-        };
-        Execution::new(
-            Answer::Applied,
-            match copied {
-                Ok(copy) => format!("left running; forensic copy {copy}"),
-                Err(why) => format!("left running; no forensic copy: {why}"),
-            },
-        )
+        let detail =
+            match order.unless_abandoned(self.copies.keep(&order.proposal, order.copy)).await {
+                Some(Ok(copy)) => format!("left running; forensic copy {copy}"),
+                Some(Err(why)) => format!("left running; no forensic copy: {why}"),
+                None => return Execution::new(Answer::Failed, Interrupted::Abandoned.to_string()),
+            };
+        Execution::new(Answer::Applied, detail)
     }
 
     /// Whether the member's process runs, as far as this agent's supervisor knows it.
