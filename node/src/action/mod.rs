@@ -111,10 +111,32 @@ pub struct Precondition {
 }
 
 impl Precondition {
+    pub(crate) fn new(name: &str, held: Held, fact: impl Into<String>) -> Self {
+        Self { name: name.to_owned(), held, fact: fact.into() }
+    }
+
+    /// Returns a condition that was measured, and `holds` or not.
+    pub(crate) fn check(name: &str, holds: bool, fact: impl Into<String>) -> Self {
+        Self::new(name, if holds { Held::Yes } else { Held::No }, fact)
+    }
+
     /// Returns a condition that holds if `result` is `Ok`; either side is its fact.
     pub(crate) fn of(name: &str, result: Result<String, String>) -> Self {
-        let held = if result.is_ok() { Held::Yes } else { Held::No };
-        Self { name: name.to_owned(), held, fact: result.unwrap_or_else(|why| why) }
+        Self::check(name, result.is_ok(), result.unwrap_or_else(|why| why))
+    }
+
+    pub(crate) fn holds(&self) -> bool {
+        self.held == Held::Yes
+    }
+
+    /// Returns the first of `conditions` that failed or could not be measured.
+    pub(crate) fn first_unmet(conditions: &[Self]) -> Option<&Self> {
+        conditions.iter().find(|condition| !condition.holds())
+    }
+
+    /// Checks that all `conditions` hold. The error is the name and fact of the first that does not.
+    pub(crate) fn require(conditions: &[Self]) -> Result<(), String> {
+        Self::first_unmet(conditions).map_or(Ok(()), |it| Err(format!("{}: {}", it.name, it.fact)))
     }
 }
 
@@ -151,13 +173,13 @@ impl Prepared {
         if self.preconditions.is_empty() {
             return Some("the adapter measured no precondition".into());
         }
-        self.unmet().map(|unmet| format!("{}: {}", unmet.name, unmet.fact))
+        Precondition::require(&self.preconditions).err()
     }
 
     /// Returns the first precondition that failed or could not be measured.
     #[must_use]
     pub fn unmet(&self) -> Option<&Precondition> {
-        self.preconditions.iter().find(|condition| condition.held != Held::Yes)
+        Precondition::first_unmet(&self.preconditions)
     }
 }
 
@@ -236,6 +258,11 @@ impl Execution {
     pub fn new(answer: Answer, detail: impl Into<String>) -> Self {
         Self { answer, detail: detail.into() }
     }
+
+    /// Returns the result of an action that touched nothing.
+    pub(crate) fn refused(why: impl ToString) -> Self {
+        Self::new(Answer::RefusedPrecondition, why.to_string())
+    }
 }
 
 /// The result of [`Adapter::verify`]: the effect and its measurement.
@@ -247,6 +274,17 @@ pub struct Verdict {
     pub after: Witness,
     /// The difference from the witness, for display.
     pub difference: String,
+}
+
+impl Verdict {
+    /// Returns the verdict on a target that could not be measured.
+    pub(crate) fn unmeasured(why: impl ToString) -> Self {
+        Self {
+            effect: Effect::Inconclusive,
+            after: Witness::default(),
+            difference: why.to_string(),
+        }
+    }
 }
 
 /// A measurement of a target. Taking it needs no token and has no effect.

@@ -15,8 +15,8 @@ use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 
 use crate::action::{
-    Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameter,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
+    Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::program::Program;
 use crate::toolkit::named::{OwnTargets, check_name, choose};
@@ -294,9 +294,8 @@ impl Adapter for Modes {
                 let is_on = is_on.map_err(|why| PrepareRefused::NoWitness { why })?;
                 mode.may_enable(is_on, is_timed).map(drop)
             };
-            let held = if checked.is_ok() { Held::Yes } else { Held::No };
-            let fact = checked.err().unwrap_or_else(|| "it can be switched".to_owned());
-            preconditions.push(Precondition { name: format!("mode-{name}"), held, fact });
+            let fact = checked.map(|()| "it can be switched".to_owned());
+            preconditions.push(Precondition::of(&format!("mode-{name}"), fact));
         }
         let witness = self.measure(action, deadline).await;
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
@@ -304,15 +303,16 @@ impl Adapter for Modes {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         let action = &prepared.action;
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let chosen = match self.chosen(action.kind, &action.params) {
             Ok(chosen) => chosen,
-            Err(why) => return refused(why.to_string()),
+            Err(why) => return Execution::refused(why),
         };
         let mut failures = Vec::new();
         for (name, mode) in chosen {
             if action.kind != Kind::Resume {
-                return Box::pin(mode.enable(action, order)).await.unwrap_or_else(refused);
+                return Box::pin(mode.enable(action, order))
+                    .await
+                    .unwrap_or_else(Execution::refused);
             }
             let failure = Box::pin(mode.disable(action, order)).await.err();
             failures.extend(failure.map(|why| format!("{name}: {why}")));
@@ -347,7 +347,7 @@ impl Adapter for Modes {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a mode ends by its timer or by `resume`")
+        Execution::refused("a mode ends by its timer or by `resume`")
     }
 }
 

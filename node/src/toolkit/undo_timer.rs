@@ -154,7 +154,7 @@ impl UndoFile {
             Ok(timer) => timer,
             Err(why) => {
                 let why = format!("cannot arm the undo in {}: {why}", self.0.display());
-                return Execution::new(Answer::RefusedPrecondition, why);
+                return Execution::refused(why);
             }
         };
         let quarter = order.deadline / 4;

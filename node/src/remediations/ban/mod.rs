@@ -167,7 +167,7 @@ impl<L: BanList> BanAdapter<L> {
         match changed {
             Ok(execution) => execution,
             Err(why) if begun => why.unknown(),
-            Err(why) => Execution::new(Answer::RefusedPrecondition, why.to_string()),
+            Err(why) => Execution::refused(why),
         }
     }
 
@@ -180,7 +180,7 @@ impl<L: BanList> BanAdapter<L> {
     ) -> Execution {
         let mut now = match self.list.read().await {
             Ok(lists) => lists,
-            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => return Execution::refused(why),
         };
         let before = before.cloned().unwrap_or_else(|| now.clone());
         if now.holds(entry, wanted, &before) {
@@ -263,16 +263,13 @@ impl<L: BanList> BanAdapter<L> {
     }
 }
 
-/// A ban of who is listed already would have no end of its own: its undo could not tell its entry from
-/// the other one's.
+/// Refuses a peer that is already banned, because the undo would lift the earlier ban.
 fn not_banned(entry: &str, lists: &Lists) -> Precondition {
-    let (held, fact) = match lists.banned.contains(entry) {
-        true => {
-            (Held::No, format!("{entry} is on the list already; it stays as long as it was put"))
-        }
-        false => (Held::Yes, format!("{entry} is not on the list")),
+    let fact = match lists.banned.contains(entry) {
+        true => Err(format!("{entry} is already banned; unban it first to change the duration")),
+        false => Ok(format!("{entry} is not on the list")),
     };
-    Precondition { name: "not-banned".into(), held, fact }
+    Precondition::of("not-banned", fact)
 }
 
 fn inconclusive(after: Witness, difference: String) -> Verdict {
@@ -322,14 +319,13 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         let entry = entry.map_err(|why| PrepareRefused::TargetRefused { target, why })?;
         let lists = self.read(deadline).await.map_err(|why| PrepareRefused::NoWitness { why })?;
         let fact = format!("{} banned", lists.banned.len());
-        let mut preconditions =
-            vec![Precondition { name: "list-readable".into(), held: Held::Yes, fact }];
+        let mut preconditions = vec![Precondition::new("list-readable", Held::Yes, fact)];
         if action.kind == Kind::BanPeer {
             preconditions.push(not_banned(&entry, &lists));
             let liftable = self.list.check_liftable(&entry, &lists);
             let liftable = quorate_proto::resolve::timeout(deadline, liftable).await;
             if let Err(fact) = liftable.unwrap_or_else(|_| Err("no answer in time".into())) {
-                preconditions.push(Precondition { name: "liftable".into(), held: Held::No, fact });
+                preconditions.push(Precondition::new("liftable", Held::No, fact));
             }
         }
         let (action, plan) = (action.clone(), plan.clone());
@@ -346,7 +342,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
             Ok(entry) => self.list.evidence(&entry, named, deadline).await,
             Err(why) => (Held::No, why),
         };
-        Precondition { name: "evidence".into(), held, fact }
+        Precondition::new("evidence", held, fact)
     }
 
     /// The proven forgers who are not listed yet.
@@ -378,28 +374,28 @@ impl<L: BanList> Adapter for BanAdapter<L> {
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match self.list.entry(&prepared.action.target) {
             Ok(entry) => self.run(&entry, wanted(prepared.action.kind), None, order).await,
-            Err(why) => Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => Execution::refused(why),
         }
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
         match self.list.entry(&prepared.action.target) {
             Ok(entry) => self.judge(prepared, &entry, deadline).await,
-            Err(why) => inconclusive(Witness::default(), why),
+            Err(why) => Verdict::unmeasured(why),
         }
     }
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         let entry = match self.list.entry(&prepared.action.target) {
             Ok(entry) => entry,
-            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => return Execution::refused(why),
         };
         if prepared.action.kind != Kind::BanPeer {
             let why = "an unban has no rollback; propose a new ban instead";
-            return Execution::new(Answer::RefusedPrecondition, why);
+            return Execution::refused(why);
         }
         let Some(before) = Lists::of(&prepared.witness) else {
-            return Execution::new(Answer::RefusedPrecondition, "the witness cannot be read");
+            return Execution::refused("the witness cannot be read");
         };
         // An entry that was listed before belongs to another client: neither remove it nor restore it.
         if before.banned.contains(&entry) {

@@ -127,6 +127,6 @@ impl Adapter for TestRestore {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a drill changes nothing")
+        Execution::refused("a drill changes nothing")
     }
 }

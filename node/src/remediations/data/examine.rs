@@ -339,7 +339,7 @@ impl Data {
                     Some(_) => (Held::Yes, "it does not work"),
                     None => (Held::Unknown, "this agent does not probe it"),
                 };
-                Precondition { name: "failing".to_owned(), held, fact: fact.to_owned() }
+                Precondition::new("failing", held, fact)
             }
             Request::RollBack { backup: None, .. } => {
                 Precondition::of("source", Err("the proposal names no backup".to_owned()))

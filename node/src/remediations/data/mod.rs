@@ -34,7 +34,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Answer;
 use quorate_attest::remediation::Kind;
 
 pub use self::backups::{Backups, Verified};
@@ -164,7 +163,7 @@ impl Adapter for Data {
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
         let why = "this action has no rollback; propose a restore";
-        Execution::new(Answer::RefusedPrecondition, why)
+        Execution::refused(why)
     }
 }
 

@@ -17,7 +17,7 @@ use super::request::Request;
 use super::stage::Job;
 use super::swap::Swap;
 use super::{Data, measure};
-use crate::action::{Execution, Held, Interrupted, Order, Prepared, Verdict, Witness};
+use crate::action::{Execution, Interrupted, Order, Precondition, Prepared, Verdict, Witness};
 use crate::probe::Reading;
 use crate::toolkit::service::Service;
 
@@ -49,21 +49,23 @@ impl Unwell {
 
 impl Data {
     pub(super) async fn replace(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let refuse = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let end = Instant::now() + order.deadline / 4 + order.copy;
         let request = match self.recheck(prepared).await {
             Ok(request) => request,
-            Err(why) => return refuse(why),
+            Err(why) => return Execution::refused(why),
         };
         let Some(swap) = self.directory.swap_of(&prepared.witness) else {
-            return refuse(format!("this agent is beside {}, not beside the target", self.member));
+            return Execution::refused(format!(
+                "this agent is beside {}, not beside the target",
+                self.member
+            ));
         };
         let job = Job { request, prepared, order, swap, end };
         if let Request::Replay { expected, .. } = &job.request {
             return self.replay(&job, self.replayed(expected)).await;
         }
         let Some(service) = &self.service else {
-            return refuse("configure [member_process] or [adapter.systemd] unit".to_owned());
+            return Execution::refused("configure [member_process] or [adapter.systemd] unit");
         };
         // A repair copies the data, which must not change meanwhile.
         let is_repair = job.request == Request::Repair;
@@ -78,7 +80,7 @@ impl Data {
                     format!("{why}; the data is unchanged{state}"),
                 );
             }
-            return refuse(format!("{why}; nothing was changed"));
+            return Execution::refused(format!("{why}; nothing was changed"));
         }
         match self.exchange(service, &job).await {
             Ok(done) => Execution::new(Answer::Applied, done),
@@ -89,10 +91,8 @@ impl Data {
     async fn recheck(&self, prepared: &Prepared) -> Result<Request, String> {
         let examined = Box::pin(self.examine(&prepared.action, ASK, false)).await;
         let (_, found) = examined.map_err(|why| why.to_string())?;
-        match found.preconditions.iter().find(|it| it.held != Held::Yes) {
-            Some(unmet) => Err(format!("{}: {}", unmet.name, unmet.fact)),
-            None => Request::of(&prepared.action).map_err(|why| why.to_string()),
-        }
+        Precondition::require(&found.preconditions)?;
+        Request::of(&prepared.action).map_err(|why| why.to_string())
     }
 
     /// Builds the new data. After a failure, a timeout or an abandon, nothing of it is left.
@@ -134,10 +134,7 @@ impl Data {
         self.progress.step("stopping the member");
         service.stop().await?;
         // The download took time, in which a member that is declared dead may have come back.
-        let silent = self.silent(&prepared.action, ASK).await;
-        if let Some(back) = silent.iter().find(|it| it.held != Held::Yes) {
-            return Err(format!("{}: {}", back.name, back.fact));
-        }
+        Precondition::require(&self.silent(&prepared.action, ASK).await)?;
         job.step("install", |swap| swap.install().and_then(|()| swap.commit())).await?;
         let kept = format!("the old data is in {}", job.swap.old_data().display());
         if job.request == Request::Wipe {

@@ -218,7 +218,7 @@ async fn a_restore_needs_room_a_recent_test_and_the_same_version() {
     let huge = host.backups.repository.publish(huge).await.unwrap();
     let prepared = host.prepare(Kind::RestoreBackup, &[format!("backup {}", huge.digest)]).await;
     let conditions = prepared.unwrap().preconditions.into_iter();
-    let unmet: Vec<_> = conditions.filter(|it| it.held != crate::action::Held::Yes).collect();
+    let unmet: Vec<_> = conditions.filter(|it| !it.holds()).collect();
     let names: Vec<&str> = unmet.iter().map(|it| it.name.as_str()).collect();
     assert_eq!(names, ["backup-verified", "same-version", "data-space"], "{unmet:?}");
 }

@@ -126,37 +126,36 @@ pub(crate) fn place_conditions(
     action: &Action,
     is_empty: impl FnOnce(&Place) -> io::Result<bool>,
 ) -> Vec<Precondition> {
-    let condition = |name: &str, held, fact| Precondition { name: name.to_owned(), held, fact };
     let Some(directory) = &config.directory else {
         let fact = "the agent's configuration has no [gate] directory; set it to the member's data \
                     directory and restart the agent";
-        return vec![condition(DIRECTORY, Held::No, fact.to_owned())];
+        return vec![Precondition::new(DIRECTORY, Held::No, fact)];
     };
     let path = directory.display().to_string();
     let (is_empty, place) = match Place::look(config).and_then(|it| Ok((is_empty(&it)?, it))) {
         Ok(looked) => looked,
         Err(error) => {
             let fact = format!("cannot read {path}: {error}; give the agent's user access to it");
-            return vec![condition(CONTENTS, Held::Unknown, fact)];
+            return vec![Precondition::new(CONTENTS, Held::Unknown, fact)];
         }
     };
     let named = |key: &str| action.param(key).unwrap_or("nothing");
     let is = |key: &str, holds: bool, here: &str| {
         if holds {
-            return condition(key, Held::Yes, here.to_owned());
+            return Precondition::new(key, Held::Yes, here);
         }
         let flag = shell::command([format!("--{key}={here}")]);
         let fact = format!("the proposal names {}, not {here}; propose it with {flag}", named(key));
-        condition(key, Held::No, fact)
+        Precondition::new(key, Held::No, fact)
     };
     let contents = if is_empty {
-        condition(CONTENTS, Held::Yes, EMPTY.to_owned())
+        Precondition::new(CONTENTS, Held::Yes, EMPTY)
     } else {
         let fact = format!(
             "{path} is not empty; only while the cluster takes writes, stop the member and move its \
              contents elsewhere"
         );
-        condition(CONTENTS, Held::No, fact)
+        Precondition::new(CONTENTS, Held::No, fact)
     };
     vec![
         is(HOST, place.host == named(HOST), &place.host),
@@ -254,9 +253,8 @@ impl Adapter for ReadmitAdapter {
         if let Some(joiner) = self.joiner_of(action) {
             return joiner.execute(prepared, order).await;
         }
-        if let Some(unmet) = self.conditions(action).iter().find(|it| it.held != Held::Yes) {
-            let why = format!("{}: {}", unmet.name, unmet.fact);
-            return Execution::new(Answer::RefusedPrecondition, why);
+        if let Err(why) = Precondition::require(&self.conditions(action)) {
+            return Execution::refused(why);
         }
         let Err(error) = open_gate(&self.config, action, order.token) else {
             return Execution::new(Answer::Applied, "its gate opens");
@@ -267,7 +265,7 @@ impl Adapter for ReadmitAdapter {
             return Execution::new(Answer::Applied, detail);
         }
         let why = format!("cannot mark the directory: {error}; remove its .quorate-* files");
-        Execution::new(Answer::RefusedPrecondition, why)
+        Execution::refused(why)
     }
 
     /// The member may have started by now: then the directory is marked and no longer empty.
@@ -297,7 +295,7 @@ impl Adapter for ReadmitAdapter {
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a re-admission has no rollback")
+        Execution::refused("a re-admission has no rollback")
     }
 }
 

@@ -7,9 +7,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use tokio::time::Instant;
 
-use crate::action::{
-    Execution, Held, Measure, Order, PermitOffers, Precondition, Verdict, Witness,
-};
+use crate::action::{Execution, Measure, Order, PermitOffers, Precondition, Verdict, Witness};
 use crate::toolkit::copies::Copies;
 use crate::toolkit::service::Service;
 
@@ -41,9 +39,7 @@ impl Survivor<'_> {
         };
         let end = Instant::now() + order.deadline;
         // The stop and the copy took time, in which a member may have come back.
-        let silent = silent.await;
-        if let Some(back) = silent.iter().find(|condition| condition.held != Held::Yes) {
-            let why = format!("{}: {}", back.name, back.fact);
+        if let Err(why) = Precondition::require(&silent.await) {
             return Err(self.start_normally(order, &why).await);
         }
         let within = end.saturating_duration_since(Instant::now());
@@ -97,7 +93,7 @@ pub(crate) async fn put_back(
 ) -> Execution {
     let Some(service) = service else {
         let why = "neither [member_process] nor [adapter.systemd] unit can stop it";
-        return Execution::new(Answer::RefusedPrecondition, why);
+        return Execution::refused(why);
     };
     if let Err(why) = service.stop().await {
         return Execution::new(Answer::Unknown, why);

@@ -166,19 +166,20 @@ impl Fence {
     /// Powers off those of `members` that are not fenced yet. A refusal opens the gates again, so the
     /// error is one only before the first `off`: a device that reports on may still be switching.
     pub(super) async fn cut(&self, members: &[MemberId], order: &Order) -> Result<(), Execution> {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let failed = |why: String| Execution::new(Answer::Failed, why);
         for member in members {
             if self.agent.view().isolations().closed_by(&self.cluster, member).is_none() {
-                return Err(refused(format!("the log does not close the gate of {member}")));
+                return Err(Execution::refused(format!(
+                    "the log does not close the gate of {member}"
+                )));
             }
-            self.can_fence(member).await.map_err(refused)?;
+            self.can_fence(member).await.map_err(Execution::refused)?;
         }
         for member in members.iter().filter(|it| !self.is_fenced(it)) {
             let device = self.device(member).map_err(failed)?;
             if let Err(why) = device.switch(Power::Off, order).await {
                 if mutant::is("sent-power-off-is-refused") {
-                    return Err(refused(why));
+                    return Err(Execution::refused(why));
                 }
                 return Err(failed(format!(
                     "{why}; {member} may still go off, and its gate stays closed; check the \

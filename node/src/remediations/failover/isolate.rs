@@ -174,17 +174,16 @@ impl Isolate {
     }
 
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let failed = |why: String| Execution::new(Answer::Failed, why);
-        let member = self.member(action).map_err(|why| refused(why.to_string()))?;
-        let how = self.can_execute(action, &member).await.map_err(refused)?;
+        let member = self.member(action).map_err(Execution::refused)?;
+        let how = self.can_execute(action, &member).await.map_err(Execution::refused)?;
         match (action.kind == Kind::IsolateMember, member == self.fence.own) {
             (true, true) => self.stop(order).await.map_err(failed)?,
             (true, false) if fencing::is_attested(action) => {}
             (true, false) => self.fence.cut(&[member], order).await?,
             (false, true) => self.bring_back(order).await.map_err(failed)?,
             (false, false) => {
-                let device = self.fence.device(&member).map_err(refused)?;
+                let device = self.fence.device(&member).map_err(Execution::refused)?;
                 device.switch(Power::On, order).await.map_err(failed)?;
             }
         }
@@ -326,6 +325,6 @@ impl Adapter for Isolate {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "only an unisolate-member opens the gate")
+        Execution::refused("only an unisolate-member opens the gate")
     }
 }

@@ -147,11 +147,11 @@ impl Promote {
     }
 
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let failed = |why: String| Execution::new(Answer::Failed, why);
         self.is_at_rest.store(true, SeqCst);
-        let lost = self.lost(action).map_err(|why| refused(why.to_string()))?;
-        self.promotable(action, &lost, &self.survey(&lost, ASK).await).map_err(refused)?;
+        let lost = self.lost(action).map_err(Execution::refused)?;
+        self.promotable(action, &lost, &self.survey(&lost, ASK).await)
+            .map_err(Execution::refused)?;
         self.fence.cut(&lost, order).await?;
         // Positions are final only now that the primary is off.
         let survey = self.survey(&lost, ASK).await;
@@ -354,6 +354,6 @@ impl Adapter for Promote {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "switching back is another failover")
+        Execution::refused("switching back is another failover")
     }
 }

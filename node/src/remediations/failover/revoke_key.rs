@@ -124,7 +124,7 @@ impl Adapter for RevokeKey {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match self.measure(&prepared.action, LIST).await {
-            Err(why) => Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => Execution::refused(why),
             Ok(now) if missing(&prepared.action, &now).is_none() => {
                 Execution::new(Answer::AlreadyApplied, "the key is revoked already")
             }
@@ -149,6 +149,6 @@ impl Adapter for RevokeKey {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a revocation has no rollback")
+        Execution::refused("a revocation has no rollback")
     }
 }

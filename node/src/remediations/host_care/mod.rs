@@ -21,7 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
@@ -329,7 +329,7 @@ impl Adapter for HostCare {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         let acted = Box::pin(self.act(prepared, order)).await;
-        acted.unwrap_or_else(|why| Execution::new(Answer::RefusedPrecondition, why))
+        acted.unwrap_or_else(Execution::refused)
     }
 
     async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> Verdict {
@@ -348,6 +348,6 @@ impl Adapter for HostCare {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a change that fails is undone at once")
+        Execution::refused("a change that fails is undone at once")
     }
 }

@@ -10,13 +10,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Halted, Held, Observation, Order, Parameters,
-    Plan, Precondition, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+    Action, Adapter, Description, Execution, Finding, Halted, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
 
 /// An adapter that restarts the member, combined with its cluster's verifier.
@@ -67,11 +67,9 @@ impl Adapter for JudgedRestart {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         let (_, preconditions) = self.judge.before(RECHECK).await;
-        match preconditions.iter().find(|condition| condition.held != Held::Yes) {
-            Some(Precondition { name, fact, .. }) => {
-                Execution::new(Answer::RefusedPrecondition, format!("{name}: {fact}"))
-            }
-            None => self.restarter.execute(prepared, order).await,
+        match Precondition::require(&preconditions) {
+            Err(why) => Execution::refused(why),
+            Ok(()) => self.restarter.execute(prepared, order).await,
         }
     }
 

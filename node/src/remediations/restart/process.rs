@@ -115,7 +115,7 @@ impl ProcessAdapter {
         };
         let name = if action.is_planned_restart() { "process-known" } else { "not-answering" };
         let fact = format!("process {}, answers {}{advice}", now.get(PROCESS), now.get(ANSWERS));
-        vec![Precondition { name: name.into(), held, fact }]
+        vec![Precondition::new(name, held, fact)]
     }
 
     fn is_in_startup(&self) -> bool {
@@ -159,8 +159,8 @@ impl ProcessAdapter {
             return Execution::new(Answer::AlreadyApplied, format!("{} runs", running.text()));
         }
         let conditions = self.conditions(&prepared.action, &self.measure(recheck).await);
-        if let Some(unmet) = conditions.iter().find(|it| it.held != Held::Yes) {
-            return Execution::new(Answer::RefusedPrecondition, unmet.fact.clone());
+        if let Some(unmet) = Precondition::first_unmet(&conditions) {
+            return Execution::refused(&unmet.fact);
         }
         let (now, left) = (self.supervisor.find(), order.deadline.saturating_sub(begin.elapsed()));
         match order.within(left, self.replace(now, left)).await {
@@ -323,7 +323,7 @@ impl Adapter for ProcessAdapter {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a restart has no rollback")
+        Execution::refused("a restart has no rollback")
     }
 }
 

@@ -222,7 +222,7 @@ impl SystemdAdapter {
     async fn run(&self, unit: &Unit, prepared: &Prepared, order: &Order) -> Execution {
         let now = match within(order.deadline, self.look(unit)).await {
             Ok(now) => now,
-            Err(failed) => return Execution::new(Answer::RefusedPrecondition, failed.text()),
+            Err(failed) => return Execution::refused(failed.text()),
         };
         // Proof by what runs: another start than the one of the witness.
         if now.works() && prepared.witness.get("started").value() != Some(&now.started.to_string())
@@ -230,8 +230,8 @@ impl SystemdAdapter {
             return Execution::new(Answer::AlreadyApplied, format!("{} works: {now:?}", unit.name));
         }
         let condition = self.condition(&prepared.action, unit, &now);
-        if condition.held != Held::Yes {
-            return Execution::new(Answer::RefusedPrecondition, condition.fact);
+        if !condition.holds() {
+            return Execution::refused(condition.fact);
         }
         match order.within(order.deadline, self.job("RestartUnit", unit)).await {
             Ok(Ok(job)) => Execution::new(Answer::Applied, format!("job {job:?} was queued")),
@@ -350,25 +350,20 @@ impl Adapter for SystemdAdapter {
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match self.unit(&prepared.action) {
             Ok(unit) => self.run(unit, prepared, order).await,
-            Err(why) => Execution::new(Answer::RefusedPrecondition, why.to_string()),
+            Err(why) => Execution::refused(why),
         }
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
-        let inconclusive = |difference: String| Verdict {
-            effect: Effect::Inconclusive,
-            after: Witness::default(),
-            difference,
-        };
         let unit = match self.unit(&prepared.action) {
             Ok(unit) => unit,
-            Err(why) => return inconclusive(why.to_string()),
+            Err(why) => return Verdict::unmeasured(why),
         };
         match self.stays(unit, &prepared.witness, deadline).await {
             Ok((effect, state, difference)) => {
                 Verdict { effect, after: state.witness(), difference }
             }
-            Err(why) => inconclusive(why),
+            Err(why) => Verdict::unmeasured(why),
         }
     }
 
@@ -392,6 +387,6 @@ impl Adapter for SystemdAdapter {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a restart has no rollback")
+        Execution::refused("a restart has no rollback")
     }
 }

@@ -21,8 +21,8 @@ use super::act::Declared;
 use super::client::CallFailed;
 use super::measure::{self, Measured};
 use super::survivor::copy_time;
-use super::{Answering, EtcdAdapter, inconclusive};
-use crate::action::{Execution, Held, Measure, Order, Prepared, Verdict, Witness};
+use super::{Answering, EtcdAdapter};
+use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
 use crate::remediations::declare::survivor::Survivor;
 use crate::toolkit::service::Service;
 use crate::toolkit::wait::Wait;
@@ -47,7 +47,7 @@ impl EtcdAdapter {
         let end = Instant::now() + order.deadline + order.copy;
         let service = match self.may_stop(declared, prepared, order).await {
             Ok(service) => service,
-            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => return Execution::refused(why),
         };
         let survivor = Survivor { service, copies: &self.copies, permits: &self.permits };
         let recover = async {
@@ -92,9 +92,7 @@ impl EtcdAdapter {
         }
         let examined = Box::pin(self.examine(declared, declared.ended().collect(), ASK)).await;
         let preflight = examined.map_err(|refused| refused.to_string())?.preflight;
-        if let Some(unmet) = preflight.preconditions.iter().find(|it| it.held != Held::Yes) {
-            return Err(format!("{}: {}", unmet.name, unmet.fact));
-        }
+        Precondition::require(&preflight.preconditions)?;
         if measure::Held::of_witness(&prepared.witness).is_none() {
             return Err("the witness has no key count; propose the declaration again".to_owned());
         }
@@ -175,7 +173,7 @@ impl EtcdAdapter {
     ) -> Verdict {
         let end = Instant::now() + deadline;
         let Some(was) = measure::Held::of_witness(&prepared.witness) else {
-            return inconclusive("the witness cannot be read".to_owned());
+            return Verdict::unmeasured("the witness cannot be read");
         };
         if declared.restores && !self.is_restored(prepared) {
             let (after, difference) = (Witness::default(), "the backup is not in place".to_owned());

@@ -14,9 +14,9 @@ use tokio::time::Instant;
 use super::client::CallFailed;
 use super::measure::{Measured, nothing_is_lost, revision_of, term_of};
 use super::roster::{ASK, POLL, Roster};
-use super::{Answering, EtcdAdapter, inconclusive};
+use super::{Answering, EtcdAdapter};
 use crate::action::{
-    Execution, Held, Interrupted, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict,
+    Execution, Interrupted, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict,
     Witness,
 };
 use crate::toolkit::wait::Wait;
@@ -26,13 +26,8 @@ const REMOVES: &str = "removes";
 
 type Ready = Result<(Witness, Vec<Precondition>), PrepareRefused>;
 
-fn condition(name: &str, holds: bool, fact: String) -> Precondition {
-    let held = if holds { Held::Yes } else { Held::No };
-    Precondition { name: name.to_owned(), held, fact }
-}
-
 fn has_leader(measured: &Measured) -> Precondition {
-    condition("has-leader", measured.leader != 0, format!("leader {:x}", measured.leader))
+    Precondition::check("has-leader", measured.leader != 0, format!("leader {:x}", measured.leader))
 }
 
 /// Converts the failure of a mutating call to an execution result.
@@ -46,14 +41,8 @@ fn failed(failed: &CallFailed) -> Execution {
 
 /// Returns a refusal for the first precondition that no longer holds.
 fn unmet(ready: Ready) -> Option<Execution> {
-    let refused = |why: String| Some(Execution::new(Answer::RefusedPrecondition, why));
-    match ready {
-        Err(why) => refused(why.to_string()),
-        Ok((_, conditions)) => {
-            let unmet = conditions.into_iter().find(|condition| condition.held != Held::Yes)?;
-            refused(format!("{}: {}", unmet.name, unmet.fact))
-        }
-    }
+    let conditions = ready.map(|(_, conditions)| conditions).map_err(|why| why.to_string());
+    conditions.and_then(|all| Precondition::require(&all)).err().map(Execution::refused)
 }
 
 /// Finds the member to remove: the one at `peer_url` or of that name, or else a learner that never
@@ -109,7 +98,7 @@ impl EtcdAdapter {
         let (live, voters) = self.live_voters(measured, gone, each).await;
         let majority = voters / 2 + 1;
         let fact = format!("{live} of {voters} voters live after it, a majority is {majority}");
-        condition("quorum-floor", voters > 0 && live >= majority, fact)
+        Precondition::check("quorum-floor", voters > 0 && live >= majority, fact)
     }
 
     pub(super) async fn before_adding(&self, name: &str, peer_url: &str, each: Duration) -> Ready {
@@ -119,7 +108,7 @@ impl EtcdAdapter {
         let fact = known.map_or("unknown".to_owned(), |member| format!("member {:x}", member.id));
         let floor = self.quorum_floor(&measured, None, each).await;
         let mut conditions =
-            vec![has_leader(&measured), condition("fresh-member", is_fresh, fact), floor];
+            vec![has_leader(&measured), Precondition::check("fresh-member", is_fresh, fact), floor];
         let is_other =
             |it: &&Member| it.is_learner && !it.peer_urls.iter().any(|at| at == peer_url);
         if let Some(learner) = measured.members.iter().find(is_other) {
@@ -130,7 +119,7 @@ impl EtcdAdapter {
                 None => format!("propose `remove-member member:{name}`"),
             };
             let fact = format!("etcd allows one learner, and has one at {urls}; {next}");
-            conditions.push(condition("no-other-learner", false, fact));
+            conditions.push(Precondition::check("no-other-learner", false, fact));
         }
         Ok((measured.witness(), conditions))
     }
@@ -141,7 +130,7 @@ impl EtcdAdapter {
         let end = Instant::now() + order.deadline;
         let now = match self.membership(ASK).await {
             Ok(now) => now,
-            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => return Execution::refused(why),
         };
         if now.at(peer_url).is_some_and(|member| !member.is_learner && member.name == name) {
             return Execution::new(Answer::AlreadyApplied, "it is a voter");
@@ -221,8 +210,11 @@ impl EtcdAdapter {
         );
         let id = found.map(|member| member.id);
         let floor = self.quorum_floor(&measured, id, each).await;
-        let conditions =
-            vec![has_leader(&measured), condition("is-member", found.is_some(), fact), floor];
+        let conditions = vec![
+            has_leader(&measured),
+            Precondition::check("is-member", found.is_some(), fact),
+            floor,
+        ];
         let removes = id.map_or(Measure::Absent, |id| Measure::Value(format!("{id:x}")));
         Ok((measured.witness().with(REMOVES, removes), conditions))
     }
@@ -231,15 +223,15 @@ impl EtcdAdapter {
         let end = Instant::now() + order.deadline;
         let now = match self.membership(ASK).await {
             Ok(now) => now,
-            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => return Execution::refused(why),
         };
         let Some(id) = chosen(&now, &prepared.witness, name).map(|member| member.id) else {
             // `prepare` saw the member, so it was removed since.
             return Execution::new(Answer::AlreadyApplied, format!("{name} is no member any more"));
         };
         let conditions = vec![has_leader(&now), self.quorum_floor(&now, Some(id), ASK).await];
-        if let Some(refused) = unmet(Ok((now.witness(), conditions))) {
-            return refused;
+        if let Err(why) = Precondition::require(&conditions) {
+            return Execution::refused(why);
         }
         let roster = self.roster();
         match order.unless_abandoned(roster.remove(id, end)).await {
@@ -271,8 +263,8 @@ impl EtcdAdapter {
         let lives = answering.get(name) == Some(&Answering::WithLeader);
         let conditions = vec![
             has_leader(&measured),
-            condition("follows", is_other, fact),
-            condition("answers", lives, format!("{answering:?}")),
+            Precondition::check("follows", is_other, fact),
+            Precondition::check("answers", lives, format!("{answering:?}")),
         ];
         Ok((measured.witness(), conditions))
     }
@@ -280,13 +272,12 @@ impl EtcdAdapter {
     /// Sent to the leader: no other member can hand leadership over.
     pub(super) async fn lead(&self, name: &str, order: &Order) -> Execution {
         let ask = ASK.min(order.deadline);
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let now = match self.measured(None, ask).await {
             Ok(now) => now,
-            Err(why) => return refused(why),
+            Err(why) => return Execution::refused(why),
         };
         let Some(id) = now.named(name).map(|member| member.id) else {
-            return refused(format!("{name} is no member"));
+            return Execution::refused(format!("{name} is no member"));
         };
         if now.leader == id {
             return Execution::new(Answer::AlreadyApplied, format!("{name} leads"));
@@ -296,7 +287,10 @@ impl EtcdAdapter {
         }
         let leader = now.members.iter().find(|member| member.id == now.leader);
         let Some(client) = leader.and_then(|leader| self.client(&leader.name)) else {
-            return refused(format!("the client address of leader {:x} is unknown", now.leader));
+            return Execution::refused(format!(
+                "the client address of leader {:x} is unknown",
+                now.leader
+            ));
         };
         match client.move_leader(id, order.deadline).await {
             Ok(()) => Execution::new(Answer::Applied, format!("leadership went to {id:x}")),
@@ -333,7 +327,7 @@ impl EtcdAdapter {
         let wait = Wait::at_most(deadline, POLL);
         loop {
             let verdict = match self.measured(revision_of(&prepared.witness), ASK).await {
-                Err(why) => inconclusive(why),
+                Err(why) => Verdict::unmeasured(why),
                 Ok(now) => {
                     let lost = nothing_is_lost(&prepared.witness, &now);
                     let (effect, difference) = match (lost, judge(&now)) {

@@ -41,7 +41,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::MemberId;
 use quorate_attest::id::ProposalId;
 use quorate_attest::remediation::Kind;
@@ -376,7 +375,7 @@ impl Adapter for EtcdAdapter {
         let act = match Act::of(&prepared.action) {
             Ok(act) => act,
             Err(refused) => {
-                return Execution::new(Answer::RefusedPrecondition, refused.to_string());
+                return Execution::refused(refused);
             }
         };
         match act {
@@ -393,7 +392,7 @@ impl Adapter for EtcdAdapter {
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
         let act = match Act::of(&prepared.action) {
             Ok(act) => act,
-            Err(refused) => return inconclusive(refused.to_string()),
+            Err(refused) => return Verdict::unmeasured(refused),
         };
         match act {
             Act::Declare(declared) => self.verify_declaration(&declared, prepared, deadline).await,
@@ -453,11 +452,10 @@ impl Adapter for EtcdAdapter {
                 self.roll_back_restore(prepared).await
             }
             Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
-            Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => Execution::new(
-                Answer::RefusedPrecondition,
-                "this action has no rollback; propose a new decision",
-            ),
-            Err(refused) => Execution::new(Answer::RefusedPrecondition, refused.to_string()),
+            Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => {
+                Execution::refused("this action has no rollback; propose a new decision")
+            }
+            Err(refused) => Execution::refused(refused),
         }
     }
 
@@ -477,8 +475,4 @@ impl Adapter for EtcdAdapter {
             Ok(_) | Err(_) => self.verify(prepared, deadline).await,
         }
     }
-}
-
-fn inconclusive(difference: String) -> Verdict {
-    Verdict { effect: Effect::Inconclusive, after: Witness::default(), difference }
 }

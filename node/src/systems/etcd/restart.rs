@@ -85,7 +85,7 @@ impl RestartJudge for EtcdAdapter {
         };
         let stored = self.stored().await;
         let witness = stored.map(|stored| Measured::stored(&self.member, &stored).witness());
-        let rejoins = Precondition { name: "rejoins".to_owned(), held, fact };
+        let rejoins = Precondition::new("rejoins", held, fact);
         (witness.unwrap_or_default(), [rejoins].into_iter().chain(lost).collect())
     }
 

@@ -22,7 +22,7 @@ use super::repair::{restore, run};
 use super::snapshot::{AUTH, voters};
 use super::survivor::{Examined, no_leader, roster};
 use crate::action::{
-    Action, Execution, Held, Interrupted, Measure, Order, Precondition, Preflight, PrepareRefused,
+    Action, Execution, Interrupted, Measure, Order, Precondition, Preflight, PrepareRefused,
     Prepared, Verdict, Witness,
 };
 use crate::host::launch::{EtcdSettings, Launch};
@@ -160,7 +160,7 @@ impl EtcdAdapter {
         let (Some(swap), Some(service)) = (swap, &self.service) else {
             let why =
                 format!("{} survives, this agent is beside {}", declared.survivor, self.member);
-            return Execution::new(Answer::RefusedPrecondition, why);
+            return Execution::refused(why);
         };
         let limit = order.copy + order.deadline / 4;
         let staging = self.stage(declared, prepared, service, &swap, Instant::now() + limit);
@@ -173,7 +173,7 @@ impl EtcdAdapter {
             Ok(()) => Box::pin(self.start_restored(declared, service, &swap, order)).await,
             Err(why) => {
                 swap.discard();
-                Execution::new(Answer::RefusedPrecondition, format!("{why}; nothing was changed"))
+                Execution::refused(format!("{why}; nothing was changed"))
             }
         };
         self.progress.clear();
@@ -192,9 +192,7 @@ impl EtcdAdapter {
         let (action, ended) = (&prepared.action, declared.ended().collect());
         let examined = self.examine_restore((declared, action), ended, ASK, false).await;
         let conditions = examined.map_err(|why| why.to_string())?.preflight.preconditions;
-        if let Some(unmet) = conditions.iter().find(|it| it.held != Held::Yes) {
-            return Err(format!("{}: {}", unmet.name, unmet.fact));
-        }
+        Precondition::require(&conditions)?;
         let (repository, backup) = self.backup(action).await.map_err(|why| why.to_string())?;
         let failed = |error| format!("cannot write {}: {error}", swap.new_data().display());
         let fetched = swap.begin(FETCHED).map_err(failed)?;
@@ -243,14 +241,12 @@ impl EtcdAdapter {
         }
         let silent = self.silent(declared.ended().collect(), ASK).await;
         // Nothing is awaited from the exchange to its commit, so it cannot be left half done.
-        let offered = match silent.iter().find(|it| it.held != Held::Yes) {
-            Some(back) => Err(format!("{}: {}", back.name, back.fact)),
-            None => swap.install().map_err(|error| error.to_string()).and_then(|()| {
-                let offered = self.permits.offer(order.token, order.deadline / 2);
-                let permission = offered.map_err(|why| why.to_string())?;
-                swap.commit().map(|()| permission).map_err(|error| error.to_string())
-            }),
-        };
+        let offered = Precondition::require(&silent).and_then(|()| {
+            swap.install().map_err(|error| error.to_string())?;
+            let offered = self.permits.offer(order.token, order.deadline / 2);
+            let permission = offered.map_err(|why| why.to_string())?;
+            swap.commit().map(|()| permission).map_err(|error| error.to_string())
+        });
         let why = match offered {
             Err(why) => why,
             Ok(permission) => {
@@ -302,7 +298,7 @@ impl EtcdAdapter {
     pub(super) async fn roll_back_restore(&self, prepared: &Prepared) -> Execution {
         let swap = self.directory().swap_of(&prepared.witness);
         let Some((swap, service)) = swap.zip(self.service.as_ref()) else {
-            return Execution::new(Answer::RefusedPrecondition, "this agent restored nothing");
+            return Execution::refused("this agent restored nothing");
         };
         match self.undo(service, &swap).await {
             Ok(()) => Execution::new(Answer::Applied, "the old data is back"),

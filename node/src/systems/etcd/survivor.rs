@@ -200,10 +200,10 @@ impl EtcdAdapter {
             (None, true) => (true, format!("revision {have}")),
             (None, false) => {
                 let fact = "no `param height` says what the survivor holds".to_owned();
-                return Precondition { name: "longest".to_owned(), held: Held::Unknown, fact };
+                return Precondition::new("longest", Held::Unknown, fact);
             }
         };
-        Precondition::of("longest", if holds { Ok(fact) } else { Err(fact) })
+        Precondition::check("longest", holds, fact)
     }
 
     /// Checks that this agent can stop the member, and that its gate can start it alone.

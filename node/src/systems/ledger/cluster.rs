@@ -10,8 +10,8 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_proto::foreign::ledger::ClusterMemberRole;
 
+use super::Precondition;
 use super::client::Client;
-use super::{Precondition, condition};
 use crate::action::{Measure, Witness};
 
 /// Which of the two APIs a node speaks.
@@ -245,14 +245,14 @@ impl<'a> Cluster<'a> {
     /// Reports the leader, or what each node says instead.
     pub(super) fn leader_known(&self) -> Precondition {
         if let Some((leader, _)) = self.leader() {
-            return condition("leader-known", true, leader.member.clone());
+            return Precondition::check("leader-known", true, leader.member.clone());
         }
         let each = self.nodes.iter().map(|(node, says)| match says {
             Ok(says) => format!("{} names {}", node.member, says.leader),
             Err(_) => self.silence(&node.member),
         });
         let each = each.collect::<Vec<_>>().join("; ");
-        condition(
+        Precondition::check(
             "leader-known",
             false,
             format!("no leader that all members name ({each}); see `quorate status`"),

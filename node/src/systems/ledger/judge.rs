@@ -6,7 +6,7 @@ use quorate_attest::agent_statement::Effect;
 
 use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch};
-use super::{LedgerAdapter, Precondition, Prepared, Wanted, condition};
+use super::{LedgerAdapter, Precondition, Prepared, Wanted};
 use crate::action::Witness;
 
 /// Live voters after the change are a majority of the voters after it.
@@ -22,7 +22,7 @@ pub(super) fn floor(
         .collect();
     let live = now.live().filter(|(_, says)| voters.contains(&says.id)).count();
     let fact = format!("{live} of {} voters live afterwards", voters.len());
-    condition("quorum-floor", live * 2 > voters.len(), fact)
+    Precondition::check("quorum-floor", live * 2 > voters.len(), fact)
 }
 
 /// A running voter of version A never learns of its removal. It calls an election, can win it with

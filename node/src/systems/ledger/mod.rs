@@ -40,8 +40,8 @@ pub(crate) use self::parameters::PARAMETERS;
 use self::recover::{Copier, differs};
 use self::replica::{COMPARED_MAX, Comparison};
 use crate::action::{
-    Action, Adapter, Description, Execution, Held, Interrupted, Observation, Order, Parameters,
-    Plan, Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+    Action, Adapter, Description, Execution, Interrupted, Observation, Order, Parameters, Plan,
+    Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
 };
 use crate::host::GateConfig;
 use crate::toolkit::wait::Wait;
@@ -66,10 +66,6 @@ enum Wanted {
     Remove { id: u64, alive: bool },
     Add { id: u64, address: String },
     Recover { vault: Vault },
-}
-
-fn condition(name: &str, held: bool, fact: String) -> Precondition {
-    Precondition { name: name.into(), held: if held { Held::Yes } else { Held::No }, fact }
 }
 
 fn wanted(action: &Action) -> Result<Wanted, PrepareRefused> {
@@ -114,15 +110,19 @@ impl LedgerAdapter {
         match wanted {
             Wanted::Remove { id, alive } => vec![
                 known,
-                condition("is-member", members.contains_key(id), format!("members {members:?}")),
+                Precondition::check(
+                    "is-member",
+                    members.contains_key(id),
+                    format!("members {members:?}"),
+                ),
                 floor(&members, Some(*id), now),
-                condition(
+                Precondition::check(
                     "target-silent",
                     target.is_none() || *alive,
                     format!("answers: {}", target.is_some()),
                 ),
                 // The name and the number that were voted on must mean one node.
-                condition(
+                Precondition::check(
                     "target-is-id",
                     target.is_none_or(|(_, says)| says.id == *id),
                     format!("{:?} is {id}", target.map(|(_, says)| says.id)),
@@ -131,13 +131,13 @@ impl LedgerAdapter {
             ],
             Wanted::Add { id, .. } => vec![
                 known,
-                condition(
+                Precondition::check(
                     "is-no-member",
                     !members.contains_key(id),
                     format!("members {members:?}"),
                 ),
                 floor(&members, None, now),
-                condition(
+                Precondition::check(
                     "node-waits",
                     target.is_some_and(|(_, says)| says.id == *id),
                     format!("{:?} answers as {id}", target.map(|(_, says)| says.id)),
@@ -155,12 +155,16 @@ impl LedgerAdapter {
                         .to_owned(),
                 };
                 vec![
-                    condition("majority-agrees", agreed.is_some(), majority),
-                    condition("replica-differs", differs, format!("{own:?}, diverged: {says_so}")),
-                    condition(
+                    Precondition::check("majority-agrees", agreed.is_some(), majority),
+                    Precondition::check(
+                        "replica-differs",
+                        differs,
+                        format!("{own:?}, diverged: {says_so}"),
+                    ),
+                    Precondition::check(
                         "forensic-copy",
                         self.forensic.is_some(),
-                        "the data directory is copied aside first".into(),
+                        "the data directory is copied aside first",
                     ),
                 ]
             }
@@ -184,7 +188,7 @@ impl LedgerAdapter {
                 leader.join(*id, address, deadline).await.map(|said| (said.success, said.message))
             }
             (Wanted::Remove { .. } | Wanted::Add { .. }, None) => {
-                return Execution::new(Answer::RefusedPrecondition, "no leader");
+                return Execution::refused("no leader");
             }
             (Wanted::Recover { vault }, _) => {
                 return self.recover(action, *vault, now, order).await;
@@ -194,21 +198,20 @@ impl LedgerAdapter {
     }
 
     async fn run(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let wanted = match wanted(&prepared.action) {
             Ok(wanted) => wanted,
-            Err(why) => return refused(why.to_string()),
+            Err(why) => return Execution::refused(why),
         };
         if matches!(wanted, Wanted::Recover { .. }) && member(&prepared.action) != self.member {
-            return refused(format!("this agent runs beside member:{}", self.member));
+            return Execution::refused(format!("this agent runs beside member:{}", self.member));
         }
         let now = self.ask(order.deadline).await;
         if prepared.unmet().is_none() && done(&wanted, &now) {
             return Execution::new(Answer::AlreadyApplied, "every node that answers says so");
         }
         let conditions = self.conditions(&prepared.action, &wanted, &now);
-        if let Some(unmet) = conditions.iter().find(|one| one.held != Held::Yes) {
-            return refused(format!("{}: {}", unmet.name, unmet.fact));
+        if let Err(why) = Precondition::require(&conditions) {
+            return Execution::refused(why);
         }
         let called =
             order.unless_abandoned(self.call(&prepared.action, &wanted, &now, order)).await;
@@ -390,10 +393,7 @@ impl Adapter for LedgerAdapter {
         }
         let wanted = match wanted(&prepared.action) {
             Ok(wanted) => wanted,
-            Err(why) => {
-                let (effect, after) = (Effect::Inconclusive, Witness::default());
-                return Verdict { effect, after, difference: why.to_string() };
-            }
+            Err(why) => return Verdict::unmeasured(why),
         };
         let wait = Wait::at_most(self.verify.min(deadline), POLL);
         let mut comparison = Comparison::new(self.caller);
@@ -420,7 +420,7 @@ impl Adapter for LedgerAdapter {
             return self.back(declare, prepared, order).await;
         }
         let why = "this action has no rollback; propose add-member, or restore the forensic copy";
-        Execution::new(Answer::RefusedPrecondition, why)
+        Execution::refused(why)
     }
 
     async fn verify_rollback(

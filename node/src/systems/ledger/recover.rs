@@ -3,12 +3,12 @@
 
 use std::path::PathBuf;
 
-use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::Digest;
 use serde::Deserialize;
 
 use super::cluster::{Cluster, Tip, Vault};
-use super::{Action, Execution, Held, LedgerAdapter, Order, Wanted, answer};
+use super::{Action, Execution, LedgerAdapter, Order, Wanted, answer};
+use crate::action::Precondition;
 use crate::host::program::{Output, Program};
 use crate::toolkit::copies::Copies;
 
@@ -47,18 +47,17 @@ impl LedgerAdapter {
         now: &Cluster<'_>,
         order: &Order,
     ) -> Execution {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let (Some((own, _)), Some(copy)) = (now.of(&self.member), &self.forensic) else {
-            return refused("this node does not answer, or nothing copies its data".into());
+            return Execution::refused("this node does not answer, or nothing copies its data");
         };
         if let Err(why) = copy.copy(&self.member, vault, order).await {
-            return refused(format!("no forensic copy: {why}"));
+            return Execution::refused(format!("no forensic copy: {why}"));
         }
         // The copy took time, in which the replica may have caught up.
         let now = self.ask(order.deadline).await;
         let conditions = self.conditions(action, &Wanted::Recover { vault }, &now);
-        if let Some(unmet) = conditions.iter().find(|one| one.held != Held::Yes) {
-            return refused(format!("after the copy {}: {}", unmet.name, unmet.fact));
+        if let Err(why) = Precondition::require(&conditions) {
+            return Execution::refused(format!("after the copy {why}"));
         }
         let said = own.client.recover(vault, order.deadline).await;
         answer(said.map(|said| (said.success, said.message)))

@@ -8,7 +8,7 @@ use quorate_attest::shell;
 
 use super::cluster::{Cluster, Version, heights};
 use super::replica::{Comparison, Mismatch, Replica};
-use super::{LedgerAdapter, POLL, condition};
+use super::{LedgerAdapter, POLL};
 use crate::action::{Precondition, RestartJudge, Verdict, Witness};
 use crate::toolkit::wait::Wait;
 
@@ -30,7 +30,7 @@ impl RestartJudge for LedgerAdapter {
         } else {
             "no start is known to lose data".to_owned()
         };
-        (now.witness(), vec![condition("restart-keeps-data", !empties, fact)])
+        (now.witness(), vec![Precondition::check("restart-keeps-data", !empties, fact)])
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {

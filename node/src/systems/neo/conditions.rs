@@ -9,36 +9,25 @@ use serde_json::{Value, json};
 use super::chain::{Chain, Node};
 use super::consensus_log::{self, Round};
 use super::{
-    ALONE, Action, Finding, HEIGHT, Held, NeoAdapter, Precondition, PrepareRefused, STALLED,
+    ALONE, Action, Finding, HEIGHT, NeoAdapter, Precondition, PrepareRefused, STALLED,
     VERIFY_BLOCKS, ask_within,
 };
+use crate::action::Held;
 use crate::host::program::Output;
 
 /// Three views of dBFT: block time × (2 + 4 + 8).
 const STALL_BLOCKS: u32 = 14;
 
-fn all_hold(conditions: &[Precondition]) -> bool {
-    conditions.iter().all(|one| one.held == Held::Yes)
-}
-
-fn unknown(name: &str, fact: String) -> Precondition {
-    Precondition { name: name.into(), held: Held::Unknown, fact }
-}
-
-fn condition(name: &str, held: bool, fact: String) -> Precondition {
-    Precondition { name: name.into(), held: if held { Held::Yes } else { Held::No }, fact }
-}
-
 /// Whether the node of `member` alone has lost the others. One that does not answer may have them all.
 fn alone(chain: &Chain<'_>, member: &str) -> Vec<Precondition> {
     let Some(says) = chain.of(member) else {
         let fact = format!("{member} does not answer");
-        return vec![unknown("no-peers", fact)];
+        return vec![Precondition::new("no-peers", Held::Unknown, fact)];
     };
     let (peers, height, highest) = (says.connected.len(), says.height, chain.height());
     vec![
-        condition("no-peers", peers == 0, format!("{peers} peers")),
-        condition(
+        Precondition::check("no-peers", peers == 0, format!("{peers} peers")),
+        Precondition::check(
             "others-go-on",
             highest > Some(height),
             format!(
@@ -77,7 +66,7 @@ impl NeoAdapter {
         let on_chain = chain.live().next().map_or(0, |(_, says)| says.validators);
         let stall = match self.threshold(chain.block_time()) {
             Ok(stall) => stall,
-            Err(why) => return vec![unknown("height-unchanged", why)],
+            Err(why) => return vec![Precondition::new("height-unchanged", Held::Unknown, why)],
         };
         let configured = chain.validators();
         let stalled = chain.stalled(height, stall);
@@ -92,14 +81,14 @@ impl NeoAdapter {
         let known = usize::try_from(on_chain).is_ok_and(|on_chain| on_chain == configured);
         let highest = chain.height() == Some(height);
         vec![
-            condition("validators-live", live >= needed, restore),
-            condition("roster-known", known, roster),
-            condition(
+            Precondition::check("validators-live", live >= needed, restore),
+            Precondition::check("roster-known", known, roster),
+            Precondition::check(
                 "validators-connected",
                 connected >= needed,
                 format!("{connected} of {needed} connected with each other"),
             ),
-            condition("height-unchanged", stalled >= needed && highest, still),
+            Precondition::check("height-unchanged", stalled >= needed && highest, still),
         ]
     }
 
@@ -126,11 +115,13 @@ impl NeoAdapter {
     async fn not_committed(&self, height: u64, deadline: Duration) -> Precondition {
         let name = "not-committed";
         if self.committed.is_none() && self.saves_context {
-            return condition(name, true, "it saves its context before it commits".into());
+            return Precondition::check(name, true, "it saves its context before it commits");
         }
         match self.has_committed(height, deadline).await {
-            Ok(committed) => condition(name, !committed, format!("committed: {committed}")),
-            Err(why) => unknown(name, why),
+            Ok(committed) => {
+                Precondition::check(name, !committed, format!("committed: {committed}"))
+            }
+            Err(why) => Precondition::new(name, Held::Unknown, why),
         }
     }
 
@@ -152,12 +143,10 @@ impl NeoAdapter {
         let primaries = chain.primaries(height);
         primaries.iter().find(|node| node.member == self.member)?;
         let mut conditions = self.stalled(chain, height);
-        if all_hold(&conditions) {
+        if conditions.iter().all(Precondition::holds) {
             conditions.push(self.not_committed(height, ask_within()).await);
         }
-        if let Some(Precondition { name, held, fact }) =
-            conditions.iter().find(|one| one.held != Held::Yes)
-        {
+        if let Some(Precondition { name, held, fact }) = Precondition::first_unmet(&conditions) {
             // An idle chain is normal, and a lost validator is reported by the probes.
             let is_blocked = *held == Held::Unknown || name == "not-committed";
             if is_blocked && self.warned_at.swap(height, Ordering::Relaxed) != height {
@@ -186,12 +175,8 @@ impl NeoAdapter {
     pub(super) fn isolation(&self, chain: &Chain<'_>) -> Option<Finding> {
         let target = self.own_target().parse().ok()?;
         let (signal, params, evidence) = (ALONE.to_owned(), Vec::new(), Vec::new());
-        all_hold(&alone(chain, &self.member)).then_some(Finding {
-            signal,
-            target,
-            params,
-            evidence,
-        })
+        let is_alone = alone(chain, &self.member).iter().all(Precondition::holds);
+        is_alone.then_some(Finding { signal, target, params, evidence })
     }
 
     pub(super) async fn conditions(

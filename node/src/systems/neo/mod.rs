@@ -31,7 +31,7 @@ use self::chain::{Chain, Node, NodeConfig};
 use self::neo_go::Files;
 pub use self::neo_go::NeoGoConfig;
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order, Parameter,
+    Action, Adapter, Description, Execution, Finding, Measure, Observation, Order, Parameter,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::SupervisorError;
@@ -211,8 +211,7 @@ impl NeoAdapter {
         let unknown = |why: SupervisorError| Execution::new(Answer::Unknown, why.to_string());
         let running = supervisor.find();
         if kind == Kind::ForceViewChange && self.program == Variant::NeoGo {
-            let running = running
-                .ok_or_else(|| Execution::new(Answer::RefusedPrecondition, "it does not run"))?;
+            let running = running.ok_or_else(|| Execution::refused("it does not run"))?;
             supervisor.tell(running, rustix::process::Signal::USR2).map_err(unknown)?;
             return Ok(format!("SIGUSR2 to {}", running.text()));
         }
@@ -231,18 +230,14 @@ impl NeoAdapter {
     }
 
     async fn run(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         if !self.is_own(&prepared.action) {
-            return refused(format!("this agent runs beside member:{}", self.member));
+            return Execution::refused(format!("this agent runs beside member:{}", self.member));
         }
         let chain = self.chain(order.deadline).await;
-        match self.conditions(&prepared.action, &chain, ask_within()).await {
-            Err(why) => return refused(why.to_string()),
-            Ok(conditions) => {
-                if let Some(unmet) = conditions.iter().find(|one| one.held != Held::Yes) {
-                    return refused(format!("{}: {}", unmet.name, unmet.fact));
-                }
-            }
+        let conditions = self.conditions(&prepared.action, &chain, ask_within()).await;
+        let conditions = conditions.map_err(|why| why.to_string());
+        if let Err(why) = conditions.and_then(|all| Precondition::require(&all)) {
+            return Execution::refused(why);
         }
         match order.within(order.deadline, self.act(prepared.action.kind)).await {
             Ok(Ok(done)) => Execution::new(Answer::Applied, done),
@@ -451,6 +446,6 @@ impl Adapter for NeoAdapter {
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::new(Answer::RefusedPrecondition, "a restarted consensus has no rollback")
+        Execution::refused("a restarted consensus has no rollback")
     }
 }

@@ -32,7 +32,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Answer;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -41,8 +41,8 @@ use self::conditions::conditions;
 use self::judge::judge;
 use self::state::{State, Status};
 use crate::action::{
-    Action, Adapter, Description, Execution, Held, Observation, Order, Parameter, Parameters, Plan,
-    PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict,
 };
 use crate::host::program::{CallFailed, Output, Program};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -227,18 +227,12 @@ impl Adapter for QfsAdapter {
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
-        let now = match self.state(&prepared.action, order.deadline).await {
-            Ok(now) => now,
-            Err(why) => return refused(why),
-        };
-        match conditions(&prepared.action, &now, self.snapshot_ms) {
-            Err(why) => return refused(why.to_string()),
-            Ok(conditions) => {
-                if let Some(unmet) = conditions.iter().find(|one| one.held != Held::Yes) {
-                    return refused(format!("{}: {}", unmet.name, unmet.fact));
-                }
-            }
+        let checked = self.state(&prepared.action, order.deadline).await.and_then(|now| {
+            let all = conditions(&prepared.action, &now, self.snapshot_ms);
+            Precondition::require(&all.map_err(|why| why.to_string())?)
+        });
+        if let Err(why) = checked {
+            return Execution::refused(why);
         }
         self.act("execute", prepared, order).await
     }
@@ -248,15 +242,8 @@ impl Adapter for QfsAdapter {
         let now = self.scanned(&prepared.action, deadline).await;
         let (before, now) = match (before, now) {
             (Some(before), Ok(now)) => (before, now),
-            (None, _) => {
-                let difference = "the witness cannot be read".to_owned();
-                let after = Witness::default();
-                return Verdict { effect: Effect::Inconclusive, after, difference };
-            }
-            (_, Err(difference)) => {
-                let after = Witness::default();
-                return Verdict { effect: Effect::Inconclusive, after, difference };
-            }
+            (None, _) => return Verdict::unmeasured("the witness cannot be read"),
+            (_, Err(why)) => return Verdict::unmeasured(why),
         };
         let (effect, difference) = judge(&prepared.action, &before, &now);
         Verdict { effect, after: now.witness(), difference }
@@ -265,18 +252,18 @@ impl Adapter for QfsAdapter {
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         if prepared.action.kind != Kind::IsolateMember {
             let why = "an epoch cannot be rolled back, and the other actions have no rollback";
-            return Execution::new(Answer::RefusedPrecondition, why);
+            return Execution::refused(why);
         }
         // This only restores: a node that operators revoked meanwhile stays revoked.
         let now = match self.state(&prepared.action, order.deadline).await {
             Ok(now) => now,
-            Err(why) => return Execution::new(Answer::RefusedPrecondition, why),
+            Err(why) => return Execution::refused(why),
         };
         match now.status(member(&prepared.action)) {
             Some(Status::Inactive) => self.act("rollback", prepared, order).await,
             Some(Status::Active) => Execution::new(Answer::AlreadyApplied, "it is active"),
             status @ (Some(Status::Revoked) | None) => {
-                Execution::new(Answer::RefusedPrecondition, format!("it is {status:?} now"))
+                Execution::refused(format!("it is {status:?} now"))
             }
         }
     }

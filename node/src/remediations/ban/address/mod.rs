@@ -124,15 +124,14 @@ impl<B: Blocker> AddressBan<B> {
     }
 
     async fn ban(&self, prepared: &Prepared, deadline: Duration) -> Execution {
-        let refused = |why| Execution::new(Answer::RefusedPrecondition, why);
         let seconds = match seconds(&prepared.action) {
             Ok(seconds) => seconds,
-            Err(why) => return refused(why.to_string()),
+            Err(why) => return Execution::refused(why),
         };
         let mut addresses = read(&prepared.witness, ADDRESSES);
         match self.blocked(deadline).await {
             Ok(blocked) => addresses.retain(|ip| !blocked.contains_key(ip)),
-            Err(why) => return refused(why),
+            Err(why) => return Execution::refused(why),
         }
         if addresses.is_empty() {
             return Execution::new(Answer::AlreadyApplied, "every address is blocked");
@@ -224,15 +223,14 @@ impl<B: Blocker> Adapter for AddressBan<B> {
         let (addresses, all) = self.measure(action, deadline).await?;
         let blocked = among(&addresses, &all);
         let fact = format!("{} is {}", action.target, list(&addresses));
-        let mut preconditions =
-            vec![Precondition { name: "addresses-known".into(), held: Held::Yes, fact }];
+        let mut preconditions = vec![Precondition::new("addresses-known", Held::Yes, fact)];
         if action.kind == Kind::BanPeer {
             seconds(action)?;
             let (held, fact) = match blocked == addresses {
                 true => (Held::No, "it is blocked already; unban it first to change the duration"),
                 false => (Held::Yes, "it is not blocked"),
             };
-            preconditions.push(Precondition { name: "not-banned".into(), held, fact: fact.into() });
+            preconditions.push(Precondition::new("not-banned", held, fact));
         }
         let witness = witness(&addresses, &blocked);
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
@@ -252,7 +250,7 @@ impl<B: Blocker> Adapter for AddressBan<B> {
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         if prepared.action.kind != Kind::BanPeer {
             let why = "an unban has no rollback; propose another ban";
-            return Execution::new(Answer::RefusedPrecondition, why);
+            return Execution::refused(why);
         }
         let undo = async {
             // A ban that was applied again may have found other addresses.
@@ -261,7 +259,7 @@ impl<B: Blocker> Adapter for AddressBan<B> {
                     let recorded = blocked_as(&all, &prepared.action.target);
                     self.unban(&(&added(prepared) | &recorded)).await
                 }
-                Err(why) => Execution::new(Answer::RefusedPrecondition, why),
+                Err(why) => Execution::refused(why),
             }
         };
         under(order, undo).await

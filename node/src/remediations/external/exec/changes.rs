@@ -16,7 +16,7 @@ pub(super) fn promised(names: &[String], witness: &Witness) -> Result<Preconditi
         return Err(format!("`changes` names {name:?}, which its witness did not measure"));
     }
     let fact = serde_json::json!(names).to_string();
-    Ok(Precondition { name: CHANGES.into(), held: Held::Yes, fact })
+    Ok(Precondition::new(CHANGES, Held::Yes, fact))
 }
 
 /// The last of that name: the program's own conditions stand before it.

@@ -240,10 +240,7 @@ impl ExecAdapter {
         request.witness = Some(witness_json(&prepared.witness));
         let answered = match self.ask::<VerifyJson>(&request, deadline).await {
             Ok(answered) => answered,
-            Err(failure) => {
-                let (effect, after) = (Effect::Inconclusive, Witness::default());
-                return Verdict { effect, after, difference: failure.to_string() };
-            }
+            Err(failure) => return Verdict::unmeasured(failure),
         };
         let after = witness_of(answered.witness);
         let (effect, difference) = match answered.effect.parse::<Effect>() {

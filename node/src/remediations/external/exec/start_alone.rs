@@ -166,17 +166,16 @@ impl StartAlone {
     async fn declare(&self, prepared: &Prepared, order: &Order) -> Execution {
         const ENDED: &[&str] = &["dead", "fenced"];
         let action = &prepared.action;
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         if !self.survives(action) {
-            return refused(format!("{} is not the survivor", self.member));
+            return Execution::refused(format!("{} is not the survivor", self.member));
         }
         let mut again = match self.program.prepare(action, &prepared.plan, order.deadline).await {
             Ok(again) => again,
-            Err(why) => return refused(why.to_string()),
+            Err(why) => return Execution::refused(why),
         };
         again.preconditions.extend(self.conditions(action, ENDED).await);
         if let Some(why) = again.why_not() {
-            return refused(why);
+            return Execution::refused(why);
         }
         let survivor =
             Survivor { service: &self.service, copies: &self.copies, permits: &self.permits };

@@ -38,9 +38,8 @@ pub(super) struct Checked<'a> {
 }
 
 /// Builds a condition that holds unless there is an `obstacle`.
-fn condition(name: &str, holds: &str, obstacle: Option<String>) -> Precondition {
-    let held = if obstacle.is_none() { Held::Yes } else { Held::No };
-    Precondition { name: name.to_owned(), held, fact: obstacle.unwrap_or_else(|| holds.to_owned()) }
+fn unless(name: &str, holds: &str, obstacle: Option<String>) -> Precondition {
+    Precondition::check(name, obstacle.is_none(), obstacle.as_deref().unwrap_or(holds))
 }
 
 impl Joiner {
@@ -55,7 +54,7 @@ impl Joiner {
         };
         let mut conditions = place_conditions(&self.gate, action, |_| is_empty);
         let obstacle = site.as_ref().err().cloned();
-        conditions.push(condition("gated-start", "the gate can make etcd join", obstacle));
+        conditions.push(unless("gated-start", "the gate can make etcd join", obstacle));
         let site = site.ok();
         let mut stale = Vec::new();
         if let Some(site) = &site {
@@ -95,7 +94,7 @@ impl Joiner {
                 format!("a process that the agent does not manage answers as {member}; stop it")
             }),
         };
-        condition("member-down", "it is not running", obstacle)
+        unless("member-down", "it is not running", obstacle)
     }
 
     fn cluster_conditions(&self, cluster: &Cluster, stale: &[Member]) -> Vec<Precondition> {
@@ -106,7 +105,7 @@ impl Joiner {
                  credentials, or run `quorate status` ({})",
                 causes.collect::<Vec<_>>().join("; ")
             );
-            return vec![condition("has-leader", "", Some(obstacle))];
+            return vec![unless("has-leader", "", Some(obstacle))];
         };
         let removal = |member: &Member| {
             if let Some(command) = self.etcd.removal_by_hand(member) {
@@ -159,12 +158,12 @@ impl Joiner {
             )
         });
         vec![
-            condition("has-leader", &format!("leader {:x}", first.status.leader), None),
-            condition("one-cluster", "no other cluster answers", split),
-            condition("fresh-member", "no running member has its name or peer URL", taken),
-            condition("voters-connected", "every other voter has a leader", down),
-            condition(NO_OTHER_LEARNER, "none", learner),
-            condition("no-alarm", "none", alarm),
+            unless("has-leader", &format!("leader {:x}", first.status.leader), None),
+            unless("one-cluster", "no other cluster answers", split),
+            unless("fresh-member", "no running member has its name or peer URL", taken),
+            unless("voters-connected", "every other voter has a leader", down),
+            unless(NO_OTHER_LEARNER, "none", learner),
+            unless("no-alarm", "none", alarm),
         ]
     }
 }
@@ -178,7 +177,7 @@ fn old_log(site: &Site<'_>) -> Option<Precondition> {
         Ok(_) => format!("{wal} is not empty; stop the member and move its contents elsewhere"),
         Err(error) => format!("cannot read {wal}: {error}; give the agent's user access to it"),
     };
-    Some(condition("contents", "", Some(obstacle)))
+    Some(unless("contents", "", Some(obstacle)))
 }
 
 impl Checked<'_> {
@@ -188,7 +187,7 @@ impl Checked<'_> {
         let (waits, conditions): (Vec<_>, Vec<_>) = self
             .conditions
             .into_iter()
-            .partition(|one| one.name == NO_OTHER_LEARNER && one.held != Held::Yes);
+            .partition(|one| one.name == NO_OTHER_LEARNER && !one.holds());
         let mut preflight = Preflight::new(conditions);
         preflight.warnings.extend(waits.into_iter().map(|one| one.fact));
         let removed =

@@ -10,7 +10,7 @@ use super::super::roster::{ASK, POLL, Roster, is_at};
 use super::Joiner;
 use super::check::Checked;
 use super::site::Site;
-use crate::action::{Execution, Held, Interrupted, Order, Prepared};
+use crate::action::{Execution, Interrupted, Order, Precondition, Prepared};
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate};
 use crate::toolkit::wait::Wait;
 
@@ -26,10 +26,9 @@ impl Joiner {
         let begin = Instant::now();
         let Checked { conditions, cluster, site, stale, unreachable } =
             self.check(&prepared.action, ASK).await;
-        let unmet = conditions.iter().find(|condition| condition.held != Held::Yes);
-        let (None, Some(site)) = (unmet, site) else {
-            let why = unmet.map(|unmet| format!("{}: {}", unmet.name, unmet.fact));
-            return Execution::new(Answer::RefusedPrecondition, why.unwrap_or_default());
+        let site = match (Precondition::require(&conditions), site) {
+            (Ok(()), Some(site)) => site,
+            (unmet, _) => return Execution::refused(unmet.err().unwrap_or_default()),
         };
         let time = order.deadline - UNDO.min(order.deadline / 4);
         let end = begin + time + cluster.transfer_time().min(order.copy);

@@ -27,10 +27,9 @@ impl LedgerAdapter {
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let declared = match Declared::of(&prepared.action) {
             Ok(declared) => declared,
-            Err(why) => return refused(why.to_string()),
+            Err(why) => return Execution::refused(why),
         };
         match self.part(&declared) {
             Part::Survivor if declared.method != Method::Exec => {
@@ -38,7 +37,7 @@ impl LedgerAdapter {
             }
             Part::Survivor => declare.put_back(order).await,
             Part::Seat(_) => declare.clear_seat(order).await,
-            Part::Nobody => refused("this agent did nothing".to_owned()),
+            Part::Nobody => Execution::refused("this agent did nothing"),
         }
     }
 

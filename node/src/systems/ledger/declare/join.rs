@@ -13,11 +13,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::shell;
 use tokio::time::Instant;
 
+use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, Node, Says, Vault, Version};
 use super::super::judge::{floor, lost};
 use super::super::replica::Comparison;
-use super::super::{LedgerAdapter, condition};
-use super::survivor::{unmet, until};
+use super::survivor::until;
 use super::{ASK, CHANGE, Declare, POLL};
 use crate::action::{
     Action, Execution, Interrupted, Measure, Order, Plan, Precondition, PrepareRefused, Prepared,
@@ -65,7 +65,7 @@ impl LedgerAdapter {
                 says.addresses
             ),
         };
-        conditions.push(condition("old-id-known", known, fact));
+        conditions.push(Precondition::check("old-id-known", known, fact));
         conditions.push(declare.scratch_exists(says));
         conditions.extend(vaults_led(says, now));
         conditions.push(floor(&says.members, old, now));
@@ -96,8 +96,10 @@ impl LedgerAdapter {
     ) -> Execution {
         let end = Instant::now() + order.deadline - CLEAN_UP.min(order.deadline / 2);
         let now = self.ask(ASK).await;
-        if let Some(refused) = unmet(&self.join_conditions(declare, &prepared.action, &now).await) {
-            return refused;
+        if let Err(why) =
+            Precondition::require(&self.join_conditions(declare, &prepared.action, &now).await)
+        {
+            return Execution::refused(why);
         }
         let joining = async {
             if let Some(old) = self.listed_id(&now) {
@@ -237,7 +239,8 @@ fn vaults_led(leader: &Says, now: &Cluster<'_>) -> Option<Precondition> {
     let fact = without.map_or("each has a leader".to_owned(), |vault| {
         format!("vault {vault} has no leader; wait for its election")
     });
-    (leader.version == Version::B).then(|| condition("vaults-led", without.is_none(), fact))
+    (leader.version == Version::B)
+        .then(|| Precondition::check("vaults-led", without.is_none(), fact))
 }
 
 fn kept(before: &Witness, now: &Cluster<'_>) -> Result<(), String> {

@@ -43,7 +43,7 @@ mod write;
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 
 use self::act::{Declared, Method, Seat};
 use super::LedgerAdapter;
@@ -193,15 +193,14 @@ impl LedgerAdapter {
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
-        let refused = |why: String| Execution::new(Answer::RefusedPrecondition, why);
         let declared = match Declared::prepared(prepared) {
             Ok(declared) => declared,
-            Err(why) => return refused(why.to_string()),
+            Err(why) => return Execution::refused(why),
         };
         match self.part(&declared) {
             Part::Survivor => self.keep(declare, &declared, prepared, order).await,
             Part::Seat(seat) => self.seat(declare, &declared, seat, &prepared.action, order).await,
-            Part::Nobody => refused(format!(
+            Part::Nobody => Execution::refused(format!(
                 "{} survives, this agent is beside {}",
                 declared.survivor, self.member
             )),

@@ -14,9 +14,9 @@ use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, ask};
 use super::super::judge::floor;
 use super::act::{Declared, Seat};
-use super::survivor::{left, unmet, until};
+use super::survivor::{left, until};
 use super::{ASK, CHANGE, Declare, POLL};
-use crate::action::{Action, Execution, Held, Order};
+use crate::action::{Action, Execution, Order, Precondition};
 use crate::host::Place;
 use crate::remediations::declare::readmit::open_gate;
 use crate::toolkit::wait::Wait;
@@ -35,8 +35,8 @@ impl LedgerAdapter {
         let now = self.measured(declare, declared, ASK).await;
         let mut conditions = self.before(declared, declared.ended(), &now, ASK).await;
         conditions.extend(declare.place_is(action));
-        if let Some(refused) = unmet(&conditions) {
-            return refused;
+        if let Err(why) = Precondition::require(&conditions) {
+            return Execution::refused(why);
         }
         if let Err(error) = open_gate(&declare.place, action, order.token) {
             return Execution::new(Answer::Failed, format!("cannot mark the directory: {error}"));
@@ -88,10 +88,10 @@ impl LedgerAdapter {
                     return Ok(());
                 }
                 let floor = floor(&says.members, Some(id), &now);
-                if floor.held != Held::Yes {
+                if !floor.holds() {
                     why = format!("{id} stays: quorum-floor: {}", floor.fact);
                 }
-                if floor.held == Held::Yes && !is_asked && says.retains(id) {
+                if floor.holds() && !is_asked && says.retains(id) {
                     let said = leader.client.leave(id, until(end, CHANGE)).await;
                     is_asked = said.is_ok_and(|said| said.success);
                 }

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use super::super::LedgerAdapter;
 use super::act::{Declared, Method};
 use super::{ASK, Declare, POLL};
-use crate::action::{Adapter as _, Execution, Held, Interrupted, Order, Precondition, Prepared};
+use crate::action::{Adapter as _, Execution, Interrupted, Order, Precondition, Prepared};
 use crate::host::Running;
 use crate::remediations::external::exec::ExecAdapter;
 use crate::toolkit::wait::Wait;
@@ -27,14 +27,14 @@ impl LedgerAdapter {
     ) -> Execution {
         let now = self.measured(declare, declared, ASK).await;
         let conditions = self.before(declared, declared.ended(), &now, ASK).await;
-        if let Some(refused) = unmet(&conditions) {
-            return refused;
+        if let Err(why) = Precondition::require(&conditions) {
+            return Execution::refused(why);
         }
         if let Method::Reseat(_) = declared.method {
             return declare.leave_running(order).await;
         }
         if let Err(failure) = declare.copies.room() {
-            return Execution::new(Answer::RefusedPrecondition, failure.to_string());
+            return Execution::refused(failure);
         }
         match order.unless_abandoned(self.stop_copy_start(declare, declared, prepared, order)).await
         {
@@ -92,12 +92,6 @@ impl LedgerAdapter {
             }
         }
     }
-}
-
-/// The first condition that does not hold, as a refusal.
-pub(super) fn unmet(conditions: &[Precondition]) -> Option<Execution> {
-    let unmet = conditions.iter().find(|condition| condition.held != Held::Yes)?;
-    Some(Execution::new(Answer::RefusedPrecondition, format!("{}: {}", unmet.name, unmet.fact)))
 }
 
 /// The operator's procedure, by the `exec` adapter's documents. The member is stopped and copied by
