@@ -131,17 +131,12 @@ impl Mode {
 
     /// Returns how long `action` keeps the mode on; `None` until it is resumed.
     fn duration(&self, action: &Action) -> Result<Option<Duration>, PrepareRefused> {
-        let said = action.param(FOR_MS);
-        if said.is_none() && action.kind == Kind::Halt {
+        if action.param(FOR_MS).is_none() && action.kind == Kind::Halt {
             return Ok(None);
         }
-        let ms = said.and_then(|ms| ms.parse::<u64>().ok());
-        let ms = ms.filter(|ms| (FOR_MS_MIN..=self.max_ms).contains(ms));
-        ms.map(|ms| Some(Duration::from_millis(ms))).ok_or_else(|| PrepareRefused::ParamRefused {
-            kind: action.kind,
-            key: FOR_MS.to_owned(),
-            why: format!("add --param {FOR_MS}=N, from {FOR_MS_MIN} to {}", self.max_ms),
-        })
+        let advice = format!("add --param {FOR_MS}=N, from {FOR_MS_MIN} to {}", self.max_ms);
+        let ms = action.number(FOR_MS, FOR_MS_MIN..=self.max_ms, &advice)?;
+        Ok(Some(Duration::from_millis(ms)))
     }
 
     /// Checks that the mode may be switched on, and returns the stored undo that it takes over.

@@ -314,9 +314,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         if !matches!(action.kind, Kind::BanPeer | Kind::UnbanPeer) {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });
         }
-        let target = action.target.to_string();
-        let entry = self.list.entry(&action.target);
-        let entry = entry.map_err(|why| PrepareRefused::TargetRefused { target, why })?;
+        let entry = self.list.entry(&action.target).map_err(|why| action.refuse_target(why))?;
         let lists = self.read(deadline).await.map_err(|why| PrepareRefused::NoWitness { why })?;
         let fact = format!("{} banned", lists.banned.len());
         let mut preconditions = vec![Precondition::new("list-readable", Held::Yes, fact)];

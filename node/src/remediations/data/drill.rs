@@ -72,8 +72,7 @@ impl Adapter for TestRestore {
         _deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         let Some(member) = action.target.as_str().strip_prefix("member:") else {
-            let (target, why) = (action.target.to_string(), "expected member:NAME".to_owned());
-            return Err(PrepareRefused::TargetRefused { target, why });
+            return Err(action.refuse_target("expected member:NAME"));
         };
         let all = self.backups.list().await;
         let all = all.map_err(|why| PrepareRefused::NoWitness { why: why.to_string() })?;

@@ -69,10 +69,10 @@ impl ReadmitAdapter {
             return Err(PrepareRefused::KindUnknown { kind });
         }
         if action.param("member") != Some(self.member.as_str()) {
-            return Err(PrepareRefused::TargetRefused {
-                target: action.target.to_string(),
-                why: format!("this agent runs beside {}; leave out --executor", self.member),
-            });
+            return Err(action.refuse_target(format!(
+                "this agent runs beside {}; leave out --executor",
+                self.member
+            )));
         }
         // The plan names the charter's adapter, and only that one may act.
         let is_voted = |(name, _): &(AdapterName, _)| plan_of(name, action).digest == plan.digest;
@@ -85,7 +85,7 @@ impl ReadmitAdapter {
             }
             Some(_) => "the only method is join",
         };
-        Err(PrepareRefused::ParamRefused { kind, key: METHOD.to_owned(), why: why.to_owned() })
+        Err(action.refuse_param(METHOD, why))
     }
 
     fn measure(&self) -> Witness {

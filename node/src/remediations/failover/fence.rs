@@ -81,10 +81,7 @@ impl Fence {
 
     /// Returns the members whose gates `action` closes.
     pub(super) fn targets(&self, action: &Action) -> Result<Vec<MemberId>, PrepareRefused> {
-        fencing::closed_by(action).map_err(|why| PrepareRefused::TargetRefused {
-            target: action.target.to_string(),
-            why: why.to_owned(),
-        })
+        fencing::closed_by(action).map_err(|why| action.refuse_target(why))
     }
 
     /// Checks that the charter lets a decision keep the gates of `members` closed.

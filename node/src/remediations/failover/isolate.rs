@@ -66,10 +66,8 @@ impl Isolate {
         if action.kind == Kind::IsolateMember {
             self.fence.targets(action)?;
         }
-        fencing::target_member(action).ok_or_else(|| PrepareRefused::TargetRefused {
-            target: action.target.to_string(),
-            why: "the target must be member:NAME".to_owned(),
-        })
+        fencing::target_member(action)
+            .ok_or_else(|| action.refuse_target("the target must be member:NAME"))
     }
 
     fn service(&self) -> Result<&Service, String> {

@@ -63,10 +63,10 @@ impl Promote {
     fn lost(&self, action: &Action) -> Result<Vec<MemberId>, PrepareRefused> {
         let lost = self.fence.targets(action)?;
         match lost.iter().find(|member| !self.group.members.contains(*member)) {
-            Some(other) => Err(PrepareRefused::TargetRefused {
-                target: action.target.to_string(),
-                why: format!("{other} is not in [adapter.{}] members", self.group.driver.name()),
-            }),
+            Some(other) => Err(action.refuse_target(format!(
+                "{other} is not in [adapter.{}] members",
+                self.group.driver.name()
+            ))),
             None => Ok(lost),
         }
     }

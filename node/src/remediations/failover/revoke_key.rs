@@ -106,11 +106,8 @@ impl Adapter for RevokeKey {
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         let old = action.param(OLD).filter(|old| action.param(NEW) != Some(*old));
-        let old = old.ok_or_else(|| PrepareRefused::ParamRefused {
-            kind: action.kind,
-            key: OLD.to_owned(),
-            why: "name the key to revoke, which must differ from new-key".to_owned(),
-        })?;
+        let why = "name the key to revoke, which must differ from new-key";
+        let old = old.ok_or_else(|| action.refuse_param(OLD, why))?;
         let measured = self.measure(action, deadline).await;
         let witness = measured.map_err(|why| PrepareRefused::NoWitness { why })?;
         // A mistyped key is not listed afterwards either, and would pass for a revoked one.

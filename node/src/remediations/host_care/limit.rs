@@ -81,9 +81,7 @@ impl Remedy for Limit {
         action: &Action,
         deadline: Duration,
     ) -> Result<(Witness, Vec<Precondition>), PrepareRefused> {
-        let (kind, key) = (action.kind, VALUE.to_owned());
-        let wanted =
-            self.wanted(action).map_err(|why| PrepareRefused::ParamRefused { kind, key, why })?;
+        let wanted = self.wanted(action).map_err(|why| action.refuse_param(VALUE, why))?;
         let now = self.get.about(action).value(deadline).await;
         let now = now.map_err(|why| PrepareRefused::NoWitness { why })?;
         let in_range = Precondition::of("in-range", Ok(format!("from {now} to {wanted}")));

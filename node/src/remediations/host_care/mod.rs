@@ -196,13 +196,10 @@ impl HostCare {
                 let name = action.target.as_str().strip_prefix("dependency:");
                 match name.and_then(|name| self.dependencies.get(name)) {
                     Some(dependency) => Ok(dependency),
-                    None => Err(PrepareRefused::TargetRefused {
-                        target: action.target.to_string(),
-                        why: format!(
-                            "[adapter.host.dependency] has {:?}",
-                            self.dependencies.keys()
-                        ),
-                    }),
+                    None => Err(action.refuse_target(format!(
+                        "[adapter.host.dependency] has {:?}",
+                        self.dependencies.keys()
+                    ))),
                 }
             }
             (_, _) => Err(PrepareRefused::KindUnknown { kind }),

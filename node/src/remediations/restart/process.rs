@@ -68,10 +68,7 @@ impl ProcessAdapter {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });
         }
         if action.target.as_str() != self.target {
-            return Err(PrepareRefused::TargetRefused {
-                target: action.target.to_string(),
-                why: format!("this agent runs beside {}", self.target),
-            });
+            return Err(action.refuse_target(format!("this agent runs beside {}", self.target)));
         }
         Ok(())
     }

@@ -142,8 +142,7 @@ impl SystemdAdapter {
         let target = action.target.to_string();
         let own = target.starts_with("member:") == (action.kind == Kind::Restart);
         self.units.get(&target).filter(|_| own).ok_or_else(|| {
-            let why = format!("{} restarts {:?}", action.kind, self.units.keys());
-            PrepareRefused::TargetRefused { target, why }
+            action.refuse_target(format!("{} restarts {:?}", action.kind, self.units.keys()))
         })
     }
 

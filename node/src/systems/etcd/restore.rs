@@ -59,11 +59,7 @@ impl EtcdAdapter {
     }
 
     async fn backup(&self, action: &Action) -> Result<(&Repository, Backup), PrepareRefused> {
-        let refused = |why: String| PrepareRefused::ParamRefused {
-            kind: action.kind,
-            key: "backup".to_owned(),
-            why,
-        };
+        let refused = |why: String| action.refuse_param("backup", why);
         let repository = self.repository.as_ref().ok_or_else(|| {
             refused("this agent has no backups; set [adapter.data] store and restart it".to_owned())
         })?;

@@ -69,13 +69,7 @@ enum Wanted {
 }
 
 fn wanted(action: &Action) -> Result<Wanted, PrepareRefused> {
-    let refused = |key: &str, why: &str| PrepareRefused::ParamRefused {
-        kind: action.kind,
-        key: key.into(),
-        why: why.into(),
-    };
-    let text = |key: &str| action.param(key).ok_or_else(|| refused(key, "it is missing"));
-    let number = |key: &str| text(key)?.parse().map_err(|_| refused(key, "it is not a number"));
+    let number = |key: &str| action.parsed(key, "it is not a number");
     if action.kind == Kind::RemoveMember {
         return Ok(Wanted::Remove {
             id: number("node-id")?,
@@ -83,7 +77,10 @@ fn wanted(action: &Action) -> Result<Wanted, PrepareRefused> {
         });
     }
     if action.kind == Kind::AddMember {
-        return Ok(Wanted::Add { id: number("node-id")?, address: text("address")?.to_owned() });
+        return Ok(Wanted::Add {
+            id: number("node-id")?,
+            address: action.required("address")?.to_owned(),
+        });
     }
     if action.kind == Kind::RecoverVault {
         let vault = Vault { organization: number("organization")?, slug: number("vault")? };
@@ -362,8 +359,7 @@ impl Adapter for LedgerAdapter {
         }
         let wanted = wanted(action)?;
         if !self.nodes.iter().any(|node| node.member == member(action)) {
-            let (target, why) = (action.target.to_string(), "no such node is configured".into());
-            return Err(PrepareRefused::TargetRefused { target, why });
+            return Err(action.refuse_target("no such node is configured"));
         }
         let now = self.ask(deadline).await;
         if now.live().next().is_none() {

@@ -189,13 +189,7 @@ impl NeoAdapter {
             let member = action.target.as_str().strip_prefix("member:").unwrap_or_default();
             return Ok(alone(chain, member));
         }
-        let refused = |why: &str| PrepareRefused::ParamRefused {
-            kind: action.kind,
-            key: HEIGHT.into(),
-            why: why.into(),
-        };
-        let height = action.param(HEIGHT).ok_or_else(|| refused("it is missing"))?;
-        let height = height.parse().map_err(|_| refused("it is not a height"))?;
+        let height = action.parsed(HEIGHT, "it is not a height")?;
         let mut conditions = self.stalled(chain, height);
         // Only the validator's own agent can know, and it is asked again before the effect.
         if self.is_own(action) {

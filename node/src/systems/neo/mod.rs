@@ -398,10 +398,6 @@ impl Adapter for NeoAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        let refused = |why: &str| PrepareRefused::TargetRefused {
-            target: action.target.to_string(),
-            why: why.into(),
-        };
         let chain = self.chain(deadline).await;
         let witness = self.witness(&chain);
         if action.kind == Kind::Restart {
@@ -415,9 +411,11 @@ impl Adapter for NeoAdapter {
         }
         let member = action.target.as_str().strip_prefix("member:");
         let node = self.nodes.iter().find(|node| Some(node.member.as_str()) == member);
-        let Some(node) = node else { return Err(refused("no such node is configured")) };
+        let Some(node) = node else {
+            return Err(action.refuse_target("no such node is configured"));
+        };
         if action.kind == Kind::ForceViewChange && !node.validator {
-            return Err(refused("it is not a validator"));
+            return Err(action.refuse_target("it is not a validator"));
         }
         let preconditions = self.conditions(action, &chain, deadline.min(ask_within())).await?;
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })

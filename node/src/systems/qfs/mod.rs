@@ -119,9 +119,7 @@ fn member(action: &Action) -> &str {
 }
 
 fn epoch(action: &Action) -> Result<u64, PrepareRefused> {
-    let why = "a number is needed".to_owned();
-    let refused = PrepareRefused::ParamRefused { kind: action.kind, key: "epoch".into(), why };
-    action.param("epoch").and_then(|epoch| epoch.parse().ok()).ok_or(refused)
+    action.number("epoch", .., "a number is needed")
 }
 
 impl QfsAdapter {
@@ -215,9 +213,8 @@ impl Adapter for QfsAdapter {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });
         }
         if action.kind == Kind::Replay && action.param("expected").is_none() {
-            let why = "the hash to compare with is fixed before the replay starts".to_owned();
-            let (kind, key) = (action.kind, "expected".to_owned());
-            return Err(PrepareRefused::ParamRefused { kind, key, why });
+            let why = "the hash to compare with is fixed before the replay starts";
+            return Err(action.refuse_param("expected", why));
         }
         let state = self.state(action, deadline).await;
         let state = state.map_err(|why| PrepareRefused::NoWitness { why })?;

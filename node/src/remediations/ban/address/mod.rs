@@ -92,9 +92,9 @@ impl<B: Blocker> AddressBan<B> {
     ) -> Result<(Addresses, Blocked), PrepareRefused> {
         let (target, each) = (&action.target, deadline / 3);
         let unmeasured = |why| PrepareRefused::NoWitness { why };
-        let peer = self.members.peer(target)?;
+        let peer = self.members.peer(target).map_err(|why| action.refuse_target(why))?;
         let ports: Vec<u16> = peer.endpoints.iter().filter_map(|it| it.port).collect();
-        self.blocker.check(target, &ports).map_err(|why| refuse(target, why))?;
+        self.blocker.check(target, &ports).map_err(|why| action.refuse_target(why))?;
         let blocked = self.blocked(deadline).await.map_err(unmeasured)?;
         let resolved = peer.resolve(each).await;
         if action.kind == Kind::UnbanPeer {
@@ -106,20 +106,24 @@ impl<B: Blocker> AddressBan<B> {
             // A ban under another name would stay in force, and the agent would apply it again.
             let addresses = resolved.map_err(unmeasured)?;
             if let Some(other) = addresses.iter().find_map(|ip| blocked.get(ip)?.as_ref()) {
-                return Err(refuse(target, format!("it is banned as {other}; unban that target")));
+                return Err(
+                    action.refuse_target(format!("it is banned as {other}; unban that target"))
+                );
             }
             if peer.member.is_none() {
                 let exclusive = self.members.check_exclusive(&peer, &addresses, each).await;
-                exclusive.map_err(|why| refuse(target, why))?;
+                exclusive.map_err(|why| action.refuse_target(why))?;
             }
             return Ok((addresses, blocked));
         }
         let addresses = resolved.map_err(unmeasured)?;
         if let Some(ip) = addresses.iter().find(|ip| ip.is_unspecified() || ip.is_multicast()) {
-            return Err(refuse(target, format!("{ip} is not a host's address; name the peer's")));
+            return Err(
+                action.refuse_target(format!("{ip} is not a host's address; name the peer's"))
+            );
         }
         let exclusive = self.members.check_exclusive(&peer, &addresses, each).await;
-        exclusive.map_err(|why| refuse(target, why))?;
+        exclusive.map_err(|why| action.refuse_target(why))?;
         Ok((addresses, blocked))
     }
 
@@ -275,18 +279,10 @@ impl<B: Blocker> Adapter for AddressBan<B> {
     }
 }
 
-fn refuse(target: &Word, why: String) -> PrepareRefused {
-    PrepareRefused::TargetRefused { target: target.to_string(), why }
-}
-
 /// Returns a ban's time to live, rounded up to seconds.
 fn seconds(action: &Action) -> Result<u64, PrepareRefused> {
-    let ms = action.param(TTL_PARAM).and_then(|ms| ms.parse::<u64>().ok()).filter(|ms| *ms > 0);
-    ms.map(|ms| ms.div_ceil(1_000)).ok_or_else(|| PrepareRefused::ParamRefused {
-        kind: action.kind,
-        key: TTL_PARAM.to_owned(),
-        why: "give the ban's duration in milliseconds".to_owned(),
-    })
+    let ms: u64 = action.number(TTL_PARAM, 1.., "give the ban's duration in milliseconds")?;
+    Ok(ms.div_ceil(1_000))
 }
 
 async fn within<T>(

@@ -164,7 +164,7 @@ impl LedgerAdapter {
         let mut declared = Declared::of(action)?;
         if declared.method == Method::Exec && declare.procedure.is_none() {
             let why = "no procedure is configured: set [adapter.inferadb-ledger.declare] procedure";
-            return Err(act::refused(action, "method", why));
+            return Err(action.refuse_param("method", why));
         }
         // The concurrent calls and those that follow them must all fit in the deadline.
         let each = deadline / 3;
