@@ -10,7 +10,7 @@ use quorate_attest::id::Digest;
 use tonic::Code;
 
 use super::EtcdAdapter;
-use super::client::CallFailed;
+use super::client::{CallFailed, EtcdError};
 use super::measure::Held;
 use super::store::Sample;
 
@@ -91,5 +91,5 @@ impl EtcdAdapter {
 }
 
 pub(super) fn is_compacted(failed: &CallFailed) -> bool {
-    failed.has(Code::OutOfRange) && failed.says("compacted")
+    failed.has(Code::OutOfRange) && failed.is(EtcdError::Compacted)
 }

@@ -34,7 +34,7 @@ fn has_leader(measured: &Measured) -> Precondition {
 fn failed(failed: &CallFailed) -> Execution {
     let answer = match failed {
         CallFailed::Silent { .. } => Answer::Unknown,
-        CallFailed::Answered { .. } => Answer::Failed,
+        CallFailed::Answered { .. } | CallFailed::LoginPending(_) => Answer::Failed,
     };
     Execution::new(answer, failed.to_string())
 }

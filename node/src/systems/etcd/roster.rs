@@ -6,7 +6,7 @@ use quorate_proto::foreign::etcd::Member;
 use tokio::time::Instant;
 
 use super::EtcdAdapter;
-use super::client::{CallFailed, Client, Contact};
+use super::client::{CallFailed, Client, Contact, EtcdError};
 use crate::toolkit::wait::Wait;
 
 pub(super) const POLL: Duration = Duration::from_millis(100);
@@ -20,7 +20,7 @@ pub(super) fn is_at(member: &Member, peer_urls: &[String]) -> bool {
 
 /// etcd derives a new member's id from its URLs and the current second, and refuses a removed id.
 fn is_temporary(failure: &CallFailed) -> bool {
-    failure.may_pass() || failure.says("member not found") || failure.says("ID removed")
+    failure.may_pass() || failure.is(EtcdError::UnknownMember)
 }
 
 fn silent(why: &str) -> CallFailed {

@@ -460,7 +460,7 @@ pub(super) fn no_leader(own: &Own) -> Precondition {
         }
         (Ok(true), _) => Err("it knows a leader, so it has a quorum".to_owned()),
         (Ok(false), _) => Ok("it knows no leader".to_owned()),
-        (Err(failed @ CallFailed::Answered { .. }), _) => {
+        (Err(failed @ (CallFailed::Answered { .. } | CallFailed::LoginPending(_))), _) => {
             Err(format!("its status cannot be read: {failed}; stop it"))
         }
         (Err(CallFailed::Silent { .. }), _) => Ok("it serves no clients".to_owned()),
