@@ -15,6 +15,7 @@ mod parameters;
 pub(crate) mod permit;
 pub mod plan;
 mod preflight;
+pub mod role;
 mod snapshots;
 pub mod witness;
 
@@ -40,6 +41,7 @@ pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
 use self::plan::ROLLBACK_PARAM;
 pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
+use self::role::Roles;
 pub use self::snapshots::Snapshots;
 pub use self::witness::{Measure, Witness};
 use crate::host::GateConfig;
@@ -404,16 +406,13 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Ok(())
     }
 
+    /// Returns its optional roles.
+    fn roles(&self) -> Roles<'_> {
+        Roles::default()
+    }
+
     /// Measures the target. No effect.
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation;
-
-    /// Takes the measurements that playbooks and closing checks may name. No effect.
-    ///
-    /// It may be called every five seconds, so an adapter whose [`probe`](Self::probe) is costly
-    /// overrides it.
-    async fn signals(&self, action: &Action, deadline: Duration) -> Observation {
-        self.probe(action, deadline).await
-    }
 
     /// Takes the witness and the preconditions. No effect on the target.
     ///
@@ -444,71 +443,13 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Ok(Preflight { position, ..Preflight::new(prepared.preconditions) })
     }
 
-    /// Returns the current revision or height of this agent's member, if it has one and answers.
-    ///
-    /// The agent polls it, so it must be cheap.
-    async fn position(&self, _deadline: Duration) -> Option<u64> {
-        None
-    }
-
-    /// Returns the version of the program that each member runs, by member; `None` for one that does
-    /// not answer. It is empty if the adapter knows no versions. No effect.
-    async fn versions(&self, _deadline: Duration) -> BTreeMap<String, Option<String>> {
-        BTreeMap::new()
-    }
-
-    /// Verifies that one of the digests in a proposal is evidence against its target, bound to its
-    /// author. No effect. If the adapter cannot tell, observers abstain and only operators can ban.
-    async fn evidence(
-        &self,
-        _action: &Action,
-        _named: &[Digest],
-        _deadline: Duration,
-    ) -> Precondition {
-        let fact = "this adapter verifies no evidence".to_owned();
-        Precondition { name: "evidence".into(), held: Held::Unknown, fact }
-    }
-
-    /// Returns the current problems that `kind` remedies. No effect.
-    ///
-    /// For `force-view-change` it returns one finding for each candidate, best first. It is called
-    /// once a second for that kind, and every five seconds for others.
-    async fn find(&self, _kind: Kind, _deadline: Duration) -> Vec<Finding> {
-        Vec::new()
-    }
-
-    /// Returns whether this agent's own member still takes part in consensus during `stall`, which
-    /// [`find`](Self::find) returned. If so, its agent lets the other candidates go first.
-    async fn takes_part(&self, _stall: &Finding, _deadline: Duration) -> bool {
-        false
-    }
-
     /// Executes the action within the order's deadline.
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution;
-
-    /// Returns those of `targets` that one reading of a list shows as banned. The agent checks each
-    /// of the others with [`prepare`](Self::prepare).
-    ///
-    /// # Errors
-    /// The cause, if the list cannot be read.
-    async fn listed(&self, _targets: &[Word], _deadline: Duration) -> Result<Vec<Word>, String> {
-        Ok(Vec::new())
-    }
 
     /// Applies a ban in force that this host lacks, outside the slot. The action's `ttl-ms` is the
     /// time that is left.
     async fn reapply(&self, prepared: &Prepared, order: &Order) -> Execution {
         self.execute(prepared, order).await
-    }
-
-    /// Returns the guarded system's voters that are not among the charter's `members`, and whether
-    /// each works. The agent polls the adapter that executes `remove-member`, so it must be cheap.
-    async fn voters_outside(
-        &self,
-        _members: &BTreeSet<MemberId>,
-        _deadline: Duration,
-    ) -> BTreeMap<MemberId, bool> {
-        BTreeMap::new()
     }
 
     /// Measures the effect against the witness. Waits for the stability window, if there is one.
@@ -518,12 +459,6 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     ///
     /// It never completes or repeats the action, and may be called many times.
     async fn clean_up(&self, _prepared: &Prepared) {}
-
-    /// Returns the adapter that executes `readmit` with `method join`, if this system can join a member on the empty
-    /// directory that `gate` names.
-    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
-        None
-    }
 
     /// Returns whether an action of this kind can continue where this agent cannot kill it, as on a
     /// server. If such an action does not answer, only its effect or an operator ends it.
@@ -553,36 +488,9 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Duration::ZERO
     }
 
-    /// Returns the system's own way to make a consistent copy of its member's data, if it has one.
-    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        None
-    }
-
     /// Returns the current step of a long execution, which operators see while they wait.
     fn progress(&self) -> Option<String> {
         None
-    }
-
-    /// Returns the verifier of restarts that another adapter executes on this cluster's members.
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        None
-    }
-
-    /// Records the client address, `host:port`, at which the charter now has another member.
-    fn note_address(&self, _member: &MemberId, _address: &str) {}
-
-    /// Records that the member has just answered this agent's probe, which ends its startup.
-    fn note_answer(&self) {}
-
-    /// Returns whether the member has started recently and has not answered since. Only a planned
-    /// restart interrupts a startup.
-    async fn is_starting(&self) -> bool {
-        false
-    }
-
-    /// Stops the member beside this agent, where this adapter runs it.
-    async fn stop_member(&self, _deadline: Duration) -> Halted {
-        Halted::Unknown("the adapter that restarts the member cannot stop it".to_owned())
     }
 
     /// Executes the planned rollback. The witness is that of the harmful action.
@@ -598,6 +506,114 @@ pub trait Adapter: Send + Sync + fmt::Debug {
     ) -> Verdict {
         let _ = proposal;
         self.verify(prepared, deadline).await
+    }
+
+    // The agent reaches the roles through the methods below, because adapters that predate
+    // `roles` override them. A new adapter implements the role instead.
+
+    /// Calls [`role::ClusterView::signals`].
+    async fn signals(&self, action: &Action, deadline: Duration) -> Observation {
+        if let Some(cluster) = self.roles().cluster
+            && let Some(signals) = cluster.signals(action, deadline).await
+        {
+            return signals;
+        }
+        self.probe(action, deadline).await
+    }
+
+    /// Calls [`role::ClusterView::position`].
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        self.roles().cluster?.position(deadline).await
+    }
+
+    /// Calls [`role::ClusterView::versions`].
+    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let Some(cluster) = self.roles().cluster else { return BTreeMap::new() };
+        cluster.versions(deadline).await
+    }
+
+    /// Calls [`role::ClusterView::voters_outside`].
+    async fn voters_outside(
+        &self,
+        members: &BTreeSet<MemberId>,
+        deadline: Duration,
+    ) -> BTreeMap<MemberId, bool> {
+        let Some(cluster) = self.roles().cluster else { return BTreeMap::new() };
+        cluster.voters_outside(members, deadline).await
+    }
+
+    /// Calls [`role::ClusterView::note_address`].
+    fn note_address(&self, member: &MemberId, address: &str) {
+        if let Some(cluster) = self.roles().cluster {
+            cluster.note_address(member, address);
+        }
+    }
+
+    /// Calls [`role::ClusterView::snapshots`].
+    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
+        self.roles().cluster?.snapshots()
+    }
+
+    /// Calls [`role::ClusterView::restart_judge`].
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        self.roles().cluster?.restart_judge()
+    }
+
+    /// Calls [`role::ClusterView::joiner`].
+    fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        self.roles().cluster?.joiner(gate)
+    }
+
+    /// Calls [`role::MemberControl::note_answer`].
+    fn note_answer(&self) {
+        if let Some(member) = self.roles().member {
+            member.note_answer();
+        }
+    }
+
+    /// Calls [`role::MemberControl::is_starting`].
+    async fn is_starting(&self) -> bool {
+        let Some(member) = self.roles().member else { return false };
+        member.is_starting().await
+    }
+
+    /// Calls [`role::MemberControl::stop_member`].
+    async fn stop_member(&self, deadline: Duration) -> Halted {
+        let Some(member) = self.roles().member else { return role::cannot_stop() };
+        member.stop_member(deadline).await
+    }
+
+    /// Calls [`role::Detector::find`].
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        let Some(detector) = self.roles().detector else { return Vec::new() };
+        detector.find(kind, deadline).await
+    }
+
+    /// Calls [`role::Detector::takes_part`].
+    async fn takes_part(&self, stall: &Finding, deadline: Duration) -> bool {
+        let Some(detector) = self.roles().detector else { return false };
+        detector.takes_part(stall, deadline).await
+    }
+
+    /// Calls [`role::Bans::evidence`].
+    async fn evidence(
+        &self,
+        action: &Action,
+        named: &[Digest],
+        deadline: Duration,
+    ) -> Precondition {
+        match self.roles().bans {
+            Some(bans) => bans.evidence(action, named, deadline).await,
+            None => {
+                Precondition::new("evidence", Held::Unknown, "this adapter verifies no evidence")
+            }
+        }
+    }
+
+    /// Calls [`role::Bans::listed`].
+    async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String> {
+        let Some(bans) = self.roles().bans else { return Ok(Vec::new()) };
+        bans.listed(targets, deadline).await
     }
 }
 

@@ -27,6 +27,7 @@ use self::lists::BANNED;
 pub(crate) use self::lists::Lists;
 pub(crate) use self::shown::Shown;
 use self::shown::by_publication;
+use crate::action::role::{Bans, Detector, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
@@ -294,6 +295,10 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         true
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { detector: Some(self), bans: Some(self), ..Roles::default() }
+    }
+
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
         let (lists, signals) = tokio::join!(
             self.read(deadline),
@@ -330,45 +335,6 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         Ok(Prepared { action, plan, witness: lists.witness(), preconditions })
     }
 
-    async fn evidence(
-        &self,
-        action: &Action,
-        named: &[Digest],
-        deadline: Duration,
-    ) -> Precondition {
-        let (held, fact) = match self.list.entry(&action.target) {
-            Ok(entry) => self.list.evidence(&entry, named, deadline).await,
-            Err(why) => (Held::No, why),
-        };
-        Precondition::new("evidence", held, fact)
-    }
-
-    /// The proven forgers who are not listed yet.
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        if kind != Kind::BanPeer {
-            return Vec::new();
-        }
-        let forgers = self.list.forgers().await;
-        if forgers.is_empty() {
-            return Vec::new();
-        }
-        let Ok(lists) = self.read(deadline).await else { return Vec::new() };
-        let found = forgers.into_iter().filter(|(entry, _)| !lists.banned.contains(entry));
-        let found = found.filter_map(|(entry, proof)| {
-            let target = format!("pubkey:{entry}").parse().ok()?;
-            let (signal, evidence) = (FORGED.to_owned(), vec![proof]);
-            Some(Finding { signal, target, params: Vec::new(), evidence })
-        });
-        found.collect()
-    }
-
-    async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String> {
-        let banned = self.read(deadline).await?.banned;
-        let is_listed =
-            |target: &&Word| self.list.entry(target).is_ok_and(|it| banned.contains(&it));
-        Ok(targets.iter().filter(is_listed).cloned().collect())
-    }
-
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match self.list.entry(&prepared.action.target) {
             Ok(entry) => self.run(&entry, wanted(prepared.action.kind), None, order).await,
@@ -401,5 +367,50 @@ impl<L: BanList> Adapter for BanAdapter<L> {
             return Execution::new(Answer::AlreadyApplied, why);
         }
         self.run(&entry, Wanted::Free, Some(&before), order).await
+    }
+}
+
+#[async_trait]
+impl<L: BanList> Detector for BanAdapter<L> {
+    /// The proven forgers who are not listed yet.
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        if kind != Kind::BanPeer {
+            return Vec::new();
+        }
+        let forgers = self.list.forgers().await;
+        if forgers.is_empty() {
+            return Vec::new();
+        }
+        let Ok(lists) = self.read(deadline).await else { return Vec::new() };
+        let found = forgers.into_iter().filter(|(entry, _)| !lists.banned.contains(entry));
+        let found = found.filter_map(|(entry, proof)| {
+            let target = format!("pubkey:{entry}").parse().ok()?;
+            let (signal, evidence) = (FORGED.to_owned(), vec![proof]);
+            Some(Finding { signal, target, params: Vec::new(), evidence })
+        });
+        found.collect()
+    }
+}
+
+#[async_trait]
+impl<L: BanList> Bans for BanAdapter<L> {
+    async fn evidence(
+        &self,
+        action: &Action,
+        named: &[Digest],
+        deadline: Duration,
+    ) -> Precondition {
+        let (held, fact) = match self.list.entry(&action.target) {
+            Ok(entry) => self.list.evidence(&entry, named, deadline).await,
+            Err(why) => (Held::No, why),
+        };
+        Precondition::new("evidence", held, fact)
+    }
+
+    async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String> {
+        let banned = self.read(deadline).await?.banned;
+        let is_listed =
+            |target: &&Word| self.list.entry(target).is_ok_and(|it| banned.contains(&it));
+        Ok(targets.iter().filter(is_listed).cloned().collect())
     }
 }

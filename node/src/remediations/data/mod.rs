@@ -45,6 +45,7 @@ pub(crate) use self::repository::Repository;
 pub(crate) use self::request::{PARAMETERS, required_backup};
 pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
+use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, PermitOffers,
     Plan, Preflight, PrepareRefused, Prepared, Verdict, Witness,
@@ -105,6 +106,10 @@ impl Adapter for Data {
         PARAMETERS
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { cluster: Some(self), ..Roles::default() }
+    }
+
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
         let position = self.system.position(deadline).await;
         Observation::of(&Witness::default().with("position", measure(position)))
@@ -128,15 +133,6 @@ impl Adapter for Data {
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
         Ok(Box::pin(self.examine(action, deadline, true)).await?.1)
-    }
-
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        self.system.position(deadline).await
-    }
-
-    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
-        let peers = self.probe.peers.iter().map(|(name, _)| name.to_string());
-        self.system.versions(peers.chain([self.member.clone()]).collect(), deadline).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
@@ -164,6 +160,18 @@ impl Adapter for Data {
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
         let why = "this action has no rollback; propose a restore";
         Execution::refused(why)
+    }
+}
+
+#[async_trait]
+impl ClusterView for Data {
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        self.system.position(deadline).await
+    }
+
+    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let peers = self.probe.peers.iter().map(|(name, _)| name.to_string());
+        self.system.versions(peers.chain([self.member.clone()]).collect(), deadline).await
     }
 }
 

@@ -15,6 +15,7 @@ use super::fence::{Fence, POLL};
 use super::replication::Group;
 use super::survey::Survey;
 use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
+use crate::action::role::{Detector, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Finding, Measure, Observation, Order, Parameter,
     Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
@@ -214,6 +215,10 @@ impl Adapter for Promote {
         PARAMETERS
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { detector: Some(self), ..Roles::default() }
+    }
+
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
         let survey = self.survey(&[], deadline).await;
         let primaries = match survey.primary() {
@@ -271,40 +276,6 @@ impl Adapter for Promote {
         Ok(Preflight { position, ..Preflight::new(preconditions) })
     }
 
-    /// Finds the primary by elimination: one member fails its probe, and all others are standbys.
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        if kind != Kind::Failover {
-            return Vec::new();
-        }
-        let (mut members, mut probes) = (Vec::new(), Vec::new());
-        for member in &self.group.members {
-            if !self.fence.is_fenced(member) {
-                members.push(member.clone());
-                probes.push(self.fence.works(member, PROBE));
-            }
-        }
-        let (works, possible) =
-            tokio::join!(join_all(probes), self.possible_primaries(members.clone()));
-        let mut works = works.into_iter();
-        members.retain(|_| works.next() == Some(false));
-        let [lost] = members.as_slice() else { return Vec::new() };
-        if !possible.contains(lost) {
-            return Vec::new();
-        }
-        let survey = self.survey(&members, deadline.saturating_sub(PROBE * 3 / 2)).await;
-        let is_leaderless = survey.is_complete().is_ok()
-            && survey.primary() == Ok(None)
-            && !survey.standbys().is_empty();
-        let target = format!("member:{lost}").parse().ok().filter(|_| is_leaderless);
-        let finding = |target| Finding {
-            signal: PRIMARY_LOST.to_owned(),
-            target,
-            params: Vec::new(),
-            evidence: Vec::new(),
-        };
-        target.map(finding).into_iter().collect()
-    }
-
     fn device_time(&self, action: &Action) -> Duration {
         self.fence.device_time(&self.lost(action).unwrap_or_default())
     }
@@ -355,5 +326,42 @@ impl Adapter for Promote {
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
         Execution::refused("switching back is another failover")
+    }
+}
+
+#[async_trait]
+impl Detector for Promote {
+    /// Finds the primary by elimination: one member fails its probe, and all others are standbys.
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        if kind != Kind::Failover {
+            return Vec::new();
+        }
+        let (mut members, mut probes) = (Vec::new(), Vec::new());
+        for member in &self.group.members {
+            if !self.fence.is_fenced(member) {
+                members.push(member.clone());
+                probes.push(self.fence.works(member, PROBE));
+            }
+        }
+        let (works, possible) =
+            tokio::join!(join_all(probes), self.possible_primaries(members.clone()));
+        let mut works = works.into_iter();
+        members.retain(|_| works.next() == Some(false));
+        let [lost] = members.as_slice() else { return Vec::new() };
+        if !possible.contains(lost) {
+            return Vec::new();
+        }
+        let survey = self.survey(&members, deadline.saturating_sub(PROBE * 3 / 2)).await;
+        let is_leaderless = survey.is_complete().is_ok()
+            && survey.primary() == Ok(None)
+            && !survey.standbys().is_empty();
+        let target = format!("member:{lost}").parse().ok().filter(|_| is_leaderless);
+        let finding = |target| Finding {
+            signal: PRIMARY_LOST.to_owned(),
+            target,
+            params: Vec::new(),
+            evidence: Vec::new(),
+        };
+        target.map(finding).into_iter().collect()
     }
 }

@@ -14,9 +14,10 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
+use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Halted, Observation, Order, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+    Action, Adapter, Description, Execution, Observation, Order, Parameters, Plan, Precondition,
+    PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
 
 /// An adapter that restarts the member, combined with its cluster's verifier.
@@ -41,6 +42,10 @@ impl Adapter for JudgedRestart {
         self.restarter.parameters()
     }
 
+    fn roles(&self) -> Roles<'_> {
+        self.restarter.roles()
+    }
+
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         self.restarter.probe(action, deadline).await
     }
@@ -59,10 +64,6 @@ impl Adapter for JudgedRestart {
         prepared.witness = merged(witness, &prepared.witness);
         prepared.preconditions.extend(preconditions);
         Ok(prepared)
-    }
-
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        self.restarter.find(kind, deadline).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
@@ -90,18 +91,6 @@ impl Adapter for JudgedRestart {
 
     fn goes_on(&self, kind: Kind) -> bool {
         self.restarter.goes_on(kind)
-    }
-
-    fn note_answer(&self) {
-        self.restarter.note_answer();
-    }
-
-    async fn is_starting(&self) -> bool {
-        self.restarter.is_starting().await
-    }
-
-    async fn stop_member(&self, deadline: Duration) -> Halted {
-        self.restarter.stop_member(deadline).await
     }
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {

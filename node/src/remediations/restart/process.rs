@@ -12,6 +12,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
+use crate::action::role::{MemberControl, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Halted, Held, Interrupted, Measure, Observation,
     Order, Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
@@ -264,6 +265,10 @@ impl Adapter for ProcessAdapter {
         PARAMETERS
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { member: Some(self), ..Roles::default() }
+    }
+
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         if self.check_target(action).is_err() {
             return Observation { signals: BTreeMap::new() };
@@ -311,16 +316,19 @@ impl Adapter for ProcessAdapter {
         Verdict { effect, after, difference }
     }
 
+    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
+        Execution::refused("a restart has no rollback")
+    }
+}
+
+#[async_trait]
+impl MemberControl for ProcessAdapter {
     fn note_answer(&self) {
         self.startup.note_answer();
     }
 
     async fn is_starting(&self) -> bool {
         self.is_in_startup()
-    }
-
-    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::refused("a restart has no rollback")
     }
 }
 

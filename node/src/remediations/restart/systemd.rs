@@ -15,6 +15,7 @@ use serde::Deserialize;
 use tokio::time::Instant;
 use zbus::OwnedObjectPath;
 
+use crate::action::role::{MemberControl, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Halted, Held, Observation, Order, Parameters, Plan,
     Precondition, PrepareRefused, Prepared, Verdict, Witness,
@@ -322,6 +323,10 @@ impl Adapter for SystemdAdapter {
         PARAMETERS
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { member: Some(self), ..Roles::default() }
+    }
+
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         let Ok(unit) = self.unit(action) else { return Observation { signals: BTreeMap::new() } };
         let witness = within(deadline, self.look(unit)).await.map(|state| state.witness());
@@ -366,6 +371,13 @@ impl Adapter for SystemdAdapter {
         }
     }
 
+    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
+        Execution::refused("a restart has no rollback")
+    }
+}
+
+#[async_trait]
+impl MemberControl for SystemdAdapter {
     fn note_answer(&self) {
         self.startup.note_answer();
     }
@@ -383,9 +395,5 @@ impl Adapter for SystemdAdapter {
             Ok(halted) => halted,
             Err(failed) => Halted::Unknown(format!("{}: {}", unit.name, failed.text())),
         }
-    }
-
-    async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
-        Execution::refused("a restart has no rollback")
     }
 }

@@ -53,6 +53,7 @@ pub(crate) use self::config::build;
 pub use self::config::{EtcdConfig, EtcdConfigInvalid};
 use self::measure::{Held, Measured};
 use self::store::Store;
+use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameter, Parameters,
     PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared, RestartJudge, Snapshots,
@@ -238,14 +239,6 @@ enum Answering {
 
 #[async_trait]
 impl Adapter for EtcdAdapter {
-    fn note_address(&self, member: &MemberId, address: &str) {
-        let like = self.client(member.as_str()).unwrap_or_else(|| self.own.clone()).server;
-        let scheme = if like.is_secure() { "https" } else { "http" };
-        if let Ok(client) = Client::new(&format!("{scheme}://{address}"), like.access()) {
-            self.peers.send_modify(|peers| drop(peers.insert(member.to_string(), client)));
-        }
-    }
-
     fn describe(&self) -> Description {
         Description {
             system: "etcd".into(),
@@ -262,20 +255,8 @@ impl Adapter for EtcdAdapter {
         PARAMETERS
     }
 
-    /// Unlike a probe, it does not hash the keys.
-    async fn signals(&self, _action: &Action, deadline: Duration) -> Observation {
-        let found = self.membership(deadline).await.ok();
-        let has_leader = |it: &Measured| if it.leader == 0 { "no" } else { "yes" }.to_owned();
-        let values = [
-            ("has-leader", found.as_ref().map(has_leader)),
-            ("term", found.as_ref().map(|it| it.term.to_string())),
-            ("revision", found.as_ref().map(|it| it.revision.to_string())),
-            ("member-count", found.as_ref().map(|it| it.members.len().to_string())),
-        ];
-        let measure = |(name, value): (&str, Option<String>)| {
-            (name.to_owned(), value.map_or(Measure::Unreachable, Measure::Value))
-        };
-        Observation { signals: values.map(measure).into() }
+    fn roles(&self) -> Roles<'_> {
+        Roles { cluster: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -321,7 +302,7 @@ impl Adapter for EtcdAdapter {
     ) -> Result<Preflight, PrepareRefused> {
         let Act::Declare(declared) = Act::of(action)? else {
             let prepared = self.prepare(action, plan, deadline).await?;
-            let position = self.position(deadline).await;
+            let position = ClusterView::position(self, deadline).await;
             return Ok(Preflight { position, ..Preflight::new(prepared.preconditions) });
         };
         let dead = declared.dead.iter().collect();
@@ -336,39 +317,6 @@ impl Adapter for EtcdAdapter {
             preflight.warnings.push(self.reused_revisions(&launch).await);
         }
         Ok(preflight)
-    }
-
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        let revision = match self.own.status(POSITION.min(deadline / 2)).await {
-            Ok(status) => {
-                if status.leader != 0 {
-                    self.own.try_password(POSITION.min(deadline / 3)).await;
-                }
-                status.header?.revision
-            }
-            // A start that the cluster turned away leaves a store without members. Its revision
-            // must not replace the last one of the host that was lost.
-            Err(_) => self.store.summary().await.ok().filter(|it| !it.members.is_empty())?.revision,
-        };
-        u64::try_from(revision).ok()
-    }
-
-    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
-        let mut members = self.peers();
-        members.insert(self.member.clone(), self.own.clone());
-        let asked = members.into_iter().map(|(name, client)| async move {
-            let version = client.status(deadline).await.ok().map(|status| status.version);
-            (name, version)
-        });
-        futures::future::join_all(asked).await.into_iter().collect()
-    }
-
-    async fn voters_outside(
-        &self,
-        members: &BTreeSet<MemberId>,
-        deadline: Duration,
-    ) -> BTreeMap<MemberId, bool> {
-        self.other_voters(members, deadline).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
@@ -414,18 +362,6 @@ impl Adapter for EtcdAdapter {
         {
             tracing::warn!(%failure, %peer_url, "cannot remove the learner of an interrupted add-member");
         }
-    }
-
-    fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
-        Some(Arc::new(join::Joiner { etcd: self.clone(), gate: gate.clone() }))
-    }
-
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
-        Some(Arc::new(self.clone()))
     }
 
     fn progress(&self) -> Option<String> {
@@ -474,5 +410,77 @@ impl Adapter for EtcdAdapter {
             }
             Ok(_) | Err(_) => self.verify(prepared, deadline).await,
         }
+    }
+}
+
+#[async_trait]
+impl ClusterView for EtcdAdapter {
+    /// Unlike a probe, it does not hash the keys.
+    async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
+        let found = self.membership(deadline).await.ok();
+        let has_leader = |it: &Measured| if it.leader == 0 { "no" } else { "yes" }.to_owned();
+        let values = [
+            ("has-leader", found.as_ref().map(has_leader)),
+            ("term", found.as_ref().map(|it| it.term.to_string())),
+            ("revision", found.as_ref().map(|it| it.revision.to_string())),
+            ("member-count", found.as_ref().map(|it| it.members.len().to_string())),
+        ];
+        let measure = |(name, value): (&str, Option<String>)| {
+            (name.to_owned(), value.map_or(Measure::Unreachable, Measure::Value))
+        };
+        Some(Observation { signals: values.map(measure).into() })
+    }
+
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        let revision = match self.own.status(POSITION.min(deadline / 2)).await {
+            Ok(status) => {
+                if status.leader != 0 {
+                    self.own.try_password(POSITION.min(deadline / 3)).await;
+                }
+                status.header?.revision
+            }
+            // A start that the cluster turned away leaves a store without members. Its revision
+            // must not replace the last one of the host that was lost.
+            Err(_) => self.store.summary().await.ok().filter(|it| !it.members.is_empty())?.revision,
+        };
+        u64::try_from(revision).ok()
+    }
+
+    async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
+        let mut members = self.peers();
+        members.insert(self.member.clone(), self.own.clone());
+        let asked = members.into_iter().map(|(name, client)| async move {
+            let version = client.status(deadline).await.ok().map(|status| status.version);
+            (name, version)
+        });
+        futures::future::join_all(asked).await.into_iter().collect()
+    }
+
+    async fn voters_outside(
+        &self,
+        members: &BTreeSet<MemberId>,
+        deadline: Duration,
+    ) -> BTreeMap<MemberId, bool> {
+        self.other_voters(members, deadline).await
+    }
+
+    fn note_address(&self, member: &MemberId, address: &str) {
+        let like = self.client(member.as_str()).unwrap_or_else(|| self.own.clone()).server;
+        let scheme = if like.is_secure() { "https" } else { "http" };
+        if let Ok(client) = Client::new(&format!("{scheme}://{address}"), like.access()) {
+            self.peers.send_modify(|peers| drop(peers.insert(member.to_string(), client)));
+        }
+    }
+
+    fn snapshots(&self) -> Option<Arc<dyn Snapshots>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn joiner(&self, gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        Some(Arc::new(join::Joiner { etcd: self.clone(), gate: gate.clone() }))
     }
 }

@@ -39,6 +39,7 @@ use self::judge::{diverged, done, floor, lost, stopped_first};
 pub(crate) use self::parameters::PARAMETERS;
 use self::recover::{Copier, differs};
 use self::replica::{COMPARED_MAX, Comparison};
+use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Interrupted, Observation, Order, Parameters, Plan,
     Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
@@ -314,22 +315,10 @@ impl Adapter for LedgerAdapter {
         !matches!(kind, Kind::DeclareDead | Kind::Readmit)
     }
 
-    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
-        Some(Arc::new(self.clone()))
-    }
-
-    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
-        self.declare.as_ref().map(|_| Arc::new(self.clone()) as Arc<dyn Adapter>)
-    }
-
     async fn clean_up(&self, prepared: &Prepared) {
         if let (Kind::Readmit, Some(declare)) = (prepared.action.kind, &self.declare) {
             self.clean_up_join(declare, prepared).await;
         }
-    }
-
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        self.own_position(deadline).await
     }
 
     async fn preflight(
@@ -339,6 +328,10 @@ impl Adapter for LedgerAdapter {
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
         Ok(self.preflight_of(self.prepare(action, plan, deadline).await?))
+    }
+
+    fn roles(&self) -> Roles<'_> {
+        Roles { cluster: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -429,5 +422,20 @@ impl Adapter for LedgerAdapter {
             return self.verify_back(declare, prepared, proposal).await;
         }
         self.verify(prepared, deadline).await
+    }
+}
+
+#[async_trait]
+impl ClusterView for LedgerAdapter {
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        self.own_position(deadline).await
+    }
+
+    fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {
+        Some(Arc::new(self.clone()))
+    }
+
+    fn joiner(&self, _gate: &GateConfig) -> Option<Arc<dyn Adapter>> {
+        self.declare.as_ref().map(|_| Arc::new(self.clone()) as Arc<dyn Adapter>)
     }
 }

@@ -30,6 +30,7 @@ use tokio::time::Instant;
 use self::chain::{Chain, Node, NodeConfig};
 use self::neo_go::Files;
 pub use self::neo_go::NeoGoConfig;
+use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Finding, Measure, Observation, Order, Parameter,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
@@ -353,43 +354,16 @@ impl Adapter for NeoAdapter {
         Description { system: "neo n3".into(), judges: kinds.clone(), kinds, gaps }
     }
 
-    fn note_answer(&self) {
-        self.process.note_answer();
-    }
-
-    async fn is_starting(&self) -> bool {
-        self.process.is_starting().await
-    }
-
     fn parameters(&self) -> Parameters {
         PARAMETERS
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { cluster: Some(self), detector: Some(self), ..self.process.roles() }
+    }
+
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
         Observation::of(&self.witness(&self.chain(deadline).await))
-    }
-
-    async fn signals(&self, action: &Action, deadline: Duration) -> Observation {
-        let (mut chain, process) =
-            tokio::join!(self.probe(action, deadline), self.process.probe(action, deadline));
-        chain.signals.extend(process.signals);
-        chain
-    }
-
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        if kind == Kind::ResetPeers {
-            Vec::from_iter(self.isolation(&self.chain(deadline).await))
-        } else if kind == Kind::ForceViewChange && self.may_be_stalled(ask_within()).await {
-            self.candidates(&self.chain(deadline).await).await.unwrap_or_default()
-        } else {
-            Vec::new()
-        }
-    }
-
-    async fn takes_part(&self, stall: &Finding, _deadline: Duration) -> bool {
-        let height = stall.params.first().and_then(|height| height.value.as_str().parse().ok());
-        let Some(height) = height else { return false };
-        self.round(height).await == Ok(consensus_log::Round::Waiting)
     }
 
     async fn prepare(
@@ -445,5 +419,34 @@ impl Adapter for NeoAdapter {
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
         Execution::refused("a restarted consensus has no rollback")
+    }
+}
+
+#[async_trait]
+impl ClusterView for NeoAdapter {
+    async fn signals(&self, action: &Action, deadline: Duration) -> Option<Observation> {
+        let (mut chain, process) =
+            tokio::join!(self.probe(action, deadline), self.process.probe(action, deadline));
+        chain.signals.extend(process.signals);
+        Some(chain)
+    }
+}
+
+#[async_trait]
+impl Detector for NeoAdapter {
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        if kind == Kind::ResetPeers {
+            Vec::from_iter(self.isolation(&self.chain(deadline).await))
+        } else if kind == Kind::ForceViewChange && self.may_be_stalled(ask_within()).await {
+            self.candidates(&self.chain(deadline).await).await.unwrap_or_default()
+        } else {
+            Vec::new()
+        }
+    }
+
+    async fn takes_part(&self, stall: &Finding, _deadline: Duration) -> bool {
+        let height = stall.params.first().and_then(|height| height.value.as_str().parse().ok());
+        let Some(height) = height else { return false };
+        self.round(height).await == Ok(consensus_log::Round::Waiting)
     }
 }

@@ -57,6 +57,7 @@ use self::document::{
     ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PrepareJson, ProbeJson, Request,
     VerifyJson, request, witness_json, witness_of,
 };
+use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order, Plan,
     Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
@@ -300,6 +301,10 @@ impl Adapter for ExecAdapter {
         self.caller.goes_on()
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { cluster: Some(self), detector: Some(self), ..Roles::default() }
+    }
+
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         let request = request("probe", action);
         match self.ask::<ProbeJson>(&request, deadline).await {
@@ -332,37 +337,6 @@ impl Adapter for ExecAdapter {
         Ok(self.measure(action, deadline).await?.1)
     }
 
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        if !self.has_position {
-            return None;
-        }
-        let (call, kind) = ("position", Kind::DeclareDead.as_str());
-        let request =
-            Request { call, kind, target: "", params: Vec::new(), order: None, witness: None };
-        self.ask::<PositionJson>(&request, deadline).await.ok()?.position
-    }
-
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        if !self.finds.contains(&kind) {
-            return Vec::new();
-        }
-        let request = Request {
-            call: "find",
-            kind: kind.as_str(),
-            target: "",
-            params: Vec::new(),
-            order: None,
-            witness: None,
-        };
-        match self.ask::<FindJson>(&request, deadline).await {
-            Ok(found) => found.findings.into_iter().filter_map(FindingJson::read).collect(),
-            Err(failure) => {
-                tracing::debug!(%failure, "found nothing");
-                Vec::new()
-            }
-        }
-    }
-
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         let begun = Instant::now();
         let execution = self.act("execute", prepared, order).await;
@@ -392,5 +366,42 @@ impl Adapter for ExecAdapter {
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         self.act("rollback", prepared, order).await
+    }
+}
+
+#[async_trait]
+impl ClusterView for ExecAdapter {
+    async fn position(&self, deadline: Duration) -> Option<u64> {
+        if !self.has_position {
+            return None;
+        }
+        let (call, kind) = ("position", Kind::DeclareDead.as_str());
+        let request =
+            Request { call, kind, target: "", params: Vec::new(), order: None, witness: None };
+        self.ask::<PositionJson>(&request, deadline).await.ok()?.position
+    }
+}
+
+#[async_trait]
+impl Detector for ExecAdapter {
+    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
+        if !self.finds.contains(&kind) {
+            return Vec::new();
+        }
+        let request = Request {
+            call: "find",
+            kind: kind.as_str(),
+            target: "",
+            params: Vec::new(),
+            order: None,
+            witness: None,
+        };
+        match self.ask::<FindJson>(&request, deadline).await {
+            Ok(found) => found.findings.into_iter().filter_map(FindingJson::read).collect(),
+            Err(failure) => {
+                tracing::debug!(%failure, "found nothing");
+                Vec::new()
+            }
+        }
     }
 }

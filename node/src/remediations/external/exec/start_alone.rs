@@ -17,9 +17,10 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::ExecAdapter;
+use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Observation, Order, PermitOffers, Plan,
-    Precondition, Preflight, PrepareRefused, Prepared, Verdict,
+    Action, Adapter, Description, Execution, Observation, Order, PermitOffers, Plan, Precondition,
+    Preflight, PrepareRefused, Prepared, Verdict,
 };
 use crate::probe::{Presence, Probe};
 use crate::remediations::declare::survivor;
@@ -195,6 +196,10 @@ impl Adapter for StartAlone {
         self.program.describe()
     }
 
+    fn roles(&self) -> Roles<'_> {
+        self.program.roles()
+    }
+
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         self.program.probe(action, deadline).await
     }
@@ -224,14 +229,6 @@ impl Adapter for StartAlone {
             preflight.preconditions.extend(self.conditions(action, &["dead"]).await);
         }
         Ok(preflight)
-    }
-
-    async fn position(&self, deadline: Duration) -> Option<u64> {
-        self.program.position(deadline).await
-    }
-
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        self.program.find(kind, deadline).await
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
