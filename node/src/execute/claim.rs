@@ -13,6 +13,7 @@ use super::{Executor, Halt, Order, Settled};
 use crate::action::Prepared;
 use crate::journal::JournalError;
 use crate::log::quorum::{Asked, ClaimRefused, Claimed, Declined, Unanswered};
+use crate::toolkit::text::list;
 
 /// The cause for which a decision of an earlier incarnation does not start.
 pub(super) const RECOVERED: &str =
@@ -133,7 +134,8 @@ fn agreed(said: &[Said], faults: u32, threshold: u32) -> Said {
     };
     let surest = said.iter().filter(is_sure).min_by_key(|answer| need(answer));
     surest.cloned().unwrap_or_else(|| {
-        let why = format!("too few coordinators agree on this claim: {said:?}");
+        let words = list(said.iter().map(|one| word(one).map_or("no answer", |(word, _)| word)));
+        let why = format!("too few coordinators agree on this claim: {words}");
         Err(Asked::from(Unanswered { why }).into())
     })
 }

@@ -198,7 +198,7 @@ impl Executor {
 
 /// Decides from the log alone, or returns `None` if the window and the plan must be checked too.
 fn by_standing(standing: &DecisionStatus, expired: Expired, resumes: Resumes) -> Option<May> {
-    let says = || format!("the log says {standing:?}");
+    let says = || explain(standing);
     match (standing, resumes) {
         // A started action is only probed, which needs no permission.
         (
@@ -226,4 +226,22 @@ fn by_standing(standing: &DecisionStatus, expired: Expired, resumes: Resumes) ->
             _,
         ) => Some(May::NotNow(Settled::NotTaken(says()))),
     }
+}
+
+fn explain(standing: &DecisionStatus) -> String {
+    let text = match standing {
+        DecisionStatus::InForce => "the decision is in force",
+        DecisionStatus::Answered => "the log has this agent's outcome already",
+        DecisionStatus::Continued(token) => {
+            return format!("decision {token} continues the action");
+        }
+        DecisionStatus::Ended => "the decision has ended",
+        DecisionStatus::Paused { .. } => "automation is paused",
+        DecisionStatus::Stale => "the newest verified head of the log is too old",
+        DecisionStatus::OtherEpoch => "the charter has changed since the decision",
+        DecisionStatus::OtherLeaf => "the log has another leaf under this token",
+        DecisionStatus::SplitView => "the log contradicts itself",
+        DecisionStatus::NothingKnown => "no head of the log is verified yet",
+    };
+    text.to_owned()
 }

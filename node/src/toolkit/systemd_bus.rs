@@ -1,5 +1,6 @@
 //! Calls to systemd's manager over D-Bus. Errors distinguish a refusal from a missing reply.
 
+use std::fmt;
 use std::time::Duration;
 
 use serde::Serialize;
@@ -84,6 +85,19 @@ impl State {
             .with("started", value(self.started.to_string()))
             .with("restarts", value(self.restarts.to_string()))
             .with("answers", answers)
+    }
+}
+
+impl fmt::Display for State {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let process =
+            if self.pid == 0 { "no process".into() } else { format!("process {}", self.pid) };
+        let probe = match self.answers {
+            None => "",
+            Some(Reading::Up) => ", and passes its probe",
+            Some(Reading::Down | Reading::Unreachable) => ", and fails its probe",
+        };
+        write!(out, "{}, with {process} after {} restarts{probe}", self.active, self.restarts)
     }
 }
 

@@ -32,6 +32,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Finding, Held, Measure, Observation, Order,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&[Kind::BanPeer, Kind::UnbanPeer]);
@@ -185,7 +186,7 @@ impl<L: BanList> BanAdapter<L> {
         };
         let before = before.cloned().unwrap_or_else(|| now.clone());
         if now.holds(entry, wanted, &before) {
-            return Execution::new(Answer::AlreadyApplied, "the list is as wanted");
+            return Execution::new(Answer::AlreadyApplied, "the ban list needs no change");
         }
         // Without a baseline, fewer refusals count as harm.
         let _late = tokio::time::timeout(BASELINE, self.list.take_baseline()).await;
@@ -198,14 +199,17 @@ impl<L: BanList> BanAdapter<L> {
             }
             match self.shows(entry, wanted, &now, &before).await {
                 Ok(lists) if lists.holds(entry, wanted, &before) => {
-                    return Execution::new(Answer::Applied, format!("written {write} times"));
+                    return Execution::new(
+                        Answer::Applied,
+                        format!("the ban list shows write {write}"),
+                    );
                 }
                 // Another client's write replaced ours, so retry from the current list.
                 Ok(lists) => now = lists,
                 Err(why) => return Execution::new(Answer::Unknown, why),
             }
         }
-        Execution::new(Answer::Failed, format!("undone by another writer {WRITES_MAX} times"))
+        Execution::new(Answer::Failed, format!("another client undid all {WRITES_MAX} writes"))
     }
 
     /// Returns the list once it shows our write or another client's, or after the timeout.
@@ -250,11 +254,12 @@ impl<L: BanList> BanAdapter<L> {
         let lost: Vec<_> = lost.into_iter().filter(|lost| *lost != entry).collect();
         let witness = after.witness();
         if !after.holds(entry, wanted, &before) {
-            let difference = format!("{entry} is not as wanted: {wanted:?}");
+            let state = if wanted == Wanted::Banned { "not on" } else { "not removed from" };
+            let difference = format!("{entry} is {state} the ban list after the write");
             return Verdict { effect: Effect::Ineffective, after: witness, difference };
         }
         if !lost.is_empty() {
-            let difference = format!("other entries were lost: {lost:?}");
+            let difference = format!("the write removed other entries: {}", list(lost));
             return Verdict { effect: Effect::Harmful, after: witness, difference };
         }
         let listed = format!("{} listed before, {} after", before.banned.len(), after.banned.len());

@@ -34,6 +34,7 @@ use crate::action::{
 };
 use crate::toolkit::named::{OwnTargets, check_name, choose};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::text::list;
 use crate::toolkit::undo_timer::UndoFile;
 use crate::toolkit::wait::Wait;
 
@@ -197,8 +198,8 @@ impl HostCare {
                 match name.and_then(|name| self.dependencies.get(name)) {
                     Some(dependency) => Ok(dependency),
                     None => Err(action.refuse_target(format!(
-                        "[adapter.host.dependency] has {:?}",
-                        self.dependencies.keys()
+                        "[adapter.host.dependency] has {}",
+                        list(self.dependencies.keys())
                     ))),
                 }
             }

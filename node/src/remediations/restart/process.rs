@@ -298,7 +298,9 @@ impl Adapter for ProcessAdapter {
             Some(running) if Some(running.text()) == before => {
                 Err(format!("process {} was never replaced", running.text()))
             }
-            None if !self.supervisor.start_has_not_failed() => Err("it does not run".to_owned()),
+            None if !self.supervisor.start_has_not_failed() => {
+                Err("the member does not run".to_owned())
+            }
             Some(_) | None => self.settles(deadline).await,
         };
         let after = self.measure(RECHECK.min(deadline)).await;

@@ -26,6 +26,7 @@ use crate::toolkit::startup::Startup;
 use crate::toolkit::systemd_bus::{BusFailed, State, call, connect, reset_failed, within};
 use crate::toolkit::systemd_unit::system_bus;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&KINDS);
@@ -143,7 +144,11 @@ impl SystemdAdapter {
         let target = action.target.to_string();
         let own = target.starts_with("member:") == (action.kind == Kind::Restart);
         self.units.get(&target).filter(|_| own).ok_or_else(|| {
-            action.refuse_target(format!("{} restarts {:?}", action.kind, self.units.keys()))
+            action.refuse_target(format!(
+                "{} restarts only {}",
+                action.kind,
+                list(self.units.keys())
+            ))
         })
     }
 
@@ -192,7 +197,7 @@ impl SystemdAdapter {
         } else {
             ("not-working", Held::Yes, "")
         };
-        Precondition { name: name.into(), held, fact: format!("{}{why}: {state:?}", unit.name) }
+        Precondition { name: name.into(), held, fact: format!("{}{why}: it is {state}", unit.name) }
     }
 
     /// systemd knows its own processes: a loaded unit that had one and is inactive without has stopped.
@@ -214,7 +219,7 @@ impl SystemdAdapter {
                 asked = true;
             }
             if !wait.again().await {
-                return Ok(Halted::Runs(format!("{}: {now:?}", unit.name)));
+                return Ok(Halted::Runs(format!("{} is {now}", unit.name)));
             }
         }
     }
@@ -227,14 +232,19 @@ impl SystemdAdapter {
         // Proof by what runs: another start than the one of the witness.
         if now.works() && prepared.witness.get("started").value() != Some(&now.started.to_string())
         {
-            return Execution::new(Answer::AlreadyApplied, format!("{} works: {now:?}", unit.name));
+            return Execution::new(
+                Answer::AlreadyApplied,
+                format!("{} is already {now}", unit.name),
+            );
         }
         let condition = self.condition(&prepared.action, unit, &now);
         if !condition.holds() {
             return Execution::refused(condition.fact);
         }
         match order.within(order.deadline, self.job("RestartUnit", unit)).await {
-            Ok(Ok(job)) => Execution::new(Answer::Applied, format!("job {job:?} was queued")),
+            Ok(Ok(job)) => {
+                Execution::new(Answer::Applied, format!("systemd queued the job {}", job.as_str()))
+            }
             Ok(Err(BusFailed::Said(why))) => Execution::new(Answer::Failed, why),
             Ok(Err(BusFailed::Silent(why))) => Execution::new(Answer::Unknown, why),
             Err(why) => why.unknown(),
@@ -266,17 +276,18 @@ impl SystemdAdapter {
                 let broke =
                     before.get("active").value() == Some("active") && now.active != "active";
                 let effect = if broke { Effect::Harmful } else { Effect::Ineffective };
-                let why = if other { "it does not work" } else { "it was never started anew" };
-                return Ok((effect, now, why.to_owned()));
+                let why =
+                    if other { "does not work after its restart" } else { "was not restarted" };
+                return Ok((effect, now, format!("{} {why}", unit.name)));
             }
             if !Wait::until(last, POLL).again().await {
-                let why = format!("still under way: {now:?}");
+                let why = format!("systemd is still restarting {}, which is {now}", unit.name);
                 return Ok((Effect::Inconclusive, now, why));
             }
         };
         let end = Instant::now() + self.stable;
         if end > last {
-            let why = "it works, too late to tell in this time whether it stays so";
+            let why = "the unit works, but too little time is left for the stability window";
             return Ok((Effect::Inconclusive, first, why.to_owned()));
         }
         loop {
@@ -284,7 +295,7 @@ impl SystemdAdapter {
             let same =
                 (now.pid, now.started, now.restarts) == (first.pid, first.started, first.restarts);
             if !same || !now.works() {
-                let why = format!("not stable: {first:?}, then {now:?}");
+                let why = format!("{} is not stable: it was {first}; now it is {now}", unit.name);
                 return Ok((Effect::Ineffective, now, why));
             }
             if !Wait::until(end, POLL).again().await {
@@ -389,7 +400,7 @@ impl MemberControl for SystemdAdapter {
 
     async fn stop_member(&self, deadline: Duration) -> Halted {
         let Some(unit) = self.member_unit() else {
-            return Halted::Unknown("[adapter.systemd] names no unit of it".to_owned());
+            return Halted::Unknown("[adapter.systemd] names no unit for the member".to_owned());
         };
         match self.halt(unit, deadline).await {
             Ok(halted) => halted,

@@ -25,6 +25,7 @@ use super::{Answering, EtcdAdapter};
 use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
 use crate::remediations::declare::survivor::Survivor;
 use crate::toolkit::service::Service;
+use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(50);
@@ -124,7 +125,7 @@ impl EtcdAdapter {
             if !service.is_starting_or_running().await {
                 return Err("the process ended during its start; see etcd's log".to_owned());
             }
-            let late = format!("it leads no cluster of one within the deadline: {seen}");
+            let late = format!("it did not become the only voter and leader in time: {seen}");
             Wait::until(end, POLL).again_or(late).await?;
         }
     }
@@ -194,7 +195,7 @@ impl EtcdAdapter {
                 Err(why) => {
                     let after = Witness::default().with("member", Measure::Unreachable);
                     if !self.runs().await {
-                        let difference = "it does not run".to_owned();
+                        let difference = "the survivor does not run".to_owned();
                         return Verdict { effect: Effect::Ineffective, after, difference };
                     }
                     Verdict { effect: Effect::Inconclusive, after, difference: why }
@@ -254,7 +255,7 @@ impl EtcdAdapter {
                 let next = "raise quota-backend-bytes, restart it and run `etcdctl alarm disarm`";
                 (Effect::Ineffective, format!("it leads, but refuses writes: {failed}; {next}"))
             }
-            Err(failed) => (Effect::Inconclusive, format!("a write: {failed}")),
+            Err(failed) => (Effect::Inconclusive, format!("the test write failed: {failed}")),
         }
     }
 
@@ -267,7 +268,8 @@ impl EtcdAdapter {
             Answering::No => None,
         });
         let split = effect.reduce(|one, other| if one == Effect::Harmful { one } else { other })?;
-        Some((split, format!("beside the survivor: {answering:?}")))
+        let states = answering.iter().map(|(name, it)| format!("{name} {}", it.text()));
+        Some((split, format!("beside the survivor, {}", list(states))))
     }
 
     async fn write(&self, prepared: &Prepared) -> Result<bool, CallFailed> {

@@ -176,7 +176,7 @@ impl EtcdAdapter {
         deadline: Duration,
     ) -> Verdict {
         self.verify_until(prepared, deadline, |now| match now.at(peer_url) {
-            Some(member) if member.is_learner => Err(format!("{name} is a learner still")),
+            Some(member) if member.is_learner => Err(format!("{name} is still a learner")),
             Some(member) if member.name != name => {
                 Err(format!("the member at {peer_url} calls itself {:?}", member.name))
             }
@@ -227,7 +227,7 @@ impl EtcdAdapter {
         };
         let Some(id) = chosen(&now, &prepared.witness, name).map(|member| member.id) else {
             // `prepare` saw the member, so it was removed since.
-            return Execution::new(Answer::AlreadyApplied, format!("{name} is no member any more"));
+            return Execution::new(Answer::AlreadyApplied, format!("{name} is no longer a member"));
         };
         let conditions = vec![has_leader(&now), self.quorum_floor(&now, Some(id), ASK).await];
         if let Err(why) = Precondition::require(&conditions) {
@@ -248,8 +248,8 @@ impl EtcdAdapter {
         deadline: Duration,
     ) -> Verdict {
         self.verify_until(prepared, deadline, |now| match chosen(now, &prepared.witness, name) {
-            Some(member) => Err(format!("{name} is member {:x} still", member.id)),
-            None => Ok(format!("{name} is no member")),
+            Some(member) => Err(format!("{name} is still member {:x}", member.id)),
+            None => Ok(format!("{name} is not a member")),
         })
         .await
     }
@@ -260,11 +260,15 @@ impl EtcdAdapter {
         let is_other = voter.is_some_and(|voter| voter.id != measured.leader);
         let fact = voter.map_or("no voter".to_owned(), |voter| format!("{:x}", voter.id));
         let answering = self.answering([&name.to_owned()], each).await;
-        let lives = answering.get(name) == Some(&Answering::WithLeader);
+        let state = answering.get(name).copied().unwrap_or(Answering::Unknown);
         let conditions = vec![
             has_leader(&measured),
             Precondition::check("follows", is_other, fact),
-            Precondition::check("answers", lives, format!("{answering:?}")),
+            Precondition::check(
+                "answers",
+                state == Answering::WithLeader,
+                format!("{name} {}", state.text()),
+            ),
         ];
         Ok((measured.witness(), conditions))
     }
@@ -277,7 +281,7 @@ impl EtcdAdapter {
             Err(why) => return Execution::refused(why),
         };
         let Some(id) = now.named(name).map(|member| member.id) else {
-            return Execution::refused(format!("{name} is no member"));
+            return Execution::refused(format!("{name} is not a member"));
         };
         if now.leader == id {
             return Execution::new(Answer::AlreadyApplied, format!("{name} leads"));

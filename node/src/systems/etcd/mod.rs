@@ -237,6 +237,18 @@ enum Answering {
     Unknown,
 }
 
+impl Answering {
+    /// Returns a predicate for a message about the member.
+    const fn text(self) -> &'static str {
+        match self {
+            Self::WithLeader => "answers and knows a leader",
+            Self::Alone => "accepts connections",
+            Self::No => "does not answer",
+            Self::Unknown => "cannot be asked",
+        }
+    }
+}
+
 #[async_trait]
 impl Adapter for EtcdAdapter {
     fn describe(&self) -> Description {

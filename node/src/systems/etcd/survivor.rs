@@ -199,7 +199,7 @@ impl EtcdAdapter {
             }
             (None, true) => (true, format!("revision {have}")),
             (None, false) => {
-                let fact = "no `param height` says what the survivor holds".to_owned();
+                let fact = "the proposal has no `param height` for the survivor".to_owned();
                 return Precondition::new("longest", Held::Unknown, fact);
             }
         };

@@ -13,6 +13,7 @@ use quorate_proto::foreign::ledger::ClusterMemberRole;
 use super::Precondition;
 use super::client::Client;
 use crate::action::{Measure, Witness};
+use crate::toolkit::text::list;
 
 /// Which of the two APIs a node speaks.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -85,6 +86,11 @@ impl Says {
     /// Checks whether the node belongs to a cluster. One that waits to join lists no members.
     pub(super) fn is_member(&self) -> bool {
         self.members.contains_key(&self.id)
+    }
+
+    /// Lists each member's id and address, for a message.
+    pub(super) fn roster(&self) -> String {
+        list(self.addresses.iter().map(|(id, address)| format!("{id} at {address}")))
     }
 
     /// Finds the id of the member at `address`, preferring a voter.

@@ -45,6 +45,7 @@ use crate::action::{
     Precondition, Preflight, PrepareRefused, Prepared, RestartJudge, Verdict,
 };
 use crate::host::GateConfig;
+use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(200);
@@ -105,40 +106,39 @@ impl LedgerAdapter {
         let members = leader.map(|(_, says)| says.members.clone()).unwrap_or_default();
         let known = now.leader_known();
         let target = now.of(member(action));
+        let listed = format!("the leader lists the ids {}", list(members.keys()));
+        let identity = |id: &u64| match target {
+            Some((node, says)) => {
+                format!("{} has the id {}; the proposal names {id}", node.member, says.id)
+            }
+            None => format!("{} does not answer", member(action)),
+        };
         match wanted {
             Wanted::Remove { id, alive } => vec![
                 known,
-                Precondition::check(
-                    "is-member",
-                    members.contains_key(id),
-                    format!("members {members:?}"),
-                ),
+                Precondition::check("is-member", members.contains_key(id), listed),
                 floor(&members, Some(*id), now),
                 Precondition::check(
                     "target-silent",
                     target.is_none() || *alive,
-                    format!("answers: {}", target.is_some()),
+                    if target.is_some() { "the node answers" } else { "the node does not answer" },
                 ),
                 // The name and the number that were voted on must mean one node.
                 Precondition::check(
                     "target-is-id",
                     target.is_none_or(|(_, says)| says.id == *id),
-                    format!("{:?} is {id}", target.map(|(_, says)| says.id)),
+                    identity(id),
                 ),
                 stopped_first(&members, *id, now),
             ],
             Wanted::Add { id, .. } => vec![
                 known,
-                Precondition::check(
-                    "is-no-member",
-                    !members.contains_key(id),
-                    format!("members {members:?}"),
-                ),
+                Precondition::check("is-no-member", !members.contains_key(id), listed),
                 floor(&members, None, now),
                 Precondition::check(
                     "node-waits",
                     target.is_some_and(|(_, says)| says.id == *id),
-                    format!("{:?} answers as {id}", target.map(|(_, says)| says.id)),
+                    identity(id),
                 ),
             ],
             Wanted::Recover { vault } => {
@@ -152,13 +152,13 @@ impl LedgerAdapter {
                              the vault and try again"
                         .to_owned(),
                 };
+                let tip =
+                    list(own.map(|tip| format!("root {} at height {}", tip.root, tip.height)));
+                let report = if says_so { "reports a" } else { "reports no" };
+                let replica = format!("the replica has {tip}, and {report} divergence");
                 vec![
                     Precondition::check("majority-agrees", agreed.is_some(), majority),
-                    Precondition::check(
-                        "replica-differs",
-                        differs,
-                        format!("{own:?}, diverged: {says_so}"),
-                    ),
+                    Precondition::check("replica-differs", differs, replica),
                     Precondition::check(
                         "forensic-copy",
                         self.forensic.is_some(),
@@ -205,7 +205,7 @@ impl LedgerAdapter {
         }
         let now = self.ask(order.deadline).await;
         if prepared.unmet().is_none() && done(&wanted, &now) {
-            return Execution::new(Answer::AlreadyApplied, "every node that answers says so");
+            return Execution::new(Answer::AlreadyApplied, "every answering node shows the change");
         }
         let conditions = self.conditions(&prepared.action, &wanted, &now);
         if let Err(why) = Precondition::require(&conditions) {
@@ -245,9 +245,10 @@ impl LedgerAdapter {
             .filter(|member| Some(*member) != removed)
             .collect();
         if !done(wanted, now) {
+            let leader = list(now.leader().map(|(node, _)| &node.member));
             return (
                 Effect::Ineffective,
-                format!("not so on every node; leader {:?}", now.leader().map(|l| &l.0.member)),
+                format!("not every node shows the change (leader: {leader})"),
             );
         }
         if let Wanted::Add { .. } = wanted
@@ -256,7 +257,7 @@ impl LedgerAdapter {
             return (Effect::Ineffective, why);
         }
         if !silent.is_empty() {
-            return (Effect::Inconclusive, format!("{silent:?} answered before and do not now"));
+            return (Effect::Inconclusive, format!("{} stopped answering", list(silent)));
         }
         (Effect::Effective, "members, heights and data are as they should be on every node".into())
     }
@@ -266,7 +267,7 @@ impl LedgerAdapter {
 fn answer(said: Result<(bool, String), String>) -> Execution {
     match said {
         Ok((true, message)) => {
-            Execution::new(Answer::Applied, format!("it says success {message}"))
+            Execution::new(Answer::Applied, format!("the node reported success {message}"))
         }
         Ok((false, message)) => Execution::new(Answer::Failed, message),
         Err(why) => Execution::new(Answer::Unknown, why),

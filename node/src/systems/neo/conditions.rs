@@ -14,6 +14,7 @@ use super::{
 };
 use crate::action::Held;
 use crate::host::program::Output;
+use crate::toolkit::text::list;
 
 /// Three views of dBFT: block time × (2 + 4 + 8).
 const STALL_BLOCKS: u32 = 14;
@@ -31,7 +32,8 @@ fn alone(chain: &Chain<'_>, member: &str) -> Vec<Precondition> {
             "others-go-on",
             highest > Some(height),
             format!(
-                "its height {height}, highest {highest:?}; if no node's height grows it is a stall"
+                "its height is {height} and the highest {}; if none grows, it is a stall",
+                list(highest)
             ),
         ),
     ]
@@ -71,12 +73,13 @@ impl NeoAdapter {
         let configured = chain.validators();
         let stalled = chain.stalled(height, stall);
         let connected = chain.connected();
-        let restore = format!("{live} of {needed} live; restore validators {:?}", chain.silent());
+        let restore =
+            format!("{live} of {needed} live; restore validators: {}", list(chain.silent()));
         let roster = format!("{configured} configured, {on_chain} on the chain");
         let still = format!(
-            "{stalled} of {needed} at height {height} for {} ms; highest {:?}",
+            "{stalled} of {needed} at height {height} for {} ms; highest {}",
             stall.as_millis(),
-            chain.height()
+            list(chain.height())
         );
         let known = usize::try_from(on_chain).is_ok_and(|on_chain| on_chain == configured);
         let highest = chain.height() == Some(height);

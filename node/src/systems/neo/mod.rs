@@ -39,6 +39,7 @@ use crate::host::SupervisorError;
 use crate::host::program::Program;
 use crate::remediations::restart::process::ProcessAdapter;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 use crate::transport::HttpAddress;
 
@@ -113,7 +114,8 @@ pub(crate) fn build(
     let Some(process) = site.process else {
         let why =
             "this agent does not supervise the node's process: add the table [member_process]";
-        return Err(table.refuse("program", format!("{:?}", config.program), why));
+        let program = if config.program == Variant::NeoGo { "neo-go" } else { "neo-rs" };
+        return Err(table.refuse("program", program, why));
     };
     let node = |node: NodeConfig| {
         let rpc = HttpAddress::parse(&node.rpc, "http");
@@ -281,8 +283,11 @@ impl NeoAdapter {
             };
             return (effect, "this node's RPC does not answer".to_owned());
         };
-        let says =
-            format!("height {height} before, own {} and highest {highest:?} after", own.height);
+        let says = format!(
+            "the height was {height}; it is {} here, and {} at most",
+            own.height,
+            list(highest)
+        );
         let live = chain.live().count();
         if kind == Kind::ForceViewChange && live < chain.needed() {
             return (Effect::Inconclusive, format!("{live} validators answer; {says}"));

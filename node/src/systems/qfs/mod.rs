@@ -173,7 +173,10 @@ impl QfsAdapter {
         };
         match answered.map(|said| (said.answer.parse::<Answer>(), said)) {
             Ok((Ok(answer), said)) => Execution::new(answer, said.detail),
-            Ok((Err(_), said)) => Execution::new(Answer::Unknown, format!("{:?}", said.answer)),
+            Ok((Err(_), said)) => Execution::new(
+                Answer::Unknown,
+                format!("the answer {:?} is not valid", said.answer),
+            ),
             Err(why) => Execution::new(Answer::Unknown, why),
         }
     }
@@ -259,8 +262,8 @@ impl Adapter for QfsAdapter {
         match now.status(member(&prepared.action)) {
             Some(Status::Inactive) => self.act("rollback", prepared, order).await,
             Some(Status::Active) => Execution::new(Answer::AlreadyApplied, "it is active"),
-            status @ (Some(Status::Revoked) | None) => {
-                Execution::refused(format!("it is {status:?} now"))
+            Some(Status::Revoked) | None => {
+                Execution::refused(now.standing(member(&prepared.action)))
             }
         }
     }

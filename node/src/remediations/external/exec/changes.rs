@@ -44,15 +44,18 @@ pub(super) fn shown(
 ) -> (Effect, String) {
     let names = names(prepared);
     if names.is_empty() {
-        return (Effect::Inconclusive, "it named nothing that must change".into());
+        return (Effect::Inconclusive, "the program named no signal to change".into());
     }
     for name in &names {
         let (before, after) = (prepared.witness.get(name), after.get(name));
         if *before == Measure::Unreachable || *after == Measure::Unreachable {
-            return (Effect::Inconclusive, format!("it says effective; {name} is not measured"));
+            return (
+                Effect::Inconclusive,
+                format!("reported as effective, but {name} is not measured"),
+            );
         }
         if (before != after) == (measured == Measured::WayBack) {
-            let why = format!("it says effective; {name} was {before} and is {after}");
+            let why = format!("reported as effective, but {name} was {before} and is {after}");
             return (Effect::Ineffective, why);
         }
     }

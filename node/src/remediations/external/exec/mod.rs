@@ -226,7 +226,10 @@ impl ExecAdapter {
         if after.is_ok_and(|after| changes::none_of_them(prepared, &after)) {
             return refused;
         }
-        let why = format!("it says {}, and may have acted: {}", refused.answer, refused.detail);
+        let why = format!(
+            "the program answered {}, but may have acted: {}",
+            refused.answer, refused.detail
+        );
         Execution::new(Answer::Failed, why)
     }
 
@@ -250,7 +253,7 @@ impl ExecAdapter {
             }
             Ok(effect) => (effect, answered.difference),
             Err(_) => {
-                (Effect::Inconclusive, format!("effect {:?} is none we know", answered.effect))
+                (Effect::Inconclusive, format!("the effect {:?} is not valid", answered.effect))
             }
         };
         Verdict { effect, after, difference }
@@ -268,7 +271,10 @@ impl ExecAdapter {
         match self.call::<ExecuteJson>(&request, proposal, order.deadline, &order.stop).await {
             Ok(answered) => match answered.answer.parse::<Answer>() {
                 Ok(answer) => Execution::new(answer, answered.detail),
-                Err(_) => Execution::new(Answer::Unknown, format!("answer {:?}", answered.answer)),
+                Err(_) => Execution::new(
+                    Answer::Unknown,
+                    format!("the answer {:?} is not valid", answered.answer),
+                ),
             },
             Err(failure) if failure.nothing_ran() => {
                 Execution::new(Answer::Failed, failure.to_string())

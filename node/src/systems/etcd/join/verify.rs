@@ -85,8 +85,10 @@ impl Joiner {
         let (here, there) = (here.map_err(failed)?, there.map_err(theirs)?);
         if here != there {
             return Err(format!(
-                "at revision {revision}, {member} has {here:?} and {name} {there:?}; {DIVERGED} \
-                 {SEND_SNAPSHOTS}"
+                "at revision {revision}, {member} has {} and {name} has {}; {DIVERGED} \
+                 {SEND_SNAPSHOTS}",
+                here.text(),
+                there.text()
             ));
         }
         Ok(format!(
@@ -104,6 +106,12 @@ struct Data {
     keys: i64,
     hash: u32,
     compacted: i64,
+}
+
+impl Data {
+    fn text(&self) -> String {
+        format!("{} keys (hash {}, compacted at {})", self.keys, self.hash, self.compacted)
+    }
 }
 
 async fn held(client: &Client, revision: i64, scan: Duration) -> Result<Data, CallFailed> {

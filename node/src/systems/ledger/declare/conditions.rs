@@ -12,6 +12,7 @@ use super::act::{Declared, Method};
 use super::measure::Measured;
 use crate::action::{Action, Held, Precondition};
 use crate::remediations::declare::readmit::place_conditions;
+use crate::toolkit::text::list;
 
 impl LedgerAdapter {
     /// Everything that can be seen from here. `silent` are those who must not answer now: at first
@@ -150,9 +151,13 @@ fn ids(declared: &Declared, own: &Says) -> Option<Precondition> {
     let members: BTreeSet<u64> =
         own.members.keys().copied().filter(|member| *member != own.id).collect();
     let complete = declared.ended().all(|member| declared.ids.contains_key(member));
-    let mut fact = format!("its fellow members are {members:?}, the dead and fenced are {named:?}");
+    let mut fact = format!(
+        "the survivor lists the ids {}; the dead and fenced are {}",
+        list(&members),
+        list(&named)
+    );
     if !complete {
-        fact += &format!("; add --param 'node-id=MEMBER ID' for each, from {:?}", own.addresses);
+        fact += &format!("; add --param 'node-id=MEMBER ID' for each, from {}", own.roster());
     }
     match &declared.method {
         Method::Reseat(_) => {

@@ -60,9 +60,9 @@ impl LedgerAdapter {
             (true, Some(id)) => format!("{id} leaves first"),
             (true, None) => "it is not listed".to_owned(),
             (false, _) => format!(
-                "no silent member of {:?} has this node's address; propose `remove-member` for its id first, or set \
-                 `address` in its entry of `nodes`",
-                says.addresses
+                "no silent member ({}) has this node's address; propose `remove-member` for its id \
+                 first, or set `address` in its entry of `nodes`",
+                says.roster()
             ),
         };
         conditions.push(Precondition::check("old-id-known", known, fact));

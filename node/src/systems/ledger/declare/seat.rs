@@ -80,7 +80,7 @@ impl LedgerAdapter {
     /// Calls `LeaveCluster` at the leader until no responding node lists the id. The call also reports success for
     /// unknown ids, and for removals without effect.
     pub(super) async fn take_out(&self, id: u64, end: Instant) -> Result<(), Execution> {
-        let (mut is_asked, mut why) = (false, format!("{id} is a member still"));
+        let (mut is_asked, mut why) = (false, format!("{id} is still a member"));
         loop {
             let now = ask(&self.nodes, self.caller, left(end)).await;
             if let Some((leader, says)) = now.leader() {

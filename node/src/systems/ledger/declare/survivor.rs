@@ -82,7 +82,7 @@ impl LedgerAdapter {
         loop {
             let now = self.measured(declare, declared, ASK).await;
             if now.survivor().is_some() {
-                return Execution::new(Answer::Applied, "started as ever");
+                return Execution::new(Answer::Applied, "restarted with its normal command");
             }
             if !declare.still(running) {
                 return Execution::new(Answer::Failed, "the process ended during its start");

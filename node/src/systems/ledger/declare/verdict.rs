@@ -12,6 +12,7 @@ use super::act::{Declared, Method, Seat};
 use super::measure::{Measured, PROCESS, sample_name};
 use super::{ASK, Declare, POLL, Part};
 use crate::action::{Measure, Prepared, Verdict, Witness};
+use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
@@ -62,9 +63,9 @@ impl LedgerAdapter {
         let before = &prepared.witness;
         if now.survivor().is_none() {
             return if declare.runs() {
-                (Effect::Inconclusive, "it runs and does not answer".to_owned())
+                (Effect::Inconclusive, "the survivor runs but does not answer".to_owned())
             } else {
-                (Effect::Ineffective, "it does not run".to_owned())
+                (Effect::Ineffective, "the survivor does not run".to_owned())
             };
         }
         let survivor = &declared.survivor;
@@ -79,7 +80,7 @@ impl LedgerAdapter {
                 (Effect::Ineffective, "the process from before was not stopped".to_owned())
             }
             Method::Exec if still_members(declared, &now.cluster) => {
-                (Effect::Ineffective, "dead ids are members still".to_owned())
+                (Effect::Ineffective, "dead ids are still members".to_owned())
             }
             Method::Exec => self.takes_a_write(declare, prepared, &now.cluster, &[survivor]).await,
         }
@@ -115,10 +116,13 @@ impl LedgerAdapter {
             };
         };
         if Some(&says.id) != id {
-            return ineffective(format!("the seat answers as {}, not as {id:?}", says.id));
+            return ineffective(format!("the seat answers as {}, not as {}", says.id, list(id)));
         }
         if cluster.leader().is_none() || own.members.get(&says.id) != Some(&true) {
-            return ineffective(format!("no leader that both name; members {:?}", own.members));
+            return ineffective(format!(
+                "the seat is not a voter under a common leader; the members are {}",
+                own.roster()
+            ));
         }
         if let Err(mismatch) = comparison.all((source, own), (node, says)).await {
             let why = mismatch.into_text();
@@ -127,7 +131,7 @@ impl LedgerAdapter {
             ));
         }
         if still_members(declared, cluster) {
-            return ineffective(format!("dead ids are members still: {:?}", own.members));
+            return ineffective(format!("dead ids are still among the members: {}", own.roster()));
         }
         if let Some(behind) = lost(declare, before, survivor, after, &seat.member) {
             return ineffective(format!("the seat is behind: {behind}"));
@@ -205,7 +209,7 @@ fn lost(
         let overwritten =
             *now != Measure::Absent && height(after, member) > height(before, survivor);
         (!unknown && !overwritten && was != now)
-            .then(|| format!("{}/{} reads otherwise", sample.vault, sample.key))
+            .then(|| format!("{}/{} has another value", sample.vault, sample.key))
     })
 }
 
