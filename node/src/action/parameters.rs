@@ -174,7 +174,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_time_to_live_is_known_for_exactly_what_may_end_by_itself() {
+    fn only_kinds_that_may_expire_have_a_ttl_parameter() {
         for kind in Kind::ALL {
             let ttl = Parameters::common(*kind, &[]).find(|one| one.name == TTL_PARAM);
             assert_eq!(ttl.is_some(), kind.may_end_by_itself(), "{kind}");

@@ -119,7 +119,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_never_measured_is_unreachable() {
+    fn a_missing_measurement_reads_as_unreachable() {
         assert_eq!(Witness::default().get("height"), &Measure::Unreachable);
     }
 }

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn what_nobody_waits_for_any_more_takes_no_further_step() {
+    fn a_copy_stops_when_its_caller_stops_waiting() {
         let awaited = Awaited::default();
         let waiting = Waiting(awaited.clone());
         awaited.step(|| Ok(())).unwrap();

@@ -451,7 +451,7 @@ mod tests {
     }
 
     #[test]
-    fn a_copy_goes_back_whole_and_what_was_there_is_moved_aside() {
+    fn restoring_a_copy_moves_the_current_data_aside() {
         let root = tree();
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
         let before = tree_digest(&data).unwrap();
@@ -469,7 +469,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_left_between_the_renames_is_not_back_and_the_next_try_puts_it_back() {
+    fn a_restore_interrupted_between_renames_completes_on_the_next_try() {
         let root = tree();
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
         let before = keep(&data, &into, "p1", &Awaited::default()).unwrap();
@@ -499,7 +499,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_crash_left_half_made_is_no_copy_and_a_link_is_refused() {
+    fn a_partial_copy_does_not_count_and_a_link_is_refused() {
         let root = tree();
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
         fs::create_dir_all(into.join("p1.partial/data")).unwrap();

@@ -35,7 +35,7 @@ impl State {
         let path: OwnedObjectPath = call(&bus, "LoadUnit", &unit).await?;
         let loaded: String = property(&bus, &path, UNIT, "LoadState").await?;
         if loaded != "loaded" {
-            return Err(BusFailed::Said(format!("{unit} is {loaded}")));
+            return Err(BusFailed::Refused(format!("{unit} is {loaded}")));
         }
         // First the job: one that ends between the two has left its state behind.
         let (job, _): (u32, OwnedObjectPath) = property(&bus, &path, UNIT, "Job").await?;
@@ -105,7 +105,7 @@ impl fmt::Display for State {
 #[derive(Debug)]
 pub(crate) enum BusFailed {
     /// It answered with an error.
-    Said(String),
+    Refused(String),
     /// There was no response.
     Silent(String),
 }
@@ -113,14 +113,14 @@ pub(crate) enum BusFailed {
 impl From<zbus::Error> for BusFailed {
     fn from(error: zbus::Error) -> Self {
         let said = matches!(error, zbus::Error::MethodError(..) | zbus::Error::FDO(_));
-        if said { Self::Said(error.to_string()) } else { Self::Silent(error.to_string()) }
+        if said { Self::Refused(error.to_string()) } else { Self::Silent(error.to_string()) }
     }
 }
 
 impl BusFailed {
     pub(crate) fn text(self) -> String {
         match self {
-            Self::Said(why) | Self::Silent(why) => why,
+            Self::Refused(why) | Self::Silent(why) => why,
         }
     }
 }

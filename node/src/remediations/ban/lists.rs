@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::Wanted;
+use super::EntryState;
 use crate::action::{Measure, Witness};
 
 /// The measurement of who is banned.
@@ -19,11 +19,11 @@ pub(crate) struct Lists {
 }
 
 impl Lists {
-    pub(super) fn holds(&self, entry: &str, wanted: Wanted, before: &Self) -> bool {
+    pub(super) fn holds(&self, entry: &str, wanted: EntryState, before: &Self) -> bool {
         let had = |lists: &Self| lists.allowed.as_ref().is_some_and(|list| list.contains(entry));
         match wanted {
-            Wanted::Banned => self.banned.contains(entry),
-            Wanted::Free => !self.banned.contains(entry) && (!had(before) || had(self)),
+            EntryState::Banned => self.banned.contains(entry),
+            EntryState::Free => !self.banned.contains(entry) && (!had(before) || had(self)),
         }
     }
 

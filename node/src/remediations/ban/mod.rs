@@ -25,7 +25,7 @@ use quorate_attest::remediation::Kind;
 
 use self::lists::BANNED;
 pub(crate) use self::lists::Lists;
-pub(crate) use self::shown::Shown;
+pub(crate) use self::shown::Publication;
 use self::shown::by_publication;
 use crate::action::role::{Bans, Detector, Roles};
 use crate::action::{
@@ -46,7 +46,7 @@ const BASELINE: Duration = Duration::from_secs(1);
 
 /// The wanted state of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum EntryState {
     /// On the list.
     Banned,
     /// Not on it.
@@ -90,7 +90,7 @@ pub(crate) trait BanList: Send + Sync + fmt::Debug {
     async fn write(
         &self,
         entry: &str,
-        wanted: Wanted,
+        wanted: EntryState,
         now: &Lists,
         before: &Lists,
     ) -> Result<(), WriteFailed>;
@@ -129,8 +129,8 @@ pub(crate) trait BanList: Send + Sync + fmt::Debug {
     async fn take_baseline(&self) {}
 
     /// Whether it works, by a publication.
-    async fn show(&self, _entry: &str, _wanted: Wanted) -> Shown {
-        Shown::NotAsked
+    async fn show(&self, _entry: &str, _wanted: EntryState) -> Publication {
+        Publication::NotAsked
     }
 }
 
@@ -140,8 +140,8 @@ pub(crate) struct BanAdapter<L> {
     list: L,
 }
 
-fn wanted(kind: Kind) -> Wanted {
-    if kind == Kind::BanPeer { Wanted::Banned } else { Wanted::Free }
+fn wanted(kind: Kind) -> EntryState {
+    if kind == Kind::BanPeer { EntryState::Banned } else { EntryState::Free }
 }
 
 impl<L: BanList> BanAdapter<L> {
@@ -159,7 +159,7 @@ impl<L: BanList> BanAdapter<L> {
     async fn run(
         &self,
         entry: &str,
-        wanted: Wanted,
+        wanted: EntryState,
         before: Option<&Lists>,
         order: &Order,
     ) -> Execution {
@@ -176,7 +176,7 @@ impl<L: BanList> BanAdapter<L> {
     async fn change(
         &self,
         entry: &str,
-        wanted: Wanted,
+        wanted: EntryState,
         before: Option<&Lists>,
         begun: &mut bool,
     ) -> Execution {
@@ -216,7 +216,7 @@ impl<L: BanList> BanAdapter<L> {
     async fn shows(
         &self,
         entry: &str,
-        wanted: Wanted,
+        wanted: EntryState,
         old: &Lists,
         before: &Lists,
     ) -> Result<Lists, String> {
@@ -254,7 +254,7 @@ impl<L: BanList> BanAdapter<L> {
         let lost: Vec<_> = lost.into_iter().filter(|lost| *lost != entry).collect();
         let witness = after.witness();
         if !after.holds(entry, wanted, &before) {
-            let state = if wanted == Wanted::Banned { "not on" } else { "not removed from" };
+            let state = if wanted == EntryState::Banned { "not on" } else { "not removed from" };
             let difference = format!("{entry} is {state} the ban list after the write");
             return Verdict { effect: Effect::Ineffective, after: witness, difference };
         }
@@ -264,7 +264,8 @@ impl<L: BanList> BanAdapter<L> {
         }
         let listed = format!("{} listed before, {} after", before.banned.len(), after.banned.len());
         let shown = quorate_proto::resolve::timeout(deadline, self.list.show(entry, wanted)).await;
-        let shown = shown.unwrap_or_else(|_| Shown::Unseen("no answer within the deadline".into()));
+        let shown =
+            shown.unwrap_or_else(|_| Publication::Unseen("no answer within the deadline".into()));
         by_publication(shown, witness, listed)
     }
 }
@@ -371,7 +372,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
             let why = "it was listed before this ban, which put nothing on the list";
             return Execution::new(Answer::AlreadyApplied, why);
         }
-        self.run(&entry, Wanted::Free, Some(&before), order).await
+        self.run(&entry, EntryState::Free, Some(&before), order).await
     }
 }
 

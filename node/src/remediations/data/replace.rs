@@ -30,14 +30,14 @@ const TOO_SLOW: &str = "the new data was not ready within the decision's window;
                         with --param work-ms=MILLISECONDS";
 
 /// A member that does not serve its new data.
-enum Unwell {
+enum ServeError {
     Stopped,
     Silent,
     /// It serves a position below the expected one, or an unknown one.
     Behind(String),
 }
 
-impl Unwell {
+impl ServeError {
     fn into_text(self) -> String {
         match self {
             Self::Stopped => "the member does not run; see its log".to_owned(),
@@ -150,7 +150,7 @@ impl Data {
         match served {
             Ok(fact) => Ok(format!("{fact}; {kept}")),
             // It may take longer to catch up; the verification waits for that.
-            Err(Unwell::Behind(fact)) if matches!(job.request, Request::Resync { .. }) => {
+            Err(ServeError::Behind(fact)) if matches!(job.request, Request::Resync { .. }) => {
                 Ok(format!("{fact}; {kept}"))
             }
             Err(unwell) => Err(format!("on the new data, {}", unwell.into_text())),
@@ -222,14 +222,14 @@ impl Data {
     }
 
     /// Measures once whether the member serves at least the position that `witness` expects.
-    async fn serving(&self, service: &Service, witness: &Witness) -> Result<String, Unwell> {
+    async fn serving(&self, service: &Service, witness: &Witness) -> Result<String, ServeError> {
         if !service.is_starting_or_running().await {
-            return Err(Unwell::Stopped);
+            return Err(ServeError::Stopped);
         }
         if let Some(probe) = &self.probe.own
             && probe.read(ASK).await != Reading::Up
         {
-            return Err(Unwell::Silent);
+            return Err(ServeError::Silent);
         }
         let expected = witness.get(EXPECTED).value().and_then(|text| text.parse::<u64>().ok());
         match (self.system.position(ASK).await, expected) {
@@ -237,11 +237,13 @@ impl Data {
                 Ok(format!("the member serves position {now}, expected {least}"))
             }
             (Some(now), Some(least)) => {
-                Err(Unwell::Behind(format!("the member serves position {now}, below {least}")))
+                Err(ServeError::Behind(format!("the member serves position {now}, below {least}")))
             }
-            (None, Some(_)) => Err(Unwell::Behind("the member's position is unknown".to_owned())),
+            (None, Some(_)) => {
+                Err(ServeError::Behind("the member's position is unknown".to_owned()))
+            }
             (Some(now), None) => Ok(format!("the member serves position {now}")),
-            (None, None) if self.system.has("position") => Err(Unwell::Silent),
+            (None, None) if self.system.has("position") => Err(ServeError::Silent),
             (None, None) => Ok("the member serves; it has no position to compare".to_owned()),
         }
     }
@@ -252,7 +254,7 @@ impl Data {
         service: &Service,
         witness: &Witness,
         end: Instant,
-    ) -> Result<String, Unwell> {
+    ) -> Result<String, ServeError> {
         let mut since = None;
         loop {
             match self.serving(service, witness).await {
@@ -260,7 +262,7 @@ impl Data {
                     return Ok(fact);
                 }
                 Ok(_) => {}
-                Err(Unwell::Stopped) => return Err(Unwell::Stopped),
+                Err(ServeError::Stopped) => return Err(ServeError::Stopped),
                 Err(unwell) if Instant::now() >= end => return Err(unwell),
                 Err(_) => since = None,
             }
@@ -301,7 +303,7 @@ impl Data {
         }
         match self.await_serving(service, &prepared.witness, end).await {
             Ok(fact) => (Effect::Effective, format!("{fact}; {kept}")),
-            Err(Unwell::Behind(fact)) if matches!(request, Some(Request::Resync { .. })) => {
+            Err(ServeError::Behind(fact)) if matches!(request, Some(Request::Resync { .. })) => {
                 (Effect::Inconclusive, format!("it is catching up: {fact}"))
             }
             Err(unwell) => ineffective(&format!("{}; {kept}", unwell.into_text())),

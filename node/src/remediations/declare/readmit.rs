@@ -304,7 +304,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_the_named_host_and_the_named_empty_directory_hold() {
+    async fn a_readmission_needs_the_named_host_and_empty_directory() {
         let base = tempfile::tempdir().unwrap();
         let directory = base.path().join("n2");
         let adapter = |host: &str| {

@@ -11,7 +11,7 @@ use quorate_attest::id::Digest;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use super::sweep::{Found, Protected, Rule};
+use super::sweep::{Protected, Rule, Selection};
 use super::{Change, Remedy};
 use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
 use crate::host::program::Program;
@@ -111,9 +111,9 @@ impl Cleaning {
     }
 
     /// Lists the files to delete: none if the volume has enough space.
-    async fn find(&self, deadline: Duration) -> Result<Found, String> {
+    async fn find(&self, deadline: Duration) -> Result<Selection, String> {
         if !self.is_short()?.0 {
-            return Ok(Found::default());
+            return Ok(Selection::default());
         }
         let (rule, end) = (self.rule.clone(), (Instant::now() + deadline).into_std());
         let found = quorate_proto::blocking::run(move || rule.find(end)).await;
@@ -122,7 +122,7 @@ impl Cleaning {
 }
 
 /// Describes the files that would be deleted, in bounded size.
-fn describe(mut witness: Witness, name: &str, found: &Found) -> Witness {
+fn describe(mut witness: Witness, name: &str, found: &Selection) -> Witness {
     let mut list = Vec::new();
     for (at, file) in found.files.iter().enumerate() {
         list.extend_from_slice(file.path.as_os_str().as_bytes());

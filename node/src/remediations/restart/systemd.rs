@@ -245,7 +245,7 @@ impl SystemdAdapter {
             Ok(Ok(job)) => {
                 Execution::new(Answer::Applied, format!("systemd queued the job {}", job.as_str()))
             }
-            Ok(Err(BusFailed::Said(why))) => Execution::new(Answer::Failed, why),
+            Ok(Err(BusFailed::Refused(why))) => Execution::new(Answer::Failed, why),
             Ok(Err(BusFailed::Silent(why))) => Execution::new(Answer::Unknown, why),
             Err(why) => why.unknown(),
         }

@@ -18,7 +18,7 @@ pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Act {
     /// `declare-dead`.
-    Declare(Declared),
+    Declare(Declaration),
     /// `add-member`: its name, and `param peer-url`.
     Add { name: String, peer_url: String },
     /// `remove-member`: its name, and `param peer-url` for a member that never started.
@@ -29,7 +29,7 @@ pub(super) enum Act {
 
 /// A declaration, as far as etcd is concerned.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Declared {
+pub(super) struct Declaration {
     pub(super) survivor: String,
     pub(super) dead: BTreeSet<String>,
     pub(super) fenced: BTreeSet<String>,
@@ -41,7 +41,7 @@ pub(super) struct Declared {
     pub(super) restores: bool,
 }
 
-impl Declared {
+impl Declaration {
     /// Returns the members that must be silent when the survivor starts as a single node.
     pub(super) fn ended(&self) -> impl Iterator<Item = &String> {
         self.dead.iter().chain(&self.fenced)
@@ -78,7 +78,7 @@ impl Act {
     }
 }
 
-fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
+fn declared(action: &Action) -> Result<Declaration, PrepareRefused> {
     let method = action.required("method")?;
     let restores = method == RESTORE;
     if restores {
@@ -98,7 +98,7 @@ fn declared(action: &Action) -> Result<Declared, PrepareRefused> {
     }
     let advice = format!("give a number from 1 to {BUMP_MAX}");
     let bump = action.param(BUMP).map(|_| action.number(BUMP, 1..=BUMP_MAX, &advice));
-    Ok(Declared {
+    Ok(Declaration {
         survivor: action.required("survivor")?.to_owned(),
         dead: named("dead"),
         fenced: named("fenced"),

@@ -17,11 +17,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use tokio::time::Instant;
 use tonic::Code;
 
-use super::act::Declared;
+use super::act::Declaration;
 use super::client::CallFailed;
-use super::measure::{self, Measured};
+use super::measure::{KeyspaceSummary, MemberState};
 use super::survivor::copy_time;
-use super::{Answering, EtcdAdapter};
+use super::{EtcdAdapter, Liveness};
 use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
 use crate::remediations::declare::survivor::Survivor;
 use crate::toolkit::service::Service;
@@ -41,7 +41,7 @@ impl EtcdAdapter {
     /// Executes the declaration.
     pub(super) async fn declare(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
@@ -83,7 +83,7 @@ impl EtcdAdapter {
     /// declaration's permission.
     async fn may_stop(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         order: &Order,
     ) -> Result<&Service, String> {
@@ -94,7 +94,7 @@ impl EtcdAdapter {
         let examined = Box::pin(self.examine(declared, declared.ended().collect(), ASK)).await;
         let preflight = examined.map_err(|refused| refused.to_string())?.preflight;
         Precondition::require(&preflight.preconditions)?;
-        if measure::Held::of_witness(&prepared.witness).is_none() {
+        if KeyspaceSummary::of_witness(&prepared.witness).is_none() {
             return Err("the witness has no key count; propose the declaration again".to_owned());
         }
         let needed = copy_time(preflight.needed_bytes.unwrap_or(0));
@@ -114,7 +114,7 @@ impl EtcdAdapter {
         &self,
         service: &Service,
         end: Instant,
-    ) -> Result<Measured, String> {
+    ) -> Result<MemberState, String> {
         service.start().await?;
         loop {
             let seen = match self.membership(WRITE).await {
@@ -135,14 +135,14 @@ impl EtcdAdapter {
     async fn repair(
         &self,
         service: &Service,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
-        alone: &Measured,
+        alone: &MemberState,
         end: Instant,
     ) -> Result<String, String> {
         let written = self.write(prepared).await;
         let is_full = written.is_err_and(|failed| failed.has(Code::ResourceExhausted));
-        let was = measure::Held::of_witness(&prepared.witness);
+        let was = KeyspaceSummary::of_witness(&prepared.witness);
         let Some(was) = was.filter(|_| is_full || declared.bump.is_some()) else {
             return Ok(String::new());
         };
@@ -168,12 +168,12 @@ impl EtcdAdapter {
     /// Verifies that the survivor is the only voter, holds the witness's keys and takes a write.
     pub(super) async fn verify_declaration(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         deadline: Duration,
     ) -> Verdict {
         let end = Instant::now() + deadline;
-        let Some(was) = measure::Held::of_witness(&prepared.witness) else {
+        let Some(was) = KeyspaceSummary::of_witness(&prepared.witness) else {
             return Verdict::unmeasured("the witness cannot be read");
         };
         if declared.restores && !self.is_restored(prepared) {
@@ -217,9 +217,9 @@ impl EtcdAdapter {
 
     async fn judge(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
-        (was, now): (measure::Held, &Measured),
+        (was, now): (KeyspaceSummary, &MemberState),
         held: &mut Option<String>,
         end: Instant,
     ) -> (Effect, String) {
@@ -260,12 +260,12 @@ impl EtcdAdapter {
     }
 
     /// Looks for signs of life from the dead and the fenced. One with a leader is a second cluster.
-    async fn beside(&self, declared: &Declared) -> Option<(Effect, String)> {
+    async fn beside(&self, declared: &Declaration) -> Option<(Effect, String)> {
         let answering = self.answering(declared.ended(), ASK).await;
         let effect = answering.values().filter_map(|one| match one {
-            Answering::WithLeader => Some(Effect::Harmful),
-            Answering::Alone | Answering::Unknown => Some(Effect::Inconclusive),
-            Answering::No => None,
+            Liveness::WithLeader => Some(Effect::Harmful),
+            Liveness::Alone | Liveness::Unknown => Some(Effect::Inconclusive),
+            Liveness::No => None,
         });
         let split = effect.reduce(|one, other| if one == Effect::Harmful { one } else { other })?;
         let states = answering.iter().map(|(name, it)| format!("{name} {}", it.text()));

@@ -23,7 +23,7 @@ const TERM: &str = "term";
 
 /// One member's data, and its view of the cluster.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Measured {
+pub(super) struct MemberState {
     /// Its id.
     pub(super) id: u64,
     /// The leader it knows of; 0 if it knows of none.
@@ -34,19 +34,19 @@ pub(super) struct Measured {
     /// The members it knows of.
     pub(super) members: Vec<Member>,
     /// Its keys at one revision, if they were measured.
-    pub(super) held: Option<Held>,
+    pub(super) held: Option<KeyspaceSummary>,
 }
 
 /// All keys at one revision.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Held {
+pub(super) struct KeyspaceSummary {
     pub(super) revision: i64,
     pub(super) keys: i64,
     /// Their hash and the compacted revision, if etcd gave them: a learner does not.
     pub(super) hash: Option<(u32, i64)>,
 }
 
-impl Measured {
+impl MemberState {
     /// Describes the member `name`, which serves no clients, from its store.
     pub(super) fn stored(name: &str, store: &Summary) -> Self {
         let own = store.members.iter().find(|member| member.name == name);
@@ -113,7 +113,7 @@ fn line(member: &Member) -> String {
     format!("{:x}:{name}:{role}:{}", member.id, member.peer_urls.join(","))
 }
 
-impl Held {
+impl KeyspaceSummary {
     /// Counts and hashes the keys through etcd's API. Both calls scan them all.
     pub(super) async fn at(client: &Client, revision: i64, deadline: Duration) -> Option<Self> {
         let keys = client.keys(revision, deadline).await.ok()?;
@@ -150,9 +150,9 @@ pub(super) fn term_of(witness: &Witness) -> Option<u64> {
 ///
 /// # Errors
 /// The effect that a loss, or a doubt, amounts to, and what it is.
-pub(super) fn nothing_is_lost(before: &Witness, now: &Measured) -> Result<(), (Effect, String)> {
+pub(super) fn nothing_is_lost(before: &Witness, now: &MemberState) -> Result<(), (Effect, String)> {
     let doubt = |why: String| Err((Effect::Inconclusive, why));
-    let Some(was) = Held::of_witness(before) else {
+    let Some(was) = KeyspaceSummary::of_witness(before) else {
         return doubt("the witness cannot be read".to_owned());
     };
     if now.revision < was.revision {

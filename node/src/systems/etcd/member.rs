@@ -12,9 +12,9 @@ use quorate_proto::foreign::etcd::Member;
 use tokio::time::Instant;
 
 use super::client::CallFailed;
-use super::measure::{Measured, nothing_is_lost, revision_of, term_of};
+use super::measure::{MemberState, nothing_is_lost, revision_of, term_of};
 use super::roster::{ASK, POLL, Roster};
-use super::{Answering, EtcdAdapter};
+use super::{EtcdAdapter, Liveness};
 use crate::action::{
     Execution, Interrupted, Measure, Order, Precondition, PrepareRefused, Prepared, Verdict,
     Witness,
@@ -24,9 +24,9 @@ use crate::toolkit::wait::Wait;
 /// The witness's name for the id of the member that is to be removed.
 const REMOVES: &str = "removes";
 
-type Ready = Result<(Witness, Vec<Precondition>), PrepareRefused>;
+type Preparation = Result<(Witness, Vec<Precondition>), PrepareRefused>;
 
-fn has_leader(measured: &Measured) -> Precondition {
+fn has_leader(measured: &MemberState) -> Precondition {
     Precondition::check("has-leader", measured.leader != 0, format!("leader {:x}", measured.leader))
 }
 
@@ -40,14 +40,14 @@ fn failed(failed: &CallFailed) -> Execution {
 }
 
 /// Returns a refusal for the first precondition that no longer holds.
-fn unmet(ready: Ready) -> Option<Execution> {
+fn unmet(ready: Preparation) -> Option<Execution> {
     let conditions = ready.map(|(_, conditions)| conditions).map_err(|why| why.to_string());
     conditions.and_then(|all| Precondition::require(&all)).err().map(Execution::refused)
 }
 
 /// Finds the member to remove: the one at `peer_url` or of that name, or else a learner that never
 /// started and so has no name.
-fn to_remove<'a>(now: &'a Measured, name: &str, peer_url: Option<&str>) -> Option<&'a Member> {
+fn to_remove<'a>(now: &'a MemberState, name: &str, peer_url: Option<&str>) -> Option<&'a Member> {
     match peer_url {
         Some(url) => now.at(url).filter(|member| member.name.is_empty() || member.name == name),
         None => now.named(name).or_else(|| now.named("").filter(|member| member.is_learner)),
@@ -55,7 +55,7 @@ fn to_remove<'a>(now: &'a Measured, name: &str, peer_url: Option<&str>) -> Optio
 }
 
 /// Finds the member that `witness` chose for removal. An older witness chose it by its name alone.
-fn chosen<'a>(now: &'a Measured, witness: &Witness, name: &str) -> Option<&'a Member> {
+fn chosen<'a>(now: &'a MemberState, witness: &Witness, name: &str) -> Option<&'a Member> {
     match witness.get(REMOVES).value() {
         Some(id) => now.members.iter().find(|member| format!("{:x}", member.id) == id),
         None => now.named(name),
@@ -67,7 +67,7 @@ impl EtcdAdapter {
         Roster { etcd: self, contacts: vec![self.own.clone()] }
     }
 
-    async fn witnessed(&self, each: Duration) -> Result<Measured, PrepareRefused> {
+    async fn witnessed(&self, each: Duration) -> Result<MemberState, PrepareRefused> {
         let measured = self.measured(None, each).await;
         measured.map_err(|why| PrepareRefused::NoWitness { why })
     }
@@ -75,7 +75,7 @@ impl EtcdAdapter {
     /// How many voters know a leader, without `gone`.
     async fn live_voters(
         &self,
-        measured: &Measured,
+        measured: &MemberState,
         gone: Option<u64>,
         each: Duration,
     ) -> (usize, usize) {
@@ -85,13 +85,13 @@ impl EtcdAdapter {
             .map(|member| member.name.clone())
             .collect();
         let answering = self.answering(&voters, each).await;
-        let live = answering.values().filter(|one| **one == Answering::WithLeader).count();
+        let live = answering.values().filter(|one| **one == Liveness::WithLeader).count();
         (live, voters.len())
     }
 
     async fn quorum_floor(
         &self,
-        measured: &Measured,
+        measured: &MemberState,
         gone: Option<u64>,
         each: Duration,
     ) -> Precondition {
@@ -101,7 +101,12 @@ impl EtcdAdapter {
         Precondition::check("quorum-floor", voters > 0 && live >= majority, fact)
     }
 
-    pub(super) async fn before_adding(&self, name: &str, peer_url: &str, each: Duration) -> Ready {
+    pub(super) async fn before_adding(
+        &self,
+        name: &str,
+        peer_url: &str,
+        each: Duration,
+    ) -> Preparation {
         let measured = self.witnessed(each).await?;
         let known = measured.at(peer_url).or_else(|| measured.named(name));
         let is_fresh = known.is_none_or(|member| member.is_learner);
@@ -191,7 +196,7 @@ impl EtcdAdapter {
         name: &str,
         peer_url: Option<&str>,
         each: Duration,
-    ) -> Ready {
+    ) -> Preparation {
         if name == self.member {
             let target = format!("member:{name}");
             let why = "its own agent cannot verify its removal; name another --executor".to_owned();
@@ -254,19 +259,19 @@ impl EtcdAdapter {
         .await
     }
 
-    pub(super) async fn before_leading(&self, name: &str, each: Duration) -> Ready {
+    pub(super) async fn before_leading(&self, name: &str, each: Duration) -> Preparation {
         let measured = self.witnessed(each).await?;
         let voter = measured.voters().find(|member| member.name == name);
         let is_other = voter.is_some_and(|voter| voter.id != measured.leader);
         let fact = voter.map_or("no voter".to_owned(), |voter| format!("{:x}", voter.id));
         let answering = self.answering([&name.to_owned()], each).await;
-        let state = answering.get(name).copied().unwrap_or(Answering::Unknown);
+        let state = answering.get(name).copied().unwrap_or(Liveness::Unknown);
         let conditions = vec![
             has_leader(&measured),
             Precondition::check("follows", is_other, fact),
             Precondition::check(
                 "answers",
-                state == Answering::WithLeader,
+                state == Liveness::WithLeader,
                 format!("{name} {}", state.text()),
             ),
         ];
@@ -326,7 +331,7 @@ impl EtcdAdapter {
         &self,
         prepared: &Prepared,
         deadline: Duration,
-        judge: impl Fn(&Measured) -> Result<String, String> + Send + Sync,
+        judge: impl Fn(&MemberState) -> Result<String, String> + Send + Sync,
     ) -> Verdict {
         let wait = Wait::at_most(deadline, POLL);
         loop {

@@ -51,7 +51,7 @@ use self::act::Act;
 use self::client::{CallFailed, Client, Contact};
 pub(crate) use self::config::build;
 pub use self::config::{EtcdConfig, EtcdConfigInvalid};
-use self::measure::{Held, Measured};
+use self::measure::{KeyspaceSummary, MemberState};
 use self::store::Store;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
@@ -171,11 +171,11 @@ impl EtcdAdapter {
         &self,
         names: impl IntoIterator<Item = &'a String>,
         deadline: Duration,
-    ) -> BTreeMap<String, Answering> {
+    ) -> BTreeMap<String, Liveness> {
         let mut found = BTreeMap::new();
         let mut asked = JoinSet::new();
         for name in names {
-            found.insert(name.clone(), Answering::Unknown);
+            found.insert(name.clone(), Liveness::Unknown);
             if let Some(client) = self.client(name) {
                 let name = name.clone();
                 asked.spawn(async move { (name, client.has_leader(deadline).await) });
@@ -184,10 +184,10 @@ impl EtcdAdapter {
         while let Some(answered) = asked.join_next().await {
             let Ok((name, has_leader)) = answered else { continue };
             let answering = match has_leader {
-                Ok(true) => Answering::WithLeader,
-                Err(CallFailed::Silent { contact: Contact::None, .. }) => Answering::No,
-                Err(CallFailed::Silent { contact: Contact::Untried, .. }) => Answering::Unknown,
-                Ok(false) | Err(_) => Answering::Alone,
+                Ok(true) => Liveness::WithLeader,
+                Err(CallFailed::Silent { contact: Contact::None, .. }) => Liveness::No,
+                Err(CallFailed::Silent { contact: Contact::Untried, .. }) => Liveness::Unknown,
+                Ok(false) | Err(_) => Liveness::Alone,
             };
             found.insert(name, answering);
         }
@@ -195,7 +195,7 @@ impl EtcdAdapter {
     }
 
     /// Measures this member's revision, leader and members, but not its keys.
-    async fn membership(&self, deadline: Duration) -> Result<Measured, String> {
+    async fn membership(&self, deadline: Duration) -> Result<MemberState, String> {
         let named = |failed: CallFailed| format!("{}: {failed}", self.member);
         let status = self.own.status(deadline).await.map_err(named)?;
         let members = match self.own.members(deadline).await {
@@ -206,7 +206,7 @@ impl EtcdAdapter {
         };
         let header = status.header.unwrap_or_default();
         let (id, revision) = (header.member_id, header.revision);
-        Ok(Measured {
+        Ok(MemberState {
             id,
             leader: status.leader,
             term: status.raft_term,
@@ -217,16 +217,16 @@ impl EtcdAdapter {
     }
 
     /// Measures the same and its keys at revision `at`, or at the newest one.
-    async fn measured(&self, at: Option<i64>, deadline: Duration) -> Result<Measured, String> {
+    async fn measured(&self, at: Option<i64>, deadline: Duration) -> Result<MemberState, String> {
         let measured = self.membership(deadline).await?;
-        let held = Held::at(&self.own, at.unwrap_or(measured.revision), deadline).await;
-        Ok(Measured { held, ..measured })
+        let held = KeyspaceSummary::at(&self.own, at.unwrap_or(measured.revision), deadline).await;
+        Ok(MemberState { held, ..measured })
     }
 }
 
 /// Whether a member answers.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Answering {
+enum Liveness {
     /// It does, and knows a leader.
     WithLeader,
     /// It accepts connections, and is not known to have a leader.
@@ -237,7 +237,7 @@ enum Answering {
     Unknown,
 }
 
-impl Answering {
+impl Liveness {
     /// Returns a predicate for a message about the member.
     const fn text(self) -> &'static str {
         match self {
@@ -430,7 +430,7 @@ impl ClusterView for EtcdAdapter {
     /// Unlike a probe, it does not hash the keys.
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {
         let found = self.membership(deadline).await.ok();
-        let has_leader = |it: &Measured| if it.leader == 0 { "no" } else { "yes" }.to_owned();
+        let has_leader = |it: &MemberState| if it.leader == 0 { "no" } else { "yes" }.to_owned();
         let values = [
             ("has-leader", found.as_ref().map(has_leader)),
             ("term", found.as_ref().map(|it| it.term.to_string())),

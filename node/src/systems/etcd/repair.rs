@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use super::EtcdAdapter;
 use super::client::CallFailed;
 use super::intact::is_compacted;
-use super::measure::Measured;
+use super::measure::MemberState;
 use super::survivor::quota;
 use super::wal;
 use crate::host::launch::Launch;
@@ -158,7 +158,7 @@ impl EtcdAdapter {
     pub(super) async fn bump(
         &self,
         service: &Service,
-        alone: &Measured,
+        alone: &MemberState,
         by: i64,
         end: Instant,
     ) -> Result<(), String> {

@@ -9,8 +9,8 @@ use quorate_attest::shell;
 use tokio::task::JoinSet;
 
 use super::client::{CallFailed, Contact};
-use super::measure::{Measured, revision_of};
-use super::{Answering, EtcdAdapter};
+use super::measure::{MemberState, revision_of};
+use super::{EtcdAdapter, Liveness};
 use crate::action::{Held, Precondition, RestartJudge, Verdict, Witness};
 use crate::toolkit::wait::Wait;
 
@@ -28,7 +28,7 @@ impl EtcdAdapter {
         }
         let others: Vec<&String> = voters.iter().filter(|name| **name != self.member).collect();
         let answering = self.answering(others, each).await;
-        let silent = answering.values().filter(|it| **it == Answering::No).count();
+        let silent = answering.values().filter(|it| **it == Liveness::No).count();
         let fact = format!("{silent} of {} voters accept no connection", voters.len());
         if voters.len() - silent > voters.len() / 2 { Ok(fact) } else { Err(fact) }
     }
@@ -84,7 +84,7 @@ impl RestartJudge for EtcdAdapter {
             }
         };
         let stored = self.stored().await;
-        let witness = stored.map(|stored| Measured::stored(&self.member, &stored).witness());
+        let witness = stored.map(|stored| MemberState::stored(&self.member, &stored).witness());
         let rejoins = Precondition::new("rejoins", held, fact);
         (witness.unwrap_or_default(), [rejoins].into_iter().chain(lost).collect())
     }

@@ -16,11 +16,11 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use tokio::time::Instant;
 
 use super::EtcdAdapter;
-use super::act::Declared;
-use super::measure;
+use super::act::Declaration;
+use super::measure::KeyspaceSummary;
 use super::repair::{restore, run};
 use super::snapshot::{AUTH, voters};
-use super::survivor::{Examined, no_leader, roster};
+use super::survivor::{Examination, no_leader, roster};
 use crate::action::{
     Action, Execution, Interrupted, Measure, Order, Precondition, Preflight, PrepareRefused,
     Prepared, Verdict, Witness,
@@ -74,23 +74,23 @@ impl EtcdAdapter {
     /// `silent` must not answer. Only a preflight, which `is_thorough`, reads the archive.
     pub(super) async fn examine_restore(
         &self,
-        (declared, action): (&Declared, &Action),
+        (declared, action): (&Declaration, &Action),
         silent: Vec<&String>,
         each: Duration,
         is_thorough: bool,
-    ) -> Result<Examined, PrepareRefused> {
+    ) -> Result<Examination, PrepareRefused> {
         let (conditions, own) = tokio::join!(self.silent(silent, each), Box::pin(self.own(each)));
         let mut preflight = Preflight::new(conditions);
         preflight.preconditions.push(no_leader(&own));
         if declared.survivor != self.member {
-            return Ok(Examined { witness: Witness::default(), preflight });
+            return Ok(Examination { witness: Witness::default(), preflight });
         }
         let (repository, backup) = self.backup(action).await?;
         let facts = &backup.manifest.facts;
         let value = |text: &dyn ToString| Measure::Value(text.to_string());
         let witness: Witness = facts.iter().map(|(key, it)| (key.clone(), value(it))).collect();
         let witness = with_work_folder(witness).with("backup", value(&backup.digest));
-        measure::Held::of_witness(&witness)
+        KeyspaceSummary::of_witness(&witness)
             .ok_or_else(|| no_witness("it is not a backup of etcd; choose another one"))?;
         let thorough = is_thorough.then_some(&mut preflight);
         let conditions = repository.conditions(&backup, action, thorough).await;
@@ -122,7 +122,7 @@ impl EtcdAdapter {
             Precondition::of("restore-program", program.map(|it| it.display().to_string())),
             Precondition::of("seat", seat),
         ]);
-        Ok(Examined { witness, preflight })
+        Ok(Examination { witness, preflight })
     }
 
     /// Finds the survivor's name and peer URLs in its start settings, or else in the backup.
@@ -148,7 +148,7 @@ impl EtcdAdapter {
     /// Executes the declaration.
     pub(super) async fn restore(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
@@ -179,7 +179,7 @@ impl EtcdAdapter {
     /// Checks the preconditions again and builds the new data directory. The member is not touched.
     async fn stage(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         service: &Service,
         swap: &Swap,
@@ -196,7 +196,7 @@ impl EtcdAdapter {
         self.progress.step("building the new data directory");
         // The verification compares samples with this scan if the revision is bumped.
         let snapshot = self.store.sharing_scans_with(&fetched);
-        if Some(snapshot.scan().await?.held) != measure::Held::of_witness(&prepared.witness) {
+        if Some(snapshot.scan().await?.held) != KeyspaceSummary::of_witness(&prepared.witness) {
             return Err("the backup's keys differ from its manifest; choose another".to_owned());
         }
         let launch = service.launch().await?;
@@ -224,7 +224,7 @@ impl EtcdAdapter {
     /// Exchanges the data and starts the member with the gate's permission.
     async fn start_restored(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         service: &Service,
         swap: &Swap,
         order: &Order,

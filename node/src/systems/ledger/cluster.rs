@@ -68,7 +68,7 @@ impl Tip {
 
 /// The status that one node reports.
 #[derive(Debug, Clone)]
-pub(super) struct Says {
+pub(super) struct NodeStatus {
     pub(super) id: u64,
     pub(super) version: Version,
     /// Its members: id, and whether it votes.
@@ -82,7 +82,7 @@ pub(super) struct Says {
     pub(super) diverged: BTreeSet<Vault>,
 }
 
-impl Says {
+impl NodeStatus {
     /// Checks whether the node belongs to a cluster. One that waits to join lists no members.
     pub(super) fn is_member(&self) -> bool {
         self.members.contains_key(&self.id)
@@ -128,11 +128,11 @@ pub(super) struct Node {
 /// All configured nodes, with what they say or why they say nothing.
 #[derive(Debug, Clone)]
 pub(super) struct Cluster<'a> {
-    pub(super) nodes: Vec<(&'a Node, Result<Says, String>)>,
+    pub(super) nodes: Vec<(&'a Node, Result<NodeStatus, String>)>,
 }
 
 impl Node {
-    async fn says(&self, caller: u64, deadline: Duration) -> Result<Says, String> {
+    async fn says(&self, caller: u64, deadline: Duration) -> Result<NodeStatus, String> {
         let mut says = self.tips(caller, deadline).await?;
         for vault in says.tips.keys() {
             let health = self.client.health(*vault, deadline).await?;
@@ -166,7 +166,7 @@ impl Node {
     }
 
     /// Asks for everything except the health of vaults.
-    pub(super) async fn tips(&self, caller: u64, deadline: Duration) -> Result<Says, String> {
+    pub(super) async fn tips(&self, caller: u64, deadline: Duration) -> Result<NodeStatus, String> {
         let node = self.client.node(deadline).await?;
         let version = if node.state.is_empty() { Version::A } else { Version::B };
         let cluster = self.client.cluster(deadline).await?;
@@ -178,7 +178,7 @@ impl Node {
             tips.insert(vault, self.tip(vault, (version, caller), deadline).await?);
         }
         let (id, leader) = (node.node_id, cluster.leader_id);
-        Ok(Says { id, version, members, addresses, leader, tips, diverged: BTreeSet::new() })
+        Ok(NodeStatus { id, version, members, addresses, leader, tips, diverged: BTreeSet::new() })
     }
 
     /// Pages to the end: a count of one page is no count.
@@ -215,17 +215,17 @@ pub(super) async fn ask(nodes: &[Node], caller: u64, deadline: Duration) -> Clus
 
 impl<'a> Cluster<'a> {
     /// The nodes that answer.
-    pub(super) fn live(&self) -> impl Iterator<Item = (&'a Node, &Says)> {
+    pub(super) fn live(&self) -> impl Iterator<Item = (&'a Node, &NodeStatus)> {
         self.nodes.iter().filter_map(|(node, says)| Some((*node, says.as_ref().ok()?)))
     }
 
     /// Returns the status of the node of `member`.
-    pub(super) fn of(&self, member: &str) -> Option<(&'a Node, &Says)> {
+    pub(super) fn of(&self, member: &str) -> Option<(&'a Node, &NodeStatus)> {
         self.live().find(|(node, _)| node.member == member)
     }
 
     /// Lists the nodes that answer and belong to a cluster.
-    pub(super) fn members(&self) -> impl Iterator<Item = (&'a Node, &Says)> {
+    pub(super) fn members(&self) -> impl Iterator<Item = (&'a Node, &NodeStatus)> {
         self.live().filter(|(_, says)| says.is_member())
     }
 
@@ -240,7 +240,7 @@ impl<'a> Cluster<'a> {
 
     /// Finds the one node that names itself as leader and that none of its members contradicts. Joining and removed
     /// nodes are ignored, and a restarted node of version B may name no leader.
-    pub(super) fn leader(&self) -> Option<(&'a Node, &Says)> {
+    pub(super) fn leader(&self) -> Option<(&'a Node, &NodeStatus)> {
         let mut leaders = self.members().filter(|(_, leader)| {
             let mut led = self.members().filter(|(_, says)| leader.members.contains_key(&says.id));
             leader.leader == leader.id && led.all(|(_, says)| [0, leader.id].contains(&says.leader))

@@ -64,29 +64,29 @@ struct LedgerAdapter {
 
 /// The requested action, with its parameters parsed.
 #[derive(Debug, Clone)]
-enum Wanted {
+enum Change {
     Remove { id: u64, alive: bool },
     Add { id: u64, address: String },
     Recover { vault: Vault },
 }
 
-fn wanted(action: &Action) -> Result<Wanted, PrepareRefused> {
+fn wanted(action: &Action) -> Result<Change, PrepareRefused> {
     let number = |key: &str| action.parsed(key, "it is not a number");
     if action.kind == Kind::RemoveMember {
-        return Ok(Wanted::Remove {
+        return Ok(Change::Remove {
             id: number("node-id")?,
             alive: action.param("alive") == Some("yes"),
         });
     }
     if action.kind == Kind::AddMember {
-        return Ok(Wanted::Add {
+        return Ok(Change::Add {
             id: number("node-id")?,
             address: action.required("address")?.to_owned(),
         });
     }
     if action.kind == Kind::RecoverVault {
         let vault = Vault { organization: number("organization")?, slug: number("vault")? };
-        return Ok(Wanted::Recover { vault });
+        return Ok(Change::Recover { vault });
     }
     Err(PrepareRefused::KindUnknown { kind: action.kind })
 }
@@ -101,7 +101,7 @@ impl LedgerAdapter {
         ask(&self.nodes, self.caller, deadline.min(Duration::from_secs(4))).await
     }
 
-    fn conditions(&self, action: &Action, wanted: &Wanted, now: &Cluster<'_>) -> Vec<Precondition> {
+    fn conditions(&self, action: &Action, wanted: &Change, now: &Cluster<'_>) -> Vec<Precondition> {
         let leader = now.leader();
         let members = leader.map(|(_, says)| says.members.clone()).unwrap_or_default();
         let known = now.leader_known();
@@ -114,7 +114,7 @@ impl LedgerAdapter {
             None => format!("{} does not answer", member(action)),
         };
         match wanted {
-            Wanted::Remove { id, alive } => vec![
+            Change::Remove { id, alive } => vec![
                 known,
                 Precondition::check("is-member", members.contains_key(id), listed),
                 floor(&members, Some(*id), now),
@@ -131,7 +131,7 @@ impl LedgerAdapter {
                 ),
                 stopped_first(&members, *id, now),
             ],
-            Wanted::Add { id, .. } => vec![
+            Change::Add { id, .. } => vec![
                 known,
                 Precondition::check("is-no-member", !members.contains_key(id), listed),
                 floor(&members, None, now),
@@ -141,7 +141,7 @@ impl LedgerAdapter {
                     identity(id),
                 ),
             ],
-            Wanted::Recover { vault } => {
+            Change::Recover { vault } => {
                 let agreed = now.agreed(*vault);
                 let own = target.and_then(|(_, says)| says.tips.get(vault));
                 let says_so = target.is_some_and(|(_, says)| says.diverged.contains(vault));
@@ -172,23 +172,23 @@ impl LedgerAdapter {
     async fn call(
         &self,
         action: &Action,
-        wanted: &Wanted,
+        wanted: &Change,
         now: &Cluster<'_>,
         order: &Order,
     ) -> Execution {
         let deadline = order.deadline;
         let leader = now.leader().map(|(node, _)| &node.client);
         let said = match (wanted, leader) {
-            (Wanted::Remove { id, .. }, Some(leader)) => {
+            (Change::Remove { id, .. }, Some(leader)) => {
                 leader.leave(*id, deadline).await.map(|said| (said.success, said.message))
             }
-            (Wanted::Add { id, address }, Some(leader)) => {
+            (Change::Add { id, address }, Some(leader)) => {
                 leader.join(*id, address, deadline).await.map(|said| (said.success, said.message))
             }
-            (Wanted::Remove { .. } | Wanted::Add { .. }, None) => {
+            (Change::Remove { .. } | Change::Add { .. }, None) => {
                 return Execution::refused("no leader");
             }
-            (Wanted::Recover { vault }, _) => {
+            (Change::Recover { vault }, _) => {
                 return self.recover(action, *vault, now, order).await;
             }
         };
@@ -200,7 +200,7 @@ impl LedgerAdapter {
             Ok(wanted) => wanted,
             Err(why) => return Execution::refused(why),
         };
-        if matches!(wanted, Wanted::Recover { .. }) && member(&prepared.action) != self.member {
+        if matches!(wanted, Change::Recover { .. }) && member(&prepared.action) != self.member {
             return Execution::refused(format!("this agent runs beside member:{}", self.member));
         }
         let now = self.ask(order.deadline).await;
@@ -219,13 +219,13 @@ impl LedgerAdapter {
     async fn judge(
         &self,
         prepared: &Prepared,
-        wanted: &Wanted,
+        wanted: &Change,
         now: &Cluster<'_>,
         comparison: &mut Comparison,
     ) -> (Effect, String) {
         let removed = match wanted {
-            Wanted::Remove { .. } => Some(member(&prepared.action)),
-            Wanted::Add { .. } | Wanted::Recover { .. } => None,
+            Change::Remove { .. } => Some(member(&prepared.action)),
+            Change::Add { .. } | Change::Recover { .. } => None,
         };
         if now.live().all(|(node, _)| Some(node.member.as_str()) == removed) {
             return (Effect::Inconclusive, "no node answers".into());
@@ -251,7 +251,7 @@ impl LedgerAdapter {
                 format!("not every node shows the change (leader: {leader})"),
             );
         }
-        if let Wanted::Add { .. } = wanted
+        if let Change::Add { .. } = wanted
             && let Err(why) = self.serves(member(&prepared.action), prepared, now, comparison).await
         {
             return (Effect::Ineffective, why);

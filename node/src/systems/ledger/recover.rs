@@ -7,7 +7,7 @@ use quorate_attest::id::Digest;
 use serde::Deserialize;
 
 use super::cluster::{Cluster, Tip, Vault};
-use super::{Action, Execution, LedgerAdapter, Order, Wanted, answer};
+use super::{Action, Change, Execution, LedgerAdapter, Order, answer};
 use crate::action::Precondition;
 use crate::host::program::{Output, Program};
 use crate::toolkit::copies::Copies;
@@ -29,7 +29,7 @@ impl Copier {
                 let program = program.with_input(input);
                 let output = program.run(Some(&order.proposal), order.deadline, &order.stop).await;
                 let answer = output.and_then(Output::answer);
-                Copied::read(&answer.map_err(|failure| failure.to_string())?).map(drop)
+                CopyReport::read(&answer.map_err(|failure| failure.to_string())?).map(drop)
             }
             Self::Agent(copies) => {
                 let kept = copies.keep(&order.proposal, order.deadline / 2).await;
@@ -55,7 +55,7 @@ impl LedgerAdapter {
         }
         // The copy took time, in which the replica may have caught up.
         let now = self.ask(order.deadline).await;
-        let conditions = self.conditions(action, &Wanted::Recover { vault }, &now);
+        let conditions = self.conditions(action, &Change::Recover { vault }, &now);
         if let Err(why) = Precondition::require(&conditions) {
             return Execution::refused(format!("after the copy {why}"));
         }
@@ -79,12 +79,12 @@ pub(super) fn differs(own: Option<&Tip>, agreed: Option<&Tip>, says_so: bool) ->
 
 /// The copy program's report.
 #[derive(Debug, Deserialize)]
-struct Copied {
+struct CopyReport {
     digest: String,
     path: PathBuf,
 }
 
-impl Copied {
+impl CopyReport {
     /// That a program ended well is no copy: it names one, with a digest, and something is there.
     fn read(answer: &[u8]) -> Result<Self, String> {
         let copied: Self = serde_json::from_slice(answer)

@@ -50,7 +50,7 @@ pub(super) struct Node {
 
 /// The status that one node reports.
 #[derive(Debug, Clone)]
-pub(super) struct Says {
+pub(super) struct NodeStatus {
     /// The height of its newest block.
     pub(super) height: u64,
     /// That block's hash.
@@ -72,7 +72,7 @@ pub(super) struct Says {
 /// The status of all nodes, in the order of the configuration; `None` for one that does not respond.
 #[derive(Debug, Clone)]
 pub(super) struct Chain<'a> {
-    pub(super) nodes: Vec<(&'a Node, Option<Says>)>,
+    pub(super) nodes: Vec<(&'a Node, Option<NodeStatus>)>,
 }
 
 impl Node {
@@ -91,7 +91,7 @@ impl Node {
         resolve::lookup(address).await.into_iter().flatten().flat_map(with_ports).collect()
     }
 
-    pub(super) async fn says(&self) -> Option<Says> {
+    pub(super) async fn says(&self) -> Option<NodeStatus> {
         let height = self.ask("getblockcount", json!([])).await?.as_u64()?.checked_sub(1)?;
         let header = self.ask("getblockheader", json!([height, true])).await?;
         let peers = self.ask("getpeers", json!([])).await?;
@@ -101,7 +101,7 @@ impl Node {
         let connected = peers["connected"].as_array()?.iter().map(|peer| {
             (peer["address"].as_str().unwrap_or("").to_owned(), peer["port"].as_u64().unwrap_or(0))
         });
-        Some(Says {
+        Some(NodeStatus {
             height,
             hash: header["hash"].as_str()?.to_owned(),
             made_ms: header["time"].as_u64()?,
@@ -119,7 +119,7 @@ impl Node {
     }
 }
 
-impl Says {
+impl NodeStatus {
     /// Returns the age of its newest block.
     pub(super) fn age(&self) -> Duration {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
@@ -162,7 +162,7 @@ pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, deadline: Duration) ->
 
 impl Chain<'_> {
     /// The validators that answer.
-    pub(super) fn live(&self) -> impl Iterator<Item = (&Node, &Says)> {
+    pub(super) fn live(&self) -> impl Iterator<Item = (&Node, &NodeStatus)> {
         let validators = self.nodes.iter().filter(|(node, _)| node.validator);
         validators.filter_map(|(node, says)| Some((*node, says.as_ref()?)))
     }
@@ -190,13 +190,13 @@ impl Chain<'_> {
     }
 
     /// Returns the status of the node of `member`.
-    pub(super) fn of(&self, member: &str) -> Option<&Says> {
+    pub(super) fn of(&self, member: &str) -> Option<&NodeStatus> {
         self.nodes.iter().find(|(node, _)| node.member == member)?.1.as_ref()
     }
 
     /// The live validators that are connected with at least M − 1 others, in one direction or the other.
     pub(super) fn connected(&self) -> usize {
-        let neighbours = |node: &Node, says: &Says| {
+        let neighbours = |node: &Node, says: &NodeStatus| {
             let others = self.live().filter(|(other, _)| other.member != node.member);
             others
                 .filter(|(_, said)| says.is_connected_to(said) || said.is_connected_to(says))

@@ -22,7 +22,7 @@ use zeroize::Zeroizing;
 use super::forgery::{Evidence, EvidenceConfig};
 use super::{Control, ControlConfig, pubkey_of};
 use crate::action::{Adapter, Held, Measure};
-use crate::remediations::ban::{BanAdapter, BanList, Lists, Shown, Wanted, WriteFailed};
+use crate::remediations::ban::{BanAdapter, BanList, EntryState, Lists, Publication, WriteFailed};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::transport::{Failure, HttpAddress, HttpAnswer, secret};
 
@@ -202,14 +202,14 @@ impl BanList for Nostream {
     async fn write(
         &self,
         entry: &str,
-        wanted: Wanted,
+        wanted: EntryState,
         now: &Lists,
         _before: &Lists,
     ) -> Result<(), WriteFailed> {
         let mut list = now.banned.clone();
         match wanted {
-            Wanted::Banned => list.insert(entry.to_owned()),
-            Wanted::Free => list.remove(entry),
+            EntryState::Banned => list.insert(entry.to_owned()),
+            EntryState::Free => list.remove(entry),
         };
         let change = json!({ "path": BLACKLIST, "value": list });
         let answer = self.ask("PATCH", "/admin/settings", &change).await;
@@ -271,10 +271,10 @@ impl BanList for Nostream {
         }
     }
 
-    async fn show(&self, _entry: &str, _wanted: Wanted) -> Shown {
+    async fn show(&self, _entry: &str, _wanted: EntryState) -> Publication {
         match &self.control {
             Some(control) => control.show().await,
-            None => Shown::NotAsked,
+            None => Publication::NotAsked,
         }
     }
 }

@@ -108,7 +108,7 @@ struct QfsAdapter {
 }
 
 #[derive(Deserialize)]
-struct Answered {
+struct Response {
     answer: String,
     #[serde(default)]
     detail: String,
@@ -165,7 +165,7 @@ impl QfsAdapter {
             self.program.with_input(self.input(op, &prepared.action, Some(order)).to_string());
         let output = program.run(Some(&order.proposal), order.deadline, &order.stop).await;
         let answered = match output.and_then(Output::answer) {
-            Ok(answer) => serde_json::from_slice::<Answered>(&answer).map_err(|e| e.to_string()),
+            Ok(answer) => serde_json::from_slice::<Response>(&answer).map_err(|e| e.to_string()),
             Err(failure) if failure.nothing_ran() => {
                 return Execution::new(Answer::Failed, failure.to_string());
             }

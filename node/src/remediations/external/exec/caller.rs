@@ -13,7 +13,7 @@ use crate::transport::{Failure, HttpAddress};
 /// The prefix of each JSON-RPC method.
 const METHOD_PREFIX: &str = "quorate.";
 
-/// One of them.
+/// The transport of an external adapter: a program, HTTP or JSON-RPC.
 #[derive(Debug, Clone)]
 pub(crate) enum Caller {
     /// A program, by its standard input and output.

@@ -27,11 +27,11 @@ fn names(prepared: &Prepared) -> Vec<String> {
 
 /// The subject of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Measured {
+pub(super) enum Subject {
     /// An action: what it promised to change has changed.
     Effect,
     /// The rollback of a harmful action: every signal must be as before.
-    WayBack,
+    Rollback,
 }
 
 /// Accepts a program's *effective* only if every signal that it named has changed; after a rollback, only if every one
@@ -39,7 +39,7 @@ pub(super) enum Measured {
 pub(super) fn shown(
     prepared: &Prepared,
     after: &Witness,
-    measured: Measured,
+    measured: Subject,
     said: String,
 ) -> (Effect, String) {
     let names = names(prepared);
@@ -54,7 +54,7 @@ pub(super) fn shown(
                 format!("reported as effective, but {name} is not measured"),
             );
         }
-        if (before != after) == (measured == Measured::WayBack) {
+        if (before != after) == (measured == Subject::Rollback) {
             let why = format!("reported as effective, but {name} was {before} and is {after}");
             return (Effect::Ineffective, why);
         }

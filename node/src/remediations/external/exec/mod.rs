@@ -52,7 +52,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::caller::Caller;
-use self::changes::Measured;
+use self::changes::Subject;
 use self::document::{
     ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PrepareJson, ProbeJson, Request,
     VerifyJson, request, witness_json, witness_of,
@@ -237,7 +237,7 @@ impl ExecAdapter {
     async fn measured(
         &self,
         prepared: &Prepared,
-        measured: Measured,
+        measured: Subject,
         deadline: Duration,
     ) -> Verdict {
         let mut request = request("verify", &prepared.action);
@@ -358,7 +358,7 @@ impl Adapter for ExecAdapter {
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
-        self.measured(prepared, Measured::Effect, deadline).await
+        self.measured(prepared, Subject::Effect, deadline).await
     }
 
     async fn verify_rollback(
@@ -367,7 +367,7 @@ impl Adapter for ExecAdapter {
         _: &ProposalId,
         deadline: Duration,
     ) -> Verdict {
-        self.measured(prepared, Measured::WayBack, deadline).await
+        self.measured(prepared, Subject::Rollback, deadline).await
     }
 
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {

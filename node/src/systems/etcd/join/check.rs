@@ -25,7 +25,7 @@ const LOG_BYTES: u64 = 128_000_000;
 
 /// The measurements before a join.
 #[derive(Debug)]
-pub(super) struct Checked<'a> {
+pub(super) struct JoinChecks<'a> {
     pub(super) conditions: Vec<Precondition>,
     pub(super) cluster: Cluster,
     /// Absent only if a condition fails.
@@ -44,7 +44,7 @@ fn unless(name: &str, holds: &str, obstacle: Option<String>) -> Precondition {
 
 impl Joiner {
     /// Measures all preconditions. `each` limits one call.
-    pub(super) async fn check(&self, action: &Action, each: Duration) -> Checked<'_> {
+    pub(super) async fn check(&self, action: &Action, each: Duration) -> JoinChecks<'_> {
         let each = each.max(ASK);
         let (site, cluster, own) =
             tokio::join!(self.site(action), self.survey(each), self.etcd.own.status(each));
@@ -77,7 +77,7 @@ impl Joiner {
             }
         }
         let unreachable = cluster.unreachable().await;
-        Checked { conditions, cluster, site, stale, unreachable }
+        JoinChecks { conditions, cluster, site, stale, unreachable }
     }
 
     async fn member_down(&self, site: &Site<'_>, answers: bool) -> Precondition {
@@ -180,7 +180,7 @@ fn old_log(site: &Site<'_>) -> Option<Precondition> {
     Some(unless("contents", "", Some(obstacle)))
 }
 
-impl Checked<'_> {
+impl JoinChecks<'_> {
     /// Returns the report for the operators.
     pub(super) fn preflight(self, gate: &GateConfig) -> Preflight {
         // Another learner is usually the rejoin ahead of this one, which ends before this one starts.

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::super::roster::{ASK, POLL, Roster, is_at};
 use super::Joiner;
-use super::check::Checked;
+use super::check::JoinChecks;
 use super::site::Site;
 use crate::action::{Execution, Interrupted, Order, Precondition, Prepared};
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate};
@@ -24,7 +24,7 @@ impl Joiner {
     /// Joins the member, or undoes the attempt.
     pub(super) async fn join(&self, prepared: &Prepared, order: &Order) -> Execution {
         let begin = Instant::now();
-        let Checked { conditions, cluster, site, stale, unreachable } =
+        let JoinChecks { conditions, cluster, site, stale, unreachable } =
             self.check(&prepared.action, ASK).await;
         let site = match (Precondition::require(&conditions), site) {
             (Ok(()), Some(site)) => site,

@@ -2,12 +2,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::super::cluster::{Node, Says, Vault, parse};
+use super::super::cluster::{Node, NodeStatus, Vault, parse};
 use crate::action::{Action, Measure, PrepareRefused, Prepared, Witness};
 
 /// A declaration, as far as a ledger is concerned.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Declared {
+pub(super) struct Declaration {
     pub(super) method: Method,
     pub(super) survivor: String,
     pub(super) dead: BTreeSet<String>,
@@ -35,7 +35,7 @@ pub(super) struct Seat {
     pub(super) member: String,
 }
 
-impl Declared {
+impl Declaration {
     pub(super) fn of(action: &Action) -> Result<Self, PrepareRefused> {
         let method = match action.required("method")? {
             "reseat" => {
@@ -65,7 +65,7 @@ impl Declared {
     }
 
     /// Finds the ids that the proposal does not name, by their addresses in the survivor's list.
-    pub(super) fn find_ids(&mut self, nodes: &[Node], survivor: &Says) {
+    pub(super) fn find_ids(&mut self, nodes: &[Node], survivor: &NodeStatus) {
         for node in nodes
             .iter()
             .filter(|node| self.dead.contains(&node.member) || self.fenced.contains(&node.member))

@@ -11,7 +11,7 @@ use quorate_attest::id::ProposalId;
 use tokio::time::Instant;
 
 use super::super::LedgerAdapter;
-use super::act::{Declared, Method};
+use super::act::{Declaration, Method};
 use super::measure::PROCESS;
 use super::{Declare, Part};
 use crate::action::{Execution, Order, Prepared, Verdict, Witness};
@@ -27,7 +27,7 @@ impl LedgerAdapter {
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
-        let declared = match Declared::of(&prepared.action) {
+        let declared = match Declaration::of(&prepared.action) {
             Ok(declared) => declared,
             Err(why) => return Execution::refused(why),
         };
@@ -48,7 +48,7 @@ impl LedgerAdapter {
         prepared: &Prepared,
         proposal: &ProposalId,
     ) -> Verdict {
-        let (effect, difference) = match Declared::of(&prepared.action) {
+        let (effect, difference) = match Declaration::of(&prepared.action) {
             Err(why) => (Effect::Inconclusive, why.to_string()),
             Ok(declared) if declared.survivor == self.member && declared.method != Method::Exec => {
                 (Effect::Effective, UNTOUCHED.to_owned())

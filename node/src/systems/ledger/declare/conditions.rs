@@ -6,10 +6,10 @@ use std::time::Duration;
 use futures::future::join_all;
 
 use super::super::LedgerAdapter;
-use super::super::cluster::{Says, Version};
+use super::super::cluster::{NodeStatus, Version};
 use super::Declare;
-use super::act::{Declared, Method};
-use super::measure::Measured;
+use super::act::{Declaration, Method};
+use super::measure::Survey;
 use crate::action::{Action, Held, Precondition};
 use crate::remediations::declare::readmit::place_conditions;
 use crate::toolkit::text::list;
@@ -19,9 +19,9 @@ impl LedgerAdapter {
     /// the dead, and right before an effect the fenced too, whom their own agents have stopped.
     pub(super) async fn before<'a>(
         &self,
-        declared: &Declared,
+        declared: &Declaration,
         silent: impl Iterator<Item = &'a String>,
-        now: &Measured<'_>,
+        now: &Survey<'_>,
         each: Duration,
     ) -> Vec<Precondition> {
         let mut conditions = join_all(silent.map(|member| self.silent(member, each))).await;
@@ -86,7 +86,7 @@ impl LedgerAdapter {
 }
 
 /// Checks that the node from which a new one is filled has not been emptied by a restart.
-pub(super) fn has_data(member: &str, says: &Says) -> Precondition {
+pub(super) fn has_data(member: &str, says: &NodeStatus) -> Precondition {
     let fact = match says.emptied() {
         None => format!("{member} has {} blocks", says.position()),
         Some(vault) => format!(
@@ -98,13 +98,13 @@ pub(super) fn has_data(member: &str, says: &Says) -> Precondition {
     Precondition::check("has-data", says.emptied().is_none(), fact)
 }
 
-fn voters(says: &Says) -> BTreeSet<u64> {
+fn voters(says: &NodeStatus) -> BTreeSet<u64> {
     says.members.iter().filter(|(_, votes)| **votes).map(|(id, _)| *id).collect()
 }
 
 /// Checks that the responding voters are no majority, and that none of them follows another responding node. A node's
 /// leader field alone proves nothing, because that leader may be dead.
-fn no_quorum(own: &Says, now: &Measured<'_>) -> Precondition {
+fn no_quorum(own: &NodeStatus, now: &Survey<'_>) -> Precondition {
     let voters = voters(own);
     let live: BTreeSet<u64> = now.cluster.live().map(|(_, says)| says.id).collect();
     let answering = voters.intersection(&live).count();
@@ -115,7 +115,7 @@ fn no_quorum(own: &Says, now: &Measured<'_>) -> Precondition {
 }
 
 /// Checks that no responding node is ahead of the survivor, and that the survivor still has its witnessed data.
-fn longest(declared: &Declared, own: &Says, now: &Measured<'_>) -> Precondition {
+fn longest(declared: &Declaration, own: &NodeStatus, now: &Survey<'_>) -> Precondition {
     let have = |vault| own.tips.get(vault).map_or(0, |tip| tip.height);
     let mut facts = Vec::new();
     for (node, says) in now.cluster.live() {
@@ -146,7 +146,7 @@ fn longest(declared: &Declared, own: &Says, now: &Measured<'_>) -> Precondition 
 }
 
 /// The ids that are named are the survivor's fellow voters (`LeaveCluster` says success for any id).
-fn ids(declared: &Declared, own: &Says) -> Option<Precondition> {
+fn ids(declared: &Declaration, own: &NodeStatus) -> Option<Precondition> {
     let named: BTreeSet<u64> = declared.ids.values().copied().collect();
     let members: BTreeSet<u64> =
         own.members.keys().copied().filter(|member| *member != own.id).collect();
@@ -170,7 +170,7 @@ fn ids(declared: &Declared, own: &Says) -> Option<Precondition> {
 
 impl Declare {
     /// Checks that the vault for the test write exists, without which nothing can be verified.
-    pub(super) fn scratch_exists(&self, says: &Says) -> Precondition {
+    pub(super) fn scratch_exists(&self, says: &NodeStatus) -> Precondition {
         let exists = says.tips.contains_key(&self.scratch);
         let advice =
             if exists { "" } else { " does not exist; set declare.scratch to one that does" };

@@ -14,7 +14,7 @@ use quorate_attest::shell;
 use tokio::time::Instant;
 
 use super::super::LedgerAdapter;
-use super::super::cluster::{Cluster, Node, Says, Vault, Version};
+use super::super::cluster::{Cluster, Node, NodeStatus, Vault, Version};
 use super::super::judge::{floor, lost};
 use super::super::replica::Comparison;
 use super::survivor::until;
@@ -231,7 +231,7 @@ impl Declare {
 
 /// Checks at version B that every vault has a leader, which alone reports a root. Removing a member
 /// before its successor is elected can leave the vault without one.
-fn vaults_led(leader: &Says, now: &Cluster<'_>) -> Option<Precondition> {
+fn vaults_led(leader: &NodeStatus, now: &Cluster<'_>) -> Option<Precondition> {
     let is_led = |vault: &Vault| {
         now.members().any(|(_, says)| says.tips.get(vault).is_some_and(|tip| !tip.lacks_root()))
     };

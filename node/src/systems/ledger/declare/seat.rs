@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, ask};
 use super::super::judge::floor;
-use super::act::{Declared, Seat};
+use super::act::{Declaration, Seat};
 use super::survivor::{left, until};
 use super::{ASK, CHANGE, Declare, POLL};
 use crate::action::{Action, Execution, Order, Precondition};
@@ -26,7 +26,7 @@ impl LedgerAdapter {
     pub(super) async fn seat(
         &self,
         declare: &Declare,
-        declared: &Declared,
+        declared: &Declaration,
         seat: &Seat,
         action: &Action,
         order: &Order,
@@ -51,7 +51,7 @@ impl LedgerAdapter {
     async fn sit(
         &self,
         declare: &Declare,
-        declared: &Declared,
+        declared: &Declaration,
         seat: &Seat,
         end: Instant,
     ) -> Result<(), Execution> {

@@ -9,7 +9,7 @@ use quorate_attest::agent_statement::Answer;
 use tokio::time::Instant;
 
 use super::super::LedgerAdapter;
-use super::act::{Declared, Method};
+use super::act::{Declaration, Method};
 use super::{ASK, Declare, POLL};
 use crate::action::{Adapter as _, Execution, Interrupted, Order, Precondition, Prepared};
 use crate::host::Running;
@@ -21,7 +21,7 @@ impl LedgerAdapter {
     pub(super) async fn keep(
         &self,
         declare: &Declare,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
@@ -46,7 +46,7 @@ impl LedgerAdapter {
     async fn stop_copy_start(
         &self,
         declare: &Declare,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
@@ -74,7 +74,12 @@ impl LedgerAdapter {
         Execution { detail: format!("{}; forensic copy {copy}", done.detail), ..done }
     }
 
-    async fn start_again(&self, declare: &Declare, declared: &Declared, end: Instant) -> Execution {
+    async fn start_again(
+        &self,
+        declare: &Declare,
+        declared: &Declaration,
+        end: Instant,
+    ) -> Execution {
         let running = match declare.supervisor.start().await {
             Ok(running) => running,
             Err(failure) => return Execution::new(Answer::Failed, failure.to_string()),

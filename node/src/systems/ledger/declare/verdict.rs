@@ -8,8 +8,8 @@ use quorate_attest::agent_statement::Effect;
 use super::super::LedgerAdapter;
 use super::super::cluster::{Cluster, Version, parse};
 use super::super::replica::Comparison;
-use super::act::{Declared, Method, Seat};
-use super::measure::{Measured, PROCESS, sample_name};
+use super::act::{Declaration, Method, Seat};
+use super::measure::{PROCESS, Survey, sample_name};
 use super::{ASK, Declare, POLL, Part};
 use crate::action::{Measure, Prepared, Verdict, Witness};
 use crate::toolkit::text::list;
@@ -21,7 +21,7 @@ impl LedgerAdapter {
     pub(super) async fn judged(
         &self,
         declare: &Declare,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
         deadline: Duration,
     ) -> Verdict {
@@ -55,9 +55,9 @@ impl LedgerAdapter {
     async fn kept(
         &self,
         declare: &Declare,
-        declared: &Declared,
+        declared: &Declaration,
         prepared: &Prepared,
-        now: &Measured<'_>,
+        now: &Survey<'_>,
         after: &Witness,
     ) -> (Effect, String) {
         let before = &prepared.witness;
@@ -90,9 +90,9 @@ impl LedgerAdapter {
     async fn seated(
         &self,
         declare: &Declare,
-        (declared, seat): (&Declared, &Seat),
+        (declared, seat): (&Declaration, &Seat),
         prepared: &Prepared,
-        (now, after): (&Measured<'_>, &Witness),
+        (now, after): (&Survey<'_>, &Witness),
         comparison: &mut Comparison,
     ) -> (Effect, String) {
         let (before, survivor) = (&prepared.witness, &declared.survivor);
@@ -140,7 +140,7 @@ impl LedgerAdapter {
     }
 }
 
-fn still_members(declared: &Declared, cluster: &Cluster<'_>) -> bool {
+fn still_members(declared: &Declaration, cluster: &Cluster<'_>) -> bool {
     let mut says = cluster.live().map(|(_, says)| says);
     says.any(|says| declared.leaving().any(|id| says.members.contains_key(&id)))
 }
