@@ -238,13 +238,6 @@ pub(crate) enum Interrupted {
     TimedOut,
 }
 
-impl Interrupted {
-    /// Returns the result of a step that may have had an effect.
-    pub(crate) fn unknown(self) -> Execution {
-        Execution::new(Answer::Unknown, self.to_string())
-    }
-}
-
 /// The result of [`Adapter::execute`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Execution {
@@ -259,6 +252,18 @@ impl Execution {
     #[must_use]
     pub fn new(answer: Answer, detail: impl Into<String>) -> Self {
         Self { answer, detail: detail.into() }
+    }
+
+    pub(crate) fn applied(detail: impl ToString) -> Self {
+        Self::new(Answer::Applied, detail.to_string())
+    }
+
+    pub(crate) fn failed(why: impl ToString) -> Self {
+        Self::new(Answer::Failed, why.to_string())
+    }
+
+    pub(crate) fn unknown(why: impl ToString) -> Self {
+        Self::new(Answer::Unknown, why.to_string())
     }
 
     /// Returns the result of an action that touched nothing.

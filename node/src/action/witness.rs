@@ -45,6 +45,11 @@ pub struct Witness {
 }
 
 impl Witness {
+    /// Adds every measurement of `more`, replacing those of the same name.
+    pub(crate) fn merged(self, more: &Self) -> Self {
+        more.iter().fold(self, |all, (name, measure)| all.with(name, measure.clone()))
+    }
+
     /// Adds a measurement; a later one of the same name replaces it.
     #[must_use]
     pub fn with(mut self, name: &str, measure: Measure) -> Self {

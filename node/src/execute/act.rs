@@ -227,7 +227,7 @@ impl Executor {
         let limit = self.time_to_act(order, copy);
         let execution = tokio::time::timeout(limit, executing).await.unwrap_or_else(|_| {
             kill_orphans(&under.proposal);
-            Execution::new(Answer::Unknown, "no answer within the deadline")
+            Execution::unknown("no answer within the deadline")
         });
         match execution.answer {
             Answer::RefusedPrecondition | Answer::RefusedStaleFence => (execution, None),

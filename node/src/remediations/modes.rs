@@ -313,9 +313,9 @@ impl Adapter for Modes {
             failures.extend(failure.map(|why| format!("{name}: {why}")));
         }
         if failures.is_empty() {
-            return Execution::new(Answer::Applied, "switched off");
+            return Execution::applied("switched off");
         }
-        Execution::new(Answer::Failed, failures.join("; "))
+        Execution::failed(failures.join("; "))
     }
 
     async fn verify(&self, prepared: &Prepared, _deadline: Duration) -> Verdict {

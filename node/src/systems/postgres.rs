@@ -9,7 +9,6 @@ use std::time::Duration;
 use std::{fs, io};
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::MemberId;
 use serde::Deserialize;
 
@@ -188,17 +187,17 @@ impl Replication for Postgres {
     async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
         let psql = match self.psql(member, PROMOTE) {
             Ok(psql) => psql,
-            Err(why) => return Execution::new(Answer::Unknown, why),
+            Err(why) => return Execution::unknown(why),
         };
         let output = psql.run(Some(&order.proposal), order.deadline, &order.stop).await;
         // Once it has the request, the server goes on without its client. Only its own error is final.
         match output.and_then(Output::answer) {
-            Ok(done) if done.trim_ascii() == b"t" => Execution::new(Answer::Applied, "promoted"),
-            Ok(_) => Execution::new(Answer::Unknown, format!("{member} is still being promoted")),
+            Ok(done) if done.trim_ascii() == b"t" => Execution::applied("promoted"),
+            Ok(_) => Execution::unknown(format!("{member} is still being promoted")),
             Err(CallFailed::Exit { summary }) if summary.contains("ERROR:") => {
-                Execution::new(Answer::Failed, format!("{member}: psql ended with {summary}"))
+                Execution::failed(format!("{member}: psql ended with {summary}"))
             }
-            Err(why) => Execution::new(Answer::Unknown, format!("{member}: psql: {why}")),
+            Err(why) => Execution::unknown(format!("{member}: psql: {why}")),
         }
     }
 

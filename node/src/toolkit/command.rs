@@ -135,8 +135,8 @@ impl Program {
                 };
                 Execution::new(answer, format!("{name} ended with {}", output.summary()))
             }
-            Err(why) if why.nothing_ran() => Execution::new(Answer::Failed, why.to_string()),
-            Err(why) => Execution::new(Answer::Unknown, format!("{name}: {why}")),
+            Err(why) if why.nothing_ran() => Execution::failed(why),
+            Err(why) => Execution::unknown(format!("{name}: {why}")),
         }
     }
 }

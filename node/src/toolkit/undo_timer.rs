@@ -175,7 +175,7 @@ impl UndoFile {
             Ok(()) => format!("{why}; the change was undone"),
             Err(failed) => format!("{why}; the undo failed and stays armed: {failed}"),
         };
-        Execution::new(Answer::Failed, detail)
+        Execution::failed(detail)
     }
 
     /// Stores `undo` and starts its timer. After a failure the file is as before.

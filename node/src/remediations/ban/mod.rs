@@ -168,7 +168,7 @@ impl<L: BanList> BanAdapter<L> {
         let changed = order.within(order.deadline, change).await;
         match changed {
             Ok(execution) => execution,
-            Err(why) if begun => why.unknown(),
+            Err(why) if begun => Execution::unknown(why),
             Err(why) => Execution::refused(why),
         }
     }
@@ -194,22 +194,19 @@ impl<L: BanList> BanAdapter<L> {
             *begun = true;
             match self.list.write(entry, wanted, &now, &before).await {
                 Ok(()) => {}
-                Err(WriteFailed::Refused(why)) => return Execution::new(Answer::Failed, why),
-                Err(WriteFailed::Unknown(why)) => return Execution::new(Answer::Unknown, why),
+                Err(WriteFailed::Refused(why)) => return Execution::failed(why),
+                Err(WriteFailed::Unknown(why)) => return Execution::unknown(why),
             }
             match self.shows(entry, wanted, &now, &before).await {
                 Ok(lists) if lists.holds(entry, wanted, &before) => {
-                    return Execution::new(
-                        Answer::Applied,
-                        format!("the ban list shows write {write}"),
-                    );
+                    return Execution::applied(format!("the ban list shows write {write}"));
                 }
                 // Another client's write replaced ours, so retry from the current list.
                 Ok(lists) => now = lists,
-                Err(why) => return Execution::new(Answer::Unknown, why),
+                Err(why) => return Execution::unknown(why),
             }
         }
-        Execution::new(Answer::Failed, format!("another client undid all {WRITES_MAX} writes"))
+        Execution::failed(format!("another client undid all {WRITES_MAX} writes"))
     }
 
     /// Returns the list once it shows our write or another client's, or after the timeout.

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 
 use super::{Backup, Backups, Progress};
@@ -97,8 +97,8 @@ impl Adapter for TestRestore {
         };
         self.progress.clear();
         match result {
-            Ok(verified) => Execution::new(Answer::Applied, verified.summary),
-            Err(why) => Execution::new(Answer::Failed, why),
+            Ok(verified) => Execution::applied(verified.summary),
+            Err(why) => Execution::failed(why),
         }
     }
 

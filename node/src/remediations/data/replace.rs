@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use tokio::time::Instant;
 
 use super::error::on_a_thread;
@@ -70,20 +70,17 @@ impl Data {
         // A repair copies the data, which must not change meanwhile.
         let is_repair = job.request == Request::Repair;
         if is_repair && let Err(why) = service.stop().await {
-            return Execution::new(Answer::Unknown, why);
+            return Execution::unknown(why);
         }
         if let Err(why) = self.stage_in_time(&job).await {
             if is_repair {
                 let state = self.start_as_before(service, prepared).await;
-                return Execution::new(
-                    Answer::Failed,
-                    format!("{why}; the data is unchanged{state}"),
-                );
+                return Execution::failed(format!("{why}; the data is unchanged{state}"));
             }
             return Execution::refused(format!("{why}; nothing was changed"));
         }
         match self.exchange(service, &job).await {
-            Ok(done) => Execution::new(Answer::Applied, done),
+            Ok(done) => Execution::applied(done),
             Err(why) => self.put_back(service, &job, &why).await,
         }
     }
@@ -119,12 +116,8 @@ impl Data {
             Err(why) => Err(why),
         };
         match replayed {
-            Ok(()) => {
-                Execution::new(Answer::Applied, format!("replayed into {}", folder.display()))
-            }
-            Err(why) => {
-                Execution::new(Answer::Failed, format!("{why}; the partial state is deleted"))
-            }
+            Ok(()) => Execution::applied(format!("replayed into {}", folder.display())),
+            Err(why) => Execution::failed(format!("{why}; the partial state is deleted")),
         }
     }
 
@@ -174,7 +167,7 @@ impl Data {
         if let Err(failure) = undone {
             let old = job.swap.old_data();
             let why = format!("{why}; {failure}; look for the old data in {}", old.display());
-            return Execution::new(Answer::Unknown, why);
+            return Execution::unknown(why);
         }
         let mut done = format!("{why}; the old data is back");
         if has_run {
@@ -183,7 +176,7 @@ impl Data {
             discard(job.swap.clone()).await;
         }
         let _not_a_declaration = self.permits.forgo(job.order.token).err();
-        Execution::new(Answer::Failed, done + &self.start_as_before(service, job.prepared).await)
+        Execution::failed(done + &self.start_as_before(service, job.prepared).await)
     }
 
     /// Starts the member on its old data if it ran before the action. Returns a clause for a message.

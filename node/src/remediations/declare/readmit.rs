@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::declaration::Readmission;
 use quorate_attest::history::Readmitted;
 use quorate_attest::id::AdapterName;
@@ -257,12 +257,12 @@ impl Adapter for ReadmitAdapter {
             return Execution::refused(why);
         }
         let Err(error) = open_gate(&self.config, action, order.token) else {
-            return Execution::new(Answer::Applied, "its gate opens");
+            return Execution::applied("its gate opens");
         };
         // The gate may have more rights than the agent. It marks an unmarked directory by itself.
         if Place::look(&self.config).is_ok_and(|place| place.contents == Contents::Empty) {
             let detail = format!("its gate opens, and has to mark the directory: {error}");
-            return Execution::new(Answer::Applied, detail);
+            return Execution::applied(detail);
         }
         let why = format!("cannot mark the directory: {error}; remove its .quorate-* files");
         Execution::refused(why)

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::mutant;
 use serde::Deserialize;
@@ -163,7 +162,6 @@ impl Fence {
     /// Powers off those of `members` that are not fenced yet. A refusal opens the gates again, so the
     /// error is one only before the first `off`: a device that reports on may still be switching.
     pub(super) async fn cut(&self, members: &[MemberId], order: &Order) -> Result<(), Execution> {
-        let failed = |why: String| Execution::new(Answer::Failed, why);
         for member in members {
             if self.agent.view().isolations().closed_by(&self.cluster, member).is_none() {
                 return Err(Execution::refused(format!(
@@ -173,19 +171,19 @@ impl Fence {
             self.can_fence(member).await.map_err(Execution::refused)?;
         }
         for member in members.iter().filter(|it| !self.is_fenced(it)) {
-            let device = self.device(member).map_err(failed)?;
+            let device = self.device(member).map_err(Execution::failed)?;
             if let Err(why) = device.switch(Power::Off, order).await {
                 if mutant::is("sent-power-off-is-refused") {
                     return Err(Execution::refused(why));
                 }
-                return Err(failed(format!(
+                return Err(Execution::failed(format!(
                     "{why}; {member} may still go off, and its gate stays closed; check the \
                      device, then propose this again"
                 )));
             }
         }
         for member in members {
-            self.is_gone(member).await.map_err(failed)?;
+            self.is_gone(member).await.map_err(Execution::failed)?;
         }
         Ok(())
     }

@@ -5,7 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 
@@ -172,17 +172,16 @@ impl Isolate {
     }
 
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
-        let failed = |why: String| Execution::new(Answer::Failed, why);
         let member = self.member(action).map_err(Execution::refused)?;
         let how = self.can_execute(action, &member).await.map_err(Execution::refused)?;
         match (action.kind == Kind::IsolateMember, member == self.fence.own) {
-            (true, true) => self.stop(order).await.map_err(failed)?,
+            (true, true) => self.stop(order).await.map_err(Execution::failed)?,
             (true, false) if fencing::is_attested(action) => {}
             (true, false) => self.fence.cut(&[member], order).await?,
-            (false, true) => self.bring_back(order).await.map_err(failed)?,
+            (false, true) => self.bring_back(order).await.map_err(Execution::failed)?,
             (false, false) => {
                 let device = self.fence.device(&member).map_err(Execution::refused)?;
-                device.switch(Power::On, order).await.map_err(failed)?;
+                device.switch(Power::On, order).await.map_err(Execution::failed)?;
             }
         }
         Ok(format!("before: {how}"))
@@ -304,7 +303,7 @@ impl Adapter for Isolate {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match Box::pin(self.run(&prepared.action, order)).await {
-            Ok(detail) => Execution::new(Answer::Applied, detail),
+            Ok(detail) => Execution::applied(detail),
             Err(ended) => ended,
         }
     }

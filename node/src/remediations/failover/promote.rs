@@ -148,7 +148,6 @@ impl Promote {
     }
 
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
-        let failed = |why: String| Execution::new(Answer::Failed, why);
         self.is_at_rest.store(true, SeqCst);
         let lost = self.lost(action).map_err(Execution::refused)?;
         self.promotable(action, &lost, &self.survey(&lost, ASK).await)
@@ -156,7 +155,7 @@ impl Promote {
         self.fence.cut(&lost, order).await?;
         // Positions are final only now that the primary is off.
         let survey = self.survey(&lost, ASK).await;
-        let next = self.promotable(action, &lost, &survey).map_err(failed)?;
+        let next = self.promotable(action, &lost, &survey).map_err(Execution::failed)?;
         let (driver, standbys) = (&self.group.driver, survey.standbys());
         if standbys.contains(&&next) {
             self.is_at_rest.store(false, SeqCst);
@@ -180,7 +179,9 @@ impl Promote {
             return Ok(format!("promoted {next}"));
         }
         let errors = errors.join("; ");
-        Err(failed(format!("promoted {next}, but {errors}; propose it again to complete it")))
+        Err(Execution::failed(format!(
+            "promoted {next}, but {errors}; propose it again to complete it"
+        )))
     }
 
     /// Checks that exactly one member is the primary, has the witness's data, and serves.
@@ -282,7 +283,7 @@ impl Adapter for Promote {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         match Box::pin(self.run(&prepared.action, order)).await {
-            Ok(detail) => Execution::new(Answer::Applied, detail),
+            Ok(detail) => Execution::applied(detail),
             Err(ended) => ended,
         }
     }

@@ -312,7 +312,7 @@ impl Adapter for HostCare {
         let (measured, member) =
             tokio::join!(remedy.measure(action, deadline), self.member.before(each));
         let (own, mut preconditions) = measured?;
-        let witness = own.iter().fold(member, |all, (name, it)| all.with(name, it.clone()));
+        let witness = member.merged(&own);
         if let Some(file) = remedy.undo_file() {
             let is_over = trial::is_over(file).map(|()| "no undo is pending".to_owned());
             preconditions.push(Precondition::of("no-undo-pending", is_over));

@@ -30,7 +30,7 @@ impl Trial {
         if execution.answer != Answer::Applied {
             return execution;
         }
-        self.file.disarm().map_or_else(|why| Execution::new(Answer::Failed, why), |()| execution)
+        self.file.disarm().map_or_else(Execution::failed, |()| execution)
     }
 }
 

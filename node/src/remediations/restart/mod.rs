@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::action::role::Roles;
 use crate::action::{
     Action, Adapter, Description, Execution, Observation, Order, Parameters, Plan, Precondition,
-    PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
+    PrepareRefused, Prepared, RestartJudge, Verdict,
 };
 
 /// An adapter that restarts the member, combined with its cluster's verifier.
@@ -61,7 +61,7 @@ impl Adapter for JudgedRestart {
             self.judge.before(deadline)
         );
         let mut prepared = prepared?;
-        prepared.witness = merged(witness, &prepared.witness);
+        prepared.witness = witness.merged(&prepared.witness);
         prepared.preconditions.extend(preconditions);
         Ok(prepared)
     }
@@ -84,7 +84,7 @@ impl Adapter for JudgedRestart {
         let data = self.judge.after(&prepared.witness, left).await;
         Verdict {
             effect: data.effect,
-            after: merged(data.after, &process.after),
+            after: data.after.merged(&process.after),
             difference: format!("{}; {}", data.difference, process.difference),
         }
     }
@@ -96,8 +96,4 @@ impl Adapter for JudgedRestart {
     async fn rollback(&self, prepared: &Prepared, order: &Order) -> Execution {
         self.restarter.rollback(prepared, order).await
     }
-}
-
-fn merged(base: Witness, more: &Witness) -> Witness {
-    more.iter().fold(base, |all, (name, measure)| all.with(name, measure.clone()))
 }

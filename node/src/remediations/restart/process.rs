@@ -163,17 +163,15 @@ impl ProcessAdapter {
         let (now, left) = (self.supervisor.find(), order.deadline.saturating_sub(begin.elapsed()));
         match order.within(left, self.replace(now, left)).await {
             Err(why) => self.give_up(now, why).await,
-            Ok(Ok(running)) => {
-                Execution::new(Answer::Applied, format!("started {}", running.text()))
-            }
+            Ok(Ok(running)) => Execution::applied(format!("started {}", running.text())),
             Ok(Err(failure @ (SupervisorError::NoCommand | SupervisorError::Start { .. }))) => {
-                Execution::new(Answer::Failed, failure.to_string())
+                Execution::failed(failure)
             }
             Ok(Err(
                 failure @ (SupervisorError::Unkillable { .. }
                 | SupervisorError::Signal { .. }
                 | SupervisorError::PidFile { .. }),
-            )) => Execution::new(Answer::Unknown, failure.to_string()),
+            )) => Execution::unknown(failure),
         }
     }
 
@@ -183,9 +181,9 @@ impl ProcessAdapter {
         if let Some(running) = self.supervisor.find().filter(|found| Some(*found) != before)
             && let Err(failure) = self.supervisor.kill(running).await
         {
-            return Execution::new(Answer::Unknown, format!("{why}; {failure}"));
+            return Execution::unknown(format!("{why}; {failure}"));
         }
-        Execution::new(Answer::Unknown, format!("{why}; what it had started was killed"))
+        Execution::unknown(format!("{why}; what it had started was killed"))
     }
 
     async fn answers_now(&self, deadline: Duration) -> bool {

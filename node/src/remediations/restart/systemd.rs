@@ -242,12 +242,10 @@ impl SystemdAdapter {
             return Execution::refused(condition.fact);
         }
         match order.within(order.deadline, self.job("RestartUnit", unit)).await {
-            Ok(Ok(job)) => {
-                Execution::new(Answer::Applied, format!("systemd queued the job {}", job.as_str()))
-            }
-            Ok(Err(BusFailed::Refused(why))) => Execution::new(Answer::Failed, why),
-            Ok(Err(BusFailed::Silent(why))) => Execution::new(Answer::Unknown, why),
-            Err(why) => why.unknown(),
+            Ok(Ok(job)) => Execution::applied(format!("systemd queued the job {}", job.as_str())),
+            Ok(Err(BusFailed::Refused(why))) => Execution::failed(why),
+            Ok(Err(BusFailed::Silent(why))) => Execution::unknown(why),
+            Err(why) => Execution::unknown(why),
         }
     }
 

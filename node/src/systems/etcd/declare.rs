@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use tokio::time::Instant;
 use tonic::Code;
 
@@ -64,8 +64,8 @@ impl EtcdAdapter {
                         [Some(done), log, moved].into_iter().flatten().collect();
                     let done = done.join("; ");
                     match self.repair(service, declared, prepared, &alone, end).await {
-                        Ok(more) => Execution::new(Answer::Applied, format!("{done}{more}")),
-                        Err(why) => Execution::new(Answer::Failed, format!("{done}; {why}")),
+                        Ok(more) => Execution::applied(format!("{done}{more}")),
+                        Err(why) => Execution::failed(format!("{done}; {why}")),
                     }
                 }
                 Err(failed) => failed,

@@ -151,20 +151,19 @@ impl EtcdAdapter {
                     "the learner at {peer_url} was not promoted: {why}; check that URL, and start \
                      the member within [action] execute_ms"
                 );
-                Execution::new(Answer::Failed, why)
+                Execution::failed(why)
             })
         };
         let Execution { answer, detail } = match order.unless_abandoned(steps).await {
-            Some(Ok(id)) => return Execution::new(Answer::Applied, format!("{id:x} is a voter")),
+            Some(Ok(id)) => return Execution::applied(format!("{id:x} is a voter")),
             Some(Err(failure)) => failure,
-            None => Interrupted::Abandoned.unknown(),
+            None => Execution::unknown(Interrupted::Abandoned),
         };
         match self.remove_learner(peer_url).await {
             Ok(()) => Execution::new(answer, format!("{detail}; no learner is left")),
-            Err(left) => Execution::new(
-                Answer::Failed,
-                format!("{detail}; the learner may be left ({left}): `remove-member` removes it"),
-            ),
+            Err(left) => Execution::failed(format!(
+                "{detail}; the learner may be left ({left}): `remove-member` removes it"
+            )),
         }
     }
 
@@ -240,9 +239,9 @@ impl EtcdAdapter {
         }
         let roster = self.roster();
         match order.unless_abandoned(roster.remove(id, end)).await {
-            Some(Ok(())) => Execution::new(Answer::Applied, format!("{id:x} was removed")),
+            Some(Ok(())) => Execution::applied(format!("{id:x} was removed")),
             Some(Err(failure)) => failed(&failure),
-            None => Execution::new(Answer::Unknown, format!("abandoned; {id:x} may be removed")),
+            None => Execution::unknown(format!("abandoned; {id:x} may be removed")),
         }
     }
 
@@ -302,7 +301,7 @@ impl EtcdAdapter {
             ));
         };
         match client.move_leader(id, order.deadline).await {
-            Ok(()) => Execution::new(Answer::Applied, format!("leadership went to {id:x}")),
+            Ok(()) => Execution::applied(format!("leadership went to {id:x}")),
             Err(failure) => failed(&failure),
         }
     }

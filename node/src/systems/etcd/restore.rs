@@ -233,7 +233,7 @@ impl EtcdAdapter {
         self.progress.step("starting the member on the backup");
         if let Err(why) = service.stop_within(STOP_GRACE).await {
             swap.discard();
-            return Execution::new(Answer::Unknown, why);
+            return Execution::unknown(why);
         }
         let silent = self.silent(declared.ended().collect(), ASK).await;
         // Nothing is awaited from the exchange to its commit, so it cannot be left half done.
@@ -252,10 +252,10 @@ impl EtcdAdapter {
                 let kept = format!("the old data is in {}", swap.old_data().display());
                 match (permission.withdraw() && !order.stop.is_cancelled(), started) {
                     (true, Ok(_)) => {
-                        return Execution::new(Answer::Applied, format!("started alone; {kept}"));
+                        return Execution::applied(format!("started alone; {kept}"));
                     }
                     (true, Err(why)) => {
-                        return Execution::new(Answer::Unknown, format!("{why}; {kept}"));
+                        return Execution::unknown(format!("{why}; {kept}"));
                     }
                     (false, Ok(_)) => "its gate was not asked".to_owned(),
                     (false, Err(why)) => why,
@@ -297,8 +297,8 @@ impl EtcdAdapter {
             return Execution::refused("this agent restored nothing");
         };
         match self.undo(service, &swap).await {
-            Ok(()) => Execution::new(Answer::Applied, "the old data is back"),
-            Err(why) => Execution::new(Answer::Unknown, why),
+            Ok(()) => Execution::applied("the old data is back"),
+            Err(why) => Execution::unknown(why),
         }
     }
 

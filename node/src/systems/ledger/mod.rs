@@ -213,7 +213,7 @@ impl LedgerAdapter {
         }
         let called =
             order.unless_abandoned(self.call(&prepared.action, &wanted, &now, order)).await;
-        called.unwrap_or_else(|| Interrupted::Abandoned.unknown())
+        called.unwrap_or_else(|| Execution::unknown(Interrupted::Abandoned))
     }
 
     async fn judge(
@@ -266,11 +266,9 @@ impl LedgerAdapter {
 /// `success:false` is an answer; no answer is unknown.
 fn answer(said: Result<(bool, String), String>) -> Execution {
     match said {
-        Ok((true, message)) => {
-            Execution::new(Answer::Applied, format!("the node reported success {message}"))
-        }
-        Ok((false, message)) => Execution::new(Answer::Failed, message),
-        Err(why) => Execution::new(Answer::Unknown, why),
+        Ok((true, message)) => Execution::applied(format!("the node reported success {message}")),
+        Ok((false, message)) => Execution::failed(message),
+        Err(why) => Execution::unknown(why),
     }
 }
 

@@ -22,7 +22,7 @@ use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 use tokio::time::Instant;
@@ -35,7 +35,6 @@ use crate::action::{
     Action, Adapter, Description, Execution, Finding, Measure, Observation, Order, Parameter,
     Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::host::SupervisorError;
 use crate::host::program::Program;
 use crate::remediations::restart::process::ProcessAdapter;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -211,24 +210,22 @@ impl NeoAdapter {
 
     async fn act(&self, kind: Kind) -> Result<String, Execution> {
         let supervisor = self.process.supervisor();
-        let unknown = |why: SupervisorError| Execution::new(Answer::Unknown, why.to_string());
         let running = supervisor.find();
         if kind == Kind::ForceViewChange && self.program == Variant::NeoGo {
             let running = running.ok_or_else(|| Execution::refused("it does not run"))?;
-            supervisor.tell(running, rustix::process::Signal::USR2).map_err(unknown)?;
+            supervisor.tell(running, rustix::process::Signal::USR2).map_err(Execution::unknown)?;
             return Ok(format!("SIGUSR2 to {}", running.text()));
         }
         if let Some(running) = running {
-            supervisor.stop(running).await.map_err(unknown)?;
+            supervisor.stop(running).await.map_err(Execution::unknown)?;
         }
         if kind == Kind::ResetPeers
             && let Some(store) = &self.peer_store
         {
-            move_away(store).map_err(|e| {
-                Execution::new(Answer::Unknown, format!("{}: {e}", store.display()))
-            })?;
+            move_away(store)
+                .map_err(|e| Execution::unknown(format!("{}: {e}", store.display())))?;
         }
-        let started = supervisor.start().await.map_err(unknown)?;
+        let started = supervisor.start().await.map_err(Execution::unknown)?;
         Ok(format!("started {}", started.text()))
     }
 
@@ -243,9 +240,9 @@ impl NeoAdapter {
             return Execution::refused(why);
         }
         match order.within(order.deadline, self.act(prepared.action.kind)).await {
-            Ok(Ok(done)) => Execution::new(Answer::Applied, done),
+            Ok(Ok(done)) => Execution::applied(done),
             Ok(Err(failed)) => failed,
-            Err(why) => why.unknown(),
+            Err(why) => Execution::unknown(why),
         }
     }
 
@@ -381,9 +378,7 @@ impl Adapter for NeoAdapter {
         let witness = self.witness(&chain);
         if action.kind == Kind::Restart {
             let prepared = self.process.prepare(action, plan, deadline).await?;
-            let both = witness.iter().chain(prepared.witness.iter());
-            let both = both.map(|(name, measure)| (name.to_owned(), measure.clone())).collect();
-            return Ok(Prepared { witness: both, ..prepared });
+            return Ok(Prepared { witness: witness.merged(&prepared.witness), ..prepared });
         }
         if !matches!(action.kind, Kind::ForceViewChange | Kind::ResetPeers) {
             return Err(PrepareRefused::KindUnknown { kind: action.kind });

@@ -167,17 +167,16 @@ impl QfsAdapter {
         let answered = match output.and_then(Output::answer) {
             Ok(answer) => serde_json::from_slice::<Response>(&answer).map_err(|e| e.to_string()),
             Err(failure) if failure.nothing_ran() => {
-                return Execution::new(Answer::Failed, failure.to_string());
+                return Execution::failed(failure);
             }
             Err(failure) => Err(failure.to_string()),
         };
         match answered.map(|said| (said.answer.parse::<Answer>(), said)) {
             Ok((Ok(answer), said)) => Execution::new(answer, said.detail),
-            Ok((Err(_), said)) => Execution::new(
-                Answer::Unknown,
-                format!("the answer {:?} is not valid", said.answer),
-            ),
-            Err(why) => Execution::new(Answer::Unknown, why),
+            Ok((Err(_), said)) => {
+                Execution::unknown(format!("the answer {:?} is not valid", said.answer))
+            }
+            Err(why) => Execution::unknown(why),
         }
     }
 }

@@ -20,8 +20,8 @@ use quorate_proto::resolve;
 pub(crate) use self::peers::{Members, MembersConfig};
 use super::{PARAMETERS, WriteFailed};
 use crate::action::{
-    Action, Adapter, Description, Execution, Held, Interrupted, Measure, Observation, Order,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Held, Measure, Observation, Order, Parameters, Plan,
+    Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::toolkit::wait::Wait;
 
@@ -295,14 +295,14 @@ async fn within<T>(
 
 /// Runs `change` until the order's deadline, or until operators abandon it.
 async fn under(order: &Order, change: impl Future<Output = Execution>) -> Execution {
-    order.within(order.deadline, change).await.unwrap_or_else(Interrupted::unknown)
+    order.within(order.deadline, change).await.unwrap_or_else(Execution::unknown)
 }
 
 fn answer(written: Result<(), WriteFailed>, done: String) -> Execution {
     match written {
-        Ok(()) => Execution::new(Answer::Applied, done),
-        Err(WriteFailed::Refused(why)) => Execution::new(Answer::Failed, why),
-        Err(WriteFailed::Unknown(why)) => Execution::new(Answer::Unknown, why),
+        Ok(()) => Execution::applied(done),
+        Err(WriteFailed::Refused(why)) => Execution::failed(why),
+        Err(WriteFailed::Unknown(why)) => Execution::unknown(why),
     }
 }
 

@@ -230,7 +230,7 @@ impl ExecAdapter {
             "the program answered {}, but may have acted: {}",
             refused.answer, refused.detail
         );
-        Execution::new(Answer::Failed, why)
+        Execution::failed(why)
     }
 
     /// Asks the program what is so now, and holds it against what it had promised.
@@ -271,15 +271,12 @@ impl ExecAdapter {
         match self.call::<ExecuteJson>(&request, proposal, order.deadline, &order.stop).await {
             Ok(answered) => match answered.answer.parse::<Answer>() {
                 Ok(answer) => Execution::new(answer, answered.detail),
-                Err(_) => Execution::new(
-                    Answer::Unknown,
-                    format!("the answer {:?} is not valid", answered.answer),
-                ),
+                Err(_) => {
+                    Execution::unknown(format!("the answer {:?} is not valid", answered.answer))
+                }
             },
-            Err(failure) if failure.nothing_ran() => {
-                Execution::new(Answer::Failed, failure.to_string())
-            }
-            Err(failure) => Execution::new(Answer::Unknown, failure.to_string()),
+            Err(failure) if failure.nothing_ran() => Execution::failed(failure),
+            Err(failure) => Execution::unknown(failure),
         }
     }
 }

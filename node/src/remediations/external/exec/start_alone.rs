@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
@@ -183,7 +183,7 @@ impl StartAlone {
         let silent = self.silent(action, ENDED);
         let started = survivor.start_alone(order, Duration::MAX, silent, |end| self.start(end));
         match order.unless_abandoned(started).await {
-            Some(Ok(((), detail))) => Execution::new(Answer::Applied, detail),
+            Some(Ok(((), detail))) => Execution::applied(detail),
             Some(Err(failed)) => failed,
             None => survivor.abandon().await,
         }

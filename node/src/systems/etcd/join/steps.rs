@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Answer;
 use quorate_proto::foreign::etcd::Member;
 use tokio::time::Instant;
 
@@ -39,17 +38,17 @@ impl Joiner {
             self.serves_by(prepared, end).await
         };
         let why = match order.unless_abandoned(steps).await {
-            Some(Ok(found)) => return Execution::new(Answer::Applied, found),
+            Some(Ok(found)) => return Execution::applied(found),
             Some(Err(why)) => [unreachable, vec![why]].concat().join("; "),
             None => Interrupted::Abandoned.to_string(),
         };
         match self.undo(&site, &roster, &stale).await {
             Ok(()) => {
                 let next = "the join was undone; fix the cause and propose the rejoin again";
-                Execution::new(Answer::Failed, format!("{why}; {next}"))
+                Execution::failed(format!("{why}; {next}"))
             }
             // The executor probes an unknown outcome, and that tries again.
-            Err(left) => Execution::new(Answer::Unknown, format!("{why}; not undone yet: {left}")),
+            Err(left) => Execution::unknown(format!("{why}; not undone yet: {left}")),
         }
     }
 

@@ -6,7 +6,7 @@
 
 use std::fs;
 
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::ProposalId;
 use tokio::time::Instant;
 
@@ -32,9 +32,7 @@ impl LedgerAdapter {
             Err(why) => return Execution::refused(why),
         };
         match self.part(&declared) {
-            Part::Survivor if declared.method != Method::Exec => {
-                Execution::new(Answer::Applied, UNTOUCHED)
-            }
+            Part::Survivor if declared.method != Method::Exec => Execution::applied(UNTOUCHED),
             Part::Survivor => declare.put_back(order).await,
             Part::Seat(_) => declare.clear_seat(order).await,
             Part::Nobody => Execution::refused("this agent did nothing"),
@@ -73,8 +71,8 @@ impl Declare {
             return stopped_not;
         }
         match self.copies.put_back(&order.proposal, order.copy).await {
-            Ok(digest) => Execution::new(Answer::Applied, format!("copy {digest} is back")),
-            Err(failure) => Execution::new(Answer::Failed, failure.to_string()),
+            Ok(digest) => Execution::applied(format!("copy {digest} is back")),
+            Err(failure) => Execution::failed(failure),
         }
     }
 
@@ -93,14 +91,14 @@ impl Declare {
             return stopped_not;
         }
         if !self.copies.data_dir.exists() {
-            return Execution::new(Answer::Applied, "there is no seat");
+            return Execution::applied("there is no seat");
         }
         let file = self.copies.data_dir.file_name().unwrap_or_default().to_string_lossy();
         let name = name_of(&order.proposal);
         let aside = self.copies.data_dir.with_file_name(format!("{file}.refuted-{name}"));
         match fs::rename(&self.copies.data_dir, &aside) {
-            Ok(()) => Execution::new(Answer::Applied, format!("moved to {}", aside.display())),
-            Err(failure) => Execution::new(Answer::Failed, failure.to_string()),
+            Ok(()) => Execution::applied(format!("moved to {}", aside.display())),
+            Err(failure) => Execution::failed(failure),
         }
     }
 

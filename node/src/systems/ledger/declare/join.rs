@@ -9,7 +9,7 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::agent_statement::Effect;
 use quorate_attest::shell;
 use tokio::time::Instant;
 
@@ -110,13 +110,13 @@ impl LedgerAdapter {
             self.start_and_join(declare, prepared, end).await
         };
         let why = match order.unless_abandoned(joining).await {
-            Some(Ok(())) => return Execution::new(Answer::Applied, "it joined under a new id"),
+            Some(Ok(())) => return Execution::applied("it joined under a new id"),
             Some(Err(why)) => why,
             None => Interrupted::Abandoned.to_string(),
         };
         match self.undo_join(declare, prepared).await {
-            Ok(()) => Execution::new(Answer::Failed, format!("{why}; the join was undone")),
-            Err(rest) => Execution::new(Answer::Failed, format!("{why}; {rest}")),
+            Ok(()) => Execution::failed(format!("{why}; the join was undone")),
+            Err(rest) => Execution::failed(format!("{why}; {rest}")),
         }
     }
 

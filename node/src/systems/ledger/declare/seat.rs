@@ -6,7 +6,6 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 
-use quorate_attest::agent_statement::Answer;
 use quorate_proto::file;
 use tokio::time::Instant;
 
@@ -39,10 +38,10 @@ impl LedgerAdapter {
             return Execution::refused(why);
         }
         if let Err(error) = open_gate(&declare.place, action, order.token) {
-            return Execution::new(Answer::Failed, format!("cannot mark the directory: {error}"));
+            return Execution::failed(format!("cannot mark the directory: {error}"));
         }
         match order.unless_abandoned(self.sit(declare, declared, seat, end)).await {
-            Some(Ok(())) => Execution::new(Answer::Applied, "seated; every other dead id has left"),
+            Some(Ok(())) => Execution::applied("seated; every other dead id has left"),
             Some(Err(stuck)) => stuck,
             None => declare.abandoned().await,
         }
@@ -55,19 +54,18 @@ impl LedgerAdapter {
         seat: &Seat,
         end: Instant,
     ) -> Result<(), Execution> {
-        let failed = |why: String| Execution::new(Answer::Failed, why);
         let id = declared.ids.get(&seat.member).copied();
-        let id = id.ok_or_else(|| failed("no `node-id` of the seat".to_owned()))?;
-        declare.furnish(id).map_err(|failure| failed(failure.to_string()))?;
+        let id = id.ok_or_else(|| Execution::failed("no `node-id` of the seat"))?;
+        declare.furnish(id).map_err(Execution::failed)?;
         let started = declare.supervisor.start().await;
-        let running = started.map_err(|failure| failed(failure.to_string()))?;
+        let running = started.map_err(Execution::failed)?;
         loop {
             let now = ask(&self.nodes, self.caller, left(end)).await;
             if led(&now, &declared.survivor, &seat.member) {
                 break;
             }
             if !declare.still(running) {
-                return Err(failed("the seat's process ended during its start".to_owned()));
+                return Err(Execution::failed("the seat's process ended during its start"));
             }
             self.wait(end, "survivor and seat have no leader within the deadline").await?;
         }
@@ -101,7 +99,7 @@ impl LedgerAdapter {
     }
 
     async fn wait(&self, end: Instant, what: &str) -> Result<(), Execution> {
-        Wait::until(end, POLL).again_or(Execution::new(Answer::Unknown, what)).await
+        Wait::until(end, POLL).again_or(Execution::unknown(what)).await
     }
 }
 

@@ -57,19 +57,19 @@ impl LedgerAdapter {
         let end = Instant::now() + order.deadline;
         // Until here the gate has refused every start. The survivor does not start as a single node.
         if let Err(refused) = declare.permits.forgo(order.token) {
-            return Execution::new(Answer::Failed, format!("{refused}; it is stopped"));
+            return Execution::failed(format!("{refused}; it is stopped"));
         }
         let copy = match copy {
             Ok(copy) => copy,
             // Nothing goes on without one: it runs again as before.
             Err(why) => {
                 let again = self.start_again(declare, declared, end).await;
-                return Execution::new(Answer::Failed, format!("{why}; {}", again.detail));
+                return Execution::failed(format!("{why}; {}", again.detail));
             }
         };
         let done = match &declare.procedure {
             Some(procedure) => proceed(procedure, prepared, order, end).await,
-            None => Execution::new(Answer::Failed, "no procedure is configured"),
+            None => Execution::failed("no procedure is configured"),
         };
         Execution { detail: format!("{}; forensic copy {copy}", done.detail), ..done }
     }
@@ -82,18 +82,18 @@ impl LedgerAdapter {
     ) -> Execution {
         let running = match declare.supervisor.start().await {
             Ok(running) => running,
-            Err(failure) => return Execution::new(Answer::Failed, failure.to_string()),
+            Err(failure) => return Execution::failed(failure),
         };
         loop {
             let now = self.measured(declare, declared, ASK).await;
             if now.survivor().is_some() {
-                return Execution::new(Answer::Applied, "restarted with its normal command");
+                return Execution::applied("restarted with its normal command");
             }
             if !declare.still(running) {
-                return Execution::new(Answer::Failed, "the process ended during its start");
+                return Execution::failed("the process ended during its start");
             }
             if !Wait::until(end, POLL).again().await {
-                return Execution::new(Answer::Unknown, "started, no answer within the deadline");
+                return Execution::unknown("started, no answer within the deadline");
             }
         }
     }
@@ -125,9 +125,9 @@ impl Declare {
             match order.unless_abandoned(self.copies.keep(&order.proposal, order.copy)).await {
                 Some(Ok(copy)) => format!("left running; forensic copy {copy}"),
                 Some(Err(why)) => format!("left running; no forensic copy: {why}"),
-                None => return Execution::new(Answer::Failed, Interrupted::Abandoned.to_string()),
+                None => return Execution::failed(Interrupted::Abandoned),
             };
-        Execution::new(Answer::Applied, detail)
+        Execution::applied(detail)
     }
 
     /// Whether the member's process runs, as far as this agent's supervisor knows it.
@@ -141,7 +141,7 @@ impl Declare {
 
     /// Stops the member gracefully. One that is still draining at the deadline is left to it.
     pub(super) async fn stop(&self, end: Instant) -> Result<(), Execution> {
-        let unknown = |why: String| Err(Execution::new(Answer::Unknown, why));
+        let unknown = |why: String| Err(Execution::unknown(why));
         match tokio::time::timeout_at(end, self.remains.stop_within(Duration::MAX)).await {
             Ok(Ok(())) => Ok(()),
             Ok(Err(why)) => unknown(why),
@@ -153,7 +153,7 @@ impl Declare {
         if let Err(failure) = self.remains.stop_within(Duration::ZERO).await {
             tracing::error!(%failure, "the member cannot be stopped");
         }
-        Execution::new(Answer::Unknown, "abandoned; the member was killed")
+        Execution::unknown("abandoned; the member was killed")
     }
 }
 
