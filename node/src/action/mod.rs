@@ -337,20 +337,17 @@ pub struct Description {
 
 /// The reason why an action could not be prepared. Nothing was touched.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[allow(missing_docs, reason = "the fields are the facts that the message shows")]
 pub enum PrepareRefused {
     /// No adapter of this agent executes that kind.
     #[error("no adapter of this agent executes {kind}")]
-    KindUnknown {
-        /// The kind that was asked for.
-        kind: Kind,
-    },
+    KindUnknown { kind: Kind },
     /// Another adapter than the one that was voted on would act.
     #[error(
         "[adapter.{table}] of this agent would execute {kind}, but the charter names \
              {charter}: configure [adapter.{charter}] for it"
     )]
     OtherAdapter {
-        /// The kind that was asked for.
         kind: Kind,
         /// The adapter of the charter, which every plan names.
         charter: AdapterName,
@@ -359,28 +356,13 @@ pub enum PrepareRefused {
     },
     /// The target is not one this adapter can act on.
     #[error("this adapter cannot act on target {target}: {why}")]
-    TargetRefused {
-        /// The target that was asked for.
-        target: String,
-        /// The cause.
-        why: String,
-    },
+    TargetRefused { target: String, why: String },
     /// A parameter is missing or cannot be read.
     #[error("parameter {key} of {kind}: {why}")]
-    ParamRefused {
-        /// The kind that was asked for.
-        kind: Kind,
-        /// The parameter.
-        key: String,
-        /// The cause.
-        why: String,
-    },
+    ParamRefused { kind: Kind, key: String, why: String },
     /// The target could not be measured, so there is no witness.
     #[error("cannot take a witness: {why}")]
-    NoWitness {
-        /// The cause.
-        why: String,
-    },
+    NoWitness { why: String },
 }
 
 /// A driver that probes, changes and verifies one system.

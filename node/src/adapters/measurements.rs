@@ -12,7 +12,6 @@ use super::Adapters;
 use crate::action::{Action, Measure};
 use crate::host::program::Program;
 
-/// The adapters to ask.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Asked {
     /// The cluster's adapter, and the one that runs the member.

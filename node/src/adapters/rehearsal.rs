@@ -24,7 +24,6 @@ const ONLY_IN_AN_OUTAGE: [&str; 4] = ["silent", "no-leader", "no-quorum", "longe
 const MANAGERS: &str =
     "configure [member_process] or [adapter.systemd] unit, and restart the agent";
 
-/// The inputs of a rehearsal.
 pub(crate) struct Rehearsal<'a> {
     pub(crate) site: Site<'a>,
     /// The table `[adapter.systemd]`.

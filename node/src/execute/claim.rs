@@ -22,7 +22,6 @@ pub(super) const RECOVERED: &str =
 /// The response to a claim, from one coordinator or from all together.
 type ClaimResponse = Result<Claimed, ClaimRefused>;
 
-/// The result of a claim.
 pub(super) enum ClaimResult {
     Start,
     /// This process claimed the action first.

@@ -42,7 +42,6 @@ enum Resumes {
 /// Whether an order may be started.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum StartCheck {
-    /// Yes.
     Start,
     /// Not now, or it is not for the journal at all.
     NotNow(Settled),

@@ -85,7 +85,6 @@ struct Modes {
     own: OwnTargets,
 }
 
-/// Builds the adapter of `[adapter.modes]`.
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let mut modes = BTreeMap::new();
     for (name, config) in table.clone().read::<BTreeMap<String, ModeTable>>()? {

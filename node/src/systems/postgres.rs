@@ -55,7 +55,6 @@ struct Postgres {
     directory: PathBuf,
 }
 
-/// Builds the adapter.
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     promoter(site, &table, group(site, &table)?)
 }

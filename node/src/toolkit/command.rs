@@ -63,7 +63,6 @@ impl Program {
         })
     }
 
-    /// Returns whether an argument contains `{value}`.
     pub(crate) fn takes_value(&self) -> bool {
         self.arguments().any(|argument| argument.contains(VALUE))
     }

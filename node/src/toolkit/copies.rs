@@ -17,7 +17,6 @@ use super::forensic::{self, ForensicError};
 /// A data directory, and where its copies are kept.
 #[derive(Debug, Clone)]
 pub(crate) struct Copies {
-    /// The member's data directory.
     pub(crate) data_dir: PathBuf,
     /// Outside of it.
     pub(crate) forensic_dir: PathBuf,

@@ -28,10 +28,8 @@ const POLL: Duration = Duration::from_millis(100);
 /// What may be left of a member when the process that was started has ended.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Remains {
-    /// The source of its start command.
     pub(crate) manager: Option<Manager>,
     pub(crate) probe: Option<Probe>,
-    /// Its data directory.
     pub(crate) directory: Option<PathBuf>,
 }
 

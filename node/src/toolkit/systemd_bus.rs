@@ -106,7 +106,6 @@ impl fmt::Display for State {
 pub(crate) enum BusFailed {
     /// It answered with an error.
     Refused(String),
-    /// There was no response.
     Silent(String),
 }
 
@@ -172,7 +171,6 @@ pub(crate) async fn reset_failed(bus: &Connection, unit: &str) {
     }
 }
 
-/// Calls a method of the manager.
 pub(crate) async fn send<B: Serialize + DynamicType + Sync>(
     bus: &Connection,
     method: &str,

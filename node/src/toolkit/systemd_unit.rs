@@ -32,7 +32,6 @@ pub(crate) struct MemberUnit {
     pub(crate) name: String,
 }
 
-/// Returns the default address of the manager.
 pub(crate) fn system_bus() -> String {
     "unix:path=/run/dbus/system_bus_socket".into()
 }

@@ -45,7 +45,6 @@ const SIGNAL: &[u8; 1] = b"\n";
 /// Held from writing a file until its timer runs. A second timer would not wait for the change.
 static ARMING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
-/// The contents of an undo file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Undo {

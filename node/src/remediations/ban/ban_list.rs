@@ -24,7 +24,6 @@ struct HttpBanConfig {
     url: String,
 }
 
-/// The adapter of a table.
 pub(crate) fn build(
     site: &Site<'_>,
     mut table: Table,
@@ -35,7 +34,6 @@ pub(crate) fn build(
     Ok(Arc::new(BanAdapter::new(list)))
 }
 
-/// The list behind a URL.
 #[derive(Debug, Clone)]
 struct HttpBanList {
     list: HttpAddress,

@@ -9,10 +9,8 @@ use crate::action::{Measure, Witness};
 pub(super) const BANNED: &str = "banned";
 const ALLOWED: &str = "allowed";
 
-/// The lists of a server.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub(crate) struct Lists {
-    /// The banned entries.
     pub(crate) banned: BTreeSet<String>,
     /// The allowed entries, if the server has such a list and a ban removes from it.
     pub(crate) allowed: Option<BTreeSet<String>>,

@@ -44,16 +44,12 @@ const WRITES_MAX: u32 = 5;
 /// The longest that the baseline publication delays a change.
 const BASELINE: Duration = Duration::from_secs(1);
 
-/// The wanted state of an entry.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum EntryState {
-    /// On the list.
     Banned,
-    /// Not on it.
     Free,
 }
 
-/// The reason why a write failed.
 #[derive(Debug)]
 pub(crate) enum WriteFailed {
     /// The server said no.
@@ -83,7 +79,6 @@ pub(crate) trait BanList: Send + Sync + fmt::Debug {
     /// How long a write may take to show.
     fn patience(&self) -> Duration;
 
-    /// The lists now.
     async fn read(&self) -> Result<Lists, String>;
 
     /// Writes one entry. `now` is the list just read; `before` is what was there before the ban.
@@ -134,7 +129,6 @@ pub(crate) trait BanList: Send + Sync + fmt::Debug {
     }
 }
 
-/// Bans peers on a list.
 #[derive(Debug, Clone)]
 pub(crate) struct BanAdapter<L> {
     list: L,

@@ -32,7 +32,6 @@ const COMMENT_BYTES_MAX: usize = 128;
 /// The longest timeout. The agent applies a longer ban again when this has passed.
 const TIMEOUT_SECONDS_MAX: u64 = 365 * 24 * 60 * 60;
 
-/// The table `[adapter.nftables]`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NftablesConfig {

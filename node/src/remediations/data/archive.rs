@@ -73,7 +73,6 @@ pub(super) fn list(
     Ok(entries)
 }
 
-/// Returns the total length of the files.
 pub(super) fn total_bytes(entries: &[Entry]) -> u64 {
     entries.iter().filter_map(|entry| entry.bytes).sum()
 }

@@ -34,7 +34,6 @@ impl TestRestore {
         Self { backups, progress: Progress::default() }
     }
 
-    /// Reads the backup that the witness names.
     async fn witnessed(&self, prepared: &Prepared) -> Result<Backup, String> {
         let digest = prepared.witness.get(BACKUP).value().and_then(|it| it.parse().ok());
         let digest = digest.ok_or("the witness names no backup")?;

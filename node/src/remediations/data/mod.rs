@@ -54,7 +54,6 @@ use crate::probe::ProbeConfig;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
-/// The capability of one agent.
 #[derive(Debug, Clone)]
 pub(crate) struct Data {
     kinds: Vec<Kind>,

@@ -53,7 +53,6 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
     hands_on: true,
 };
 
-/// The requested action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Request {
     Restore {

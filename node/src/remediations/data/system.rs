@@ -42,7 +42,6 @@ impl System {
         }
     }
 
-    /// Returns the version of the member's program.
     pub(super) async fn version(&self, deadline: Duration) -> Option<String> {
         run("version", self.commands.get("version")?, None, deadline).await.ok()
     }

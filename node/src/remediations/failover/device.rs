@@ -40,7 +40,6 @@ pub(super) struct DeviceTable {
     timeout_ms: Option<u64>,
 }
 
-/// A power state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Power {
     On,
@@ -53,7 +52,6 @@ impl fmt::Display for Power {
     }
 }
 
-/// The device of one member.
 #[derive(Debug, Clone)]
 pub(super) struct Device {
     command: Program,

@@ -45,7 +45,6 @@ const ASK: Duration = Duration::from_secs(5);
 /// The time limit of the probe for a witness.
 const GLANCE: Duration = Duration::from_secs(1);
 
-/// The adapter of `[adapter.fence]`.
 #[derive(Debug)]
 pub(super) struct Isolate {
     pub(super) fence: Fence,

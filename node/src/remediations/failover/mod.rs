@@ -43,7 +43,6 @@ pub(crate) fn build_fence(
     Ok(Arc::new(isolate::Isolate { fence: Fence::new(site, table)?, service, group }))
 }
 
-/// Builds `[adapter.failover]`.
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     promoter(site, &table, commands::group(site, &table)?)
 }

@@ -49,7 +49,6 @@ const ASK: Duration = Duration::from_secs(10);
 /// How long the new primary and its standbys may take to settle.
 const SETTLE: Duration = Duration::from_secs(60);
 
-/// The adapter of `[adapter.failover]` and `[adapter.postgres]`.
 #[derive(Debug)]
 pub(super) struct Promote {
     pub(super) fence: Fence,

@@ -18,7 +18,6 @@ pub(crate) struct RouteTable {
     current: Vec<String>,
 }
 
-/// The routing of one cluster.
 #[derive(Debug, Clone)]
 pub(crate) struct Route {
     switch: Program,

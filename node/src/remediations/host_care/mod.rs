@@ -76,7 +76,6 @@ struct HostTable {
     stable_ms: Option<u64>,
 }
 
-/// The change that a remedy makes.
 enum Change {
     /// It was made, and cannot be undone.
     Made(Execution),
@@ -136,7 +135,6 @@ pub(crate) fn cleans_disks(tables: &BTreeMap<String, config::Value>) -> bool {
     host.is_some_and(|host| host.contains_key("clean"))
 }
 
-/// Builds the adapter of `[adapter.host]`.
 pub(crate) fn build(
     site: &Site<'_>,
     mut table: Table,

@@ -39,7 +39,6 @@ pub(super) struct Network {
     restore: Program,
     /// Succeeds while the network works. Without it, every peer must answer its probe.
     check: Option<Program>,
-    /// The file that `repair` loads or runs.
     rules: Option<PathBuf>,
     peers: Vec<(MemberId, Probe)>,
     undo: UndoFile,

@@ -46,7 +46,6 @@ pub(super) struct Rule {
     pub(super) protected: Protected,
 }
 
-/// A file as it was found.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Match {
     modified: SystemTime,
@@ -64,7 +63,6 @@ pub(super) struct Selection {
     pub(super) is_partial: bool,
 }
 
-/// The result of deleting.
 #[derive(Debug, Default)]
 pub(super) struct Deletion {
     pub(super) files: usize,
@@ -121,7 +119,6 @@ fn holds_backups(folder: &File) -> bool {
     statat(folder, BACKUPS, AtFlags::SYMLINK_NOFOLLOW).err() != Some(rustix::io::Errno::NOENT)
 }
 
-/// A rule's open folder.
 struct Root {
     folder: File,
     mount: String,

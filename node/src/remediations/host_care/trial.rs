@@ -11,7 +11,6 @@ use crate::toolkit::undo_timer::{Undo, UndoFile};
 /// The time limit of an undo after a crash.
 const UNDO: Duration = Duration::from_secs(30);
 
-/// A change and its undo.
 pub(super) struct Trial {
     pub(super) change: Program,
     pub(super) undo: Program,

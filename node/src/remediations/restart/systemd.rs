@@ -39,9 +39,7 @@ const LOOK: Duration = Duration::from_secs(3);
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct DependencyConfig {
-    /// Its unit.
     unit: String,
-    /// Its probe.
     probe: Option<String>,
 }
 
@@ -52,9 +50,7 @@ struct SystemdConfig {
     /// D-Bus address of the manager; the system bus if it is not given.
     #[serde(default = "system_bus")]
     address: String,
-    /// The member's own unit.
     unit: Option<String>,
-    /// The member's dependencies, by name.
     #[serde(default)]
     dependency: BTreeMap<String, DependencyConfig>,
     /// Milliseconds within which a restarted unit must be active and answer.
@@ -73,14 +69,12 @@ fn stable_ms() -> u64 {
     30_000
 }
 
-/// One unit that may be restarted.
 #[derive(Debug, Clone)]
 struct Unit {
     name: String,
     probe: Option<Probe>,
 }
 
-/// The adapter of a table.
 pub(crate) fn build(
     site: &Site<'_>,
     mut table: Table,

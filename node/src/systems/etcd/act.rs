@@ -14,7 +14,6 @@ const RESTORE: &str = "restore";
 pub(super) const BUMP: &str = "bump-revision";
 pub(super) const BUMP_MAX: i64 = 1_000_000_000_000_000;
 
-/// The requested action.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Act {
     /// `declare-dead`.
@@ -53,7 +52,6 @@ impl Act {
     pub(super) const KINDS: [Kind; 4] =
         [Kind::DeclareDead, Kind::AddMember, Kind::RemoveMember, Kind::TransferLeader];
 
-    /// Reads an action.
     pub(super) fn of(action: &Action) -> Result<Self, PrepareRefused> {
         if action.kind == Kind::DeclareDead {
             return declared(action).map(Self::Declare);

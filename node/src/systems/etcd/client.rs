@@ -41,7 +41,6 @@ pub(super) enum CallFailed {
     /// No answer arrived. The call may have taken effect.
     #[error("no answer: {why}")]
     Silent { why: String, contact: Contact },
-    /// The member answered with an error.
     #[error("{code:?}: {message}")]
     Answered { code: Code, message: String },
     /// The member denied the call, and the login that followed had no answer in time.
@@ -95,7 +94,6 @@ pub(super) enum Contact {
 }
 
 impl CallFailed {
-    /// Returns whether a retry may help.
     pub(super) fn may_pass(&self) -> bool {
         matches!(self, Self::Silent { .. } | Self::LoginPending(_)) || self.has(Code::Unavailable)
     }
@@ -105,12 +103,10 @@ impl CallFailed {
         self.has(Code::PermissionDenied) || self.is(EtcdError::LoginNeeded)
     }
 
-    /// Returns whether etcd answered with this code.
     pub(super) fn has(&self, wanted: Code) -> bool {
         self.answer().is_some_and(|(code, _)| code == wanted)
     }
 
-    /// Returns whether etcd answered with this error.
     pub(super) fn is(&self, error: EtcdError) -> bool {
         self.answer().is_some_and(|(_, text)| error.texts().iter().any(|it| text.contains(it)))
     }
@@ -142,7 +138,6 @@ impl CallFailed {
     }
 }
 
-/// The result of the last login.
 #[derive(Debug, Clone, Default)]
 struct Session {
     /// Marked as sensitive, so that it is never printed.
@@ -192,7 +187,6 @@ impl Interceptor for Token {
 
 type Connection = InterceptedService<Channel, Token>;
 
-/// A client of one member.
 #[derive(Debug, Clone)]
 pub(super) struct Client {
     pub(super) server: Server,
@@ -494,7 +488,6 @@ impl Client {
         self.call(deadline, |it| unary(it, "/etcdserverpb.Cluster/MemberUpdate", request())).await
     }
 
-    /// Removes a member.
     pub(super) async fn remove(&self, id: u64, deadline: Duration) -> Result<(), CallFailed> {
         let ask = |connection| async move {
             ClusterClient::new(connection).member_remove(MemberRemoveRequest { id }).await
@@ -533,7 +526,6 @@ struct MemberUpdateRequest {
     peer_urls: Vec<String>,
 }
 
-/// One message of the `Snapshot` stream.
 #[derive(Clone, PartialEq, prost::Message)]
 struct SnapshotPiece {
     #[prost(bytes = "vec", tag = "3")]

@@ -38,7 +38,6 @@ const WRITE: Duration = Duration::from_secs(3);
 const STOP_GRACE: Duration = Duration::from_secs(2);
 
 impl EtcdAdapter {
-    /// Executes the declaration.
     pub(super) async fn declare(
         &self,
         declared: &Declaration,

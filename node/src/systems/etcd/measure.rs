@@ -24,14 +24,11 @@ const TERM: &str = "term";
 /// One member's data, and its view of the cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub(super) struct MemberState {
-    /// Its id.
     pub(super) id: u64,
     /// The leader it knows of; 0 if it knows of none.
     pub(super) leader: u64,
     pub(super) term: u64,
-    /// The newest revision.
     pub(super) revision: i64,
-    /// The members it knows of.
     pub(super) members: Vec<Member>,
     /// Its keys at one revision, if they were measured.
     pub(super) held: Option<KeyspaceSummary>,
@@ -64,27 +61,22 @@ impl MemberState {
         format!("{} voters, leader {:x}", self.voters().count(), self.leader)
     }
 
-    /// Whether it leads.
     pub(super) fn leads(&self) -> bool {
         self.leader != 0 && self.leader == self.id
     }
 
-    /// The member of a name.
     pub(super) fn named(&self, name: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.name == name)
     }
 
-    /// The member at a peer address.
     pub(super) fn at(&self, peer_url: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.peer_urls.iter().any(|url| url == peer_url))
     }
 
-    /// The voters.
     pub(super) fn voters(&self) -> impl Iterator<Item = &Member> {
         self.members.iter().filter(|member| !member.is_learner)
     }
 
-    /// As it is reported.
     pub(super) fn witness(&self) -> Witness {
         let value = |value: &dyn ToString| Measure::Value(value.to_string());
         let mut members: Vec<String> = self.members.iter().map(line).collect();
@@ -121,7 +113,6 @@ impl KeyspaceSummary {
         Some(Self { revision, keys, hash: hash.map(|hash| (hash.hash, hash.compact_revision)) })
     }
 
-    /// Reads the held data from a witness.
     pub(super) fn of_witness(witness: &Witness) -> Option<Self> {
         Some(Self {
             revision: number(witness, REVISION)?,
@@ -131,7 +122,6 @@ impl KeyspaceSummary {
     }
 }
 
-/// A number of a witness.
 fn number<T: std::str::FromStr>(witness: &Witness, name: &str) -> Option<T> {
     witness.get(name).value()?.parse().ok()
 }
@@ -141,7 +131,6 @@ pub(super) fn revision_of(witness: &Witness) -> Option<i64> {
     number(witness, REVISION)
 }
 
-/// The term of a witness.
 pub(super) fn term_of(witness: &Witness) -> Option<u64> {
     number(witness, TERM)
 }

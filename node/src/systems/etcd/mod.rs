@@ -161,7 +161,6 @@ impl EtcdAdapter {
         }
     }
 
-    /// Returns the other members by name.
     fn peers(&self) -> BTreeMap<String, Client> {
         self.peers.borrow().clone()
     }

@@ -145,7 +145,6 @@ impl EtcdAdapter {
         Ok(Seat { name, peer_urls })
     }
 
-    /// Executes the declaration.
     pub(super) async fn restore(
         &self,
         declared: &Declaration,

@@ -30,7 +30,6 @@ const REVISION_BYTES: usize = 17;
 #[derive(Debug, Clone)]
 pub(super) struct Summary {
     pub(super) revision: i64,
-    /// The size of the file in bytes.
     pub(super) size: u64,
     /// The entries as they are stored, which [`super::names`] completes.
     pub(super) members: Vec<Member>,

@@ -33,7 +33,6 @@ impl Version {
     }
 }
 
-/// A vault of an organisation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Vault {
     pub(super) organization: u64,
@@ -46,7 +45,6 @@ impl fmt::Display for Vault {
     }
 }
 
-/// Height and state root.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Tip {
     pub(super) height: u64,
@@ -66,14 +64,12 @@ impl Tip {
     }
 }
 
-/// The status that one node reports.
 #[derive(Debug, Clone)]
 pub(super) struct NodeStatus {
     pub(super) id: u64,
     pub(super) version: Version,
     /// Its members: id, and whether it votes.
     pub(super) members: BTreeMap<u64, bool>,
-    /// The address of each member, by id.
     pub(super) addresses: BTreeMap<u64, String>,
     /// 0 if it knows none.
     pub(super) leader: u64,
@@ -116,7 +112,6 @@ impl NodeStatus {
     }
 }
 
-/// One configured node.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     pub(super) member: String,

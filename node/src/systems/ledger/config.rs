@@ -23,11 +23,9 @@ use crate::transport::Server;
 /// A graceful stop took 15 to 21 s where it was measured.
 const STOP_GRACE_MS_MIN: u64 = 30_000;
 
-/// One node: an entry of `nodes`.
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 struct NodeConfig {
-    /// Its member id.
     member: String,
     /// `http(s)://host:port` of its gRPC.
     url: String,
@@ -147,7 +145,6 @@ fn declare(
     })
 }
 
-/// The adapter of a table.
 pub(crate) fn build(
     site: &Site<'_>,
     mut table: Table,

@@ -77,7 +77,6 @@ pub(super) fn differs(own: Option<&Tip>, agreed: Option<&Tip>, says_so: bool) ->
     }
 }
 
-/// The copy program's report.
 #[derive(Debug, Deserialize)]
 struct CopyReport {
     digest: String,

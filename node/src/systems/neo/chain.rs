@@ -23,14 +23,12 @@ const STRAGGLERS: Duration = Duration::from_millis(750);
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct NodeConfig {
-    /// Its member id.
     pub(super) member: String,
     /// `http(s)://host:port` of its JSON-RPC.
     pub(super) rpc: String,
     /// `host:port` of its P2P listener; by default the RPC host with the port in `getversion`.
     #[serde(default)]
     pub(super) p2p: Option<String>,
-    /// Whether it is a validator.
     #[serde(default = "yes")]
     pub(super) validator: bool,
 }
@@ -39,7 +37,6 @@ fn yes() -> bool {
     true
 }
 
-/// A node that can be asked.
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     pub(super) member: String,
@@ -48,12 +45,10 @@ pub(super) struct Node {
     pub(super) validator: bool,
 }
 
-/// The status that one node reports.
 #[derive(Debug, Clone)]
 pub(super) struct NodeStatus {
     /// The height of its newest block.
     pub(super) height: u64,
-    /// That block's hash.
     pub(super) hash: String,
     /// Milliseconds since 1970 at which that block was made.
     pub(super) made_ms: u64,
@@ -63,7 +58,6 @@ pub(super) struct NodeStatus {
     pub(super) connected: BTreeSet<(String, u64)>,
     /// The addresses under which its peers may list it.
     listens: Vec<SocketAddr>,
-    /// How many validators the chain has.
     pub(super) validators: u64,
     /// Milliseconds between two blocks.
     pub(super) block_ms: u64,
@@ -120,7 +114,6 @@ impl Node {
 }
 
 impl NodeStatus {
-    /// Returns the age of its newest block.
     pub(super) fn age(&self) -> Duration {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         now.saturating_sub(Duration::from_millis(self.made_ms))
@@ -173,7 +166,6 @@ impl Chain<'_> {
         silent.map(|(node, _)| node.member.as_str()).collect()
     }
 
-    /// N: how many validators are configured.
     pub(super) fn validators(&self) -> usize {
         self.nodes.iter().filter(|(node, _)| node.validator).count()
     }
@@ -184,7 +176,6 @@ impl Chain<'_> {
         n - n.saturating_sub(1) / 3
     }
 
-    /// The greatest height of all nodes.
     pub(super) fn height(&self) -> Option<u64> {
         self.nodes.iter().filter_map(|(_, says)| Some(says.as_ref()?.height)).max()
     }

@@ -103,7 +103,6 @@ struct NeoConfig {
     peer_store: Option<PathBuf>,
 }
 
-/// The adapter of a table.
 pub(crate) fn build(
     site: &Site<'_>,
     mut table: Table,

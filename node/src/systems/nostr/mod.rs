@@ -55,7 +55,6 @@ pub(crate) fn unhex(text: &str) -> Option<Vec<u8>> {
     digits.map(|two| u8::from_str_radix(std::str::from_utf8(two).ok()?, 16).ok()).collect()
 }
 
-/// A nostr key of the operator's.
 #[derive(Clone)]
 pub(crate) struct NostrKey(SigningKey);
 
@@ -80,7 +79,6 @@ impl NostrKey {
         Self::load(path).map_err(|why| format!("{}: {why}", path.display()))
     }
 
-    /// Its public key.
     pub(crate) fn public(&self) -> String {
         hex(&self.0.verifying_key().to_bytes())
     }
@@ -128,7 +126,6 @@ fn three() -> u8 {
     3
 }
 
-/// A publisher that is never banned.
 #[derive(Debug, Clone)]
 pub(crate) struct Control {
     relay: HttpAddress,
@@ -143,7 +140,6 @@ pub(crate) struct Control {
 
 type Socket = WebSocketStream<Stream>;
 
-/// A relay's response to an event.
 enum RelayResponse {
     Stored,
     Refused(String),
@@ -165,7 +161,6 @@ impl Control {
         Ok(Self { relay, key_file, connections, tag, baseline: Arc::default() })
     }
 
-    /// Returns whether it publishes with `pubkey`.
     pub(crate) fn has_key(&self, pubkey: &str) -> Result<bool, String> {
         Ok(NostrKey::current(&self.key_file)?.public() == pubkey)
     }

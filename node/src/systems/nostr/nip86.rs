@@ -40,7 +40,6 @@ struct Nip86Config {
     /// Whether a relay without `unbanpubkey` may lift a ban by adding the key to its allow list.
     #[serde(default)]
     lift_by_allowing: bool,
-    /// The control publication.
     control: Option<ControlConfig>,
     /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
@@ -50,7 +49,6 @@ fn patience_ms() -> u64 {
     2_000
 }
 
-/// The adapter of a table.
 pub(crate) fn build(
     site: &Site<'_>,
     mut table: Table,

@@ -42,7 +42,6 @@ struct NostreamConfig {
     /// Milliseconds until a change shows in every worker.
     #[serde(default = "patience_ms")]
     patience_ms: u64,
-    /// The control publication.
     control: Option<ControlConfig>,
     /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
@@ -52,7 +51,6 @@ fn patience_ms() -> u64 {
     4_000
 }
 
-/// The adapter of a table.
 pub(crate) fn build(
     site: &Site<'_>,
     mut table: Table,

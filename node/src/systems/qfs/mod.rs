@@ -74,7 +74,6 @@ const KINDS: [Kind; 6] = [
 struct QfsConfig {
     /// The program that is attached to the live engine, and its arguments. No shell is involved.
     command: Vec<String>,
-    /// Working directory of the program.
     directory: Option<PathBuf>,
     /// Milliseconds after which a registry or telemetry snapshot is stale.
     #[serde(default = "snapshot_ms")]
@@ -88,7 +87,6 @@ fn snapshot_ms() -> u64 {
     300_000
 }
 
-/// The adapter of a table.
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let config: QfsConfig = table.clone().read()?;
     if config.command.is_empty() {

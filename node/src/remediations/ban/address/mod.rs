@@ -33,7 +33,6 @@ const BLOCKED: &str = "blocked";
 const DISCONNECT: Duration = Duration::from_secs(5);
 const POLL: Duration = Duration::from_millis(100);
 
-/// A set of IP addresses.
 pub(crate) type Addresses = BTreeSet<IpAddr>;
 /// The blocked addresses, each with the target that it was blocked as, if the system records that.
 pub(crate) type Blocked = BTreeMap<IpAddr, Option<String>>;
@@ -60,7 +59,6 @@ pub(crate) trait Blocker: Send + Sync + fmt::Debug {
         Ok(Addresses::new())
     }
 
-    /// Blocks `addresses` for `seconds`.
     async fn block(
         &self,
         addresses: &Addresses,
@@ -72,7 +70,6 @@ pub(crate) trait Blocker: Send + Sync + fmt::Debug {
     async fn unblock(&self, addresses: &Addresses) -> Result<(), WriteFailed>;
 }
 
-/// The adapter for a [`Blocker`].
 #[derive(Debug)]
 pub(crate) struct AddressBan<B> {
     pub(crate) blocker: B,

@@ -25,7 +25,6 @@ pub(crate) enum Caller {
 }
 
 impl Caller {
-    /// Returns its name for messages.
     pub(super) fn name(&self) -> String {
         match self {
             Self::Program(program) => program.name().to_owned(),
@@ -74,7 +73,6 @@ impl Caller {
         answered.unwrap_or(Err(CallFailed::Silent { ms: deadline.as_millis() }))
     }
 
-    /// To a server.
     async fn send(&self, call: &str, document: &Value) -> Result<Vec<u8>, CallFailed> {
         match self {
             Self::Program(_) => Err(CallFailed::NoCommand),

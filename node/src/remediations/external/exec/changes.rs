@@ -25,7 +25,6 @@ fn names(prepared: &Prepared) -> Vec<String> {
     kept.and_then(|kept| serde_json::from_str(&kept.fact).ok()).unwrap_or_default()
 }
 
-/// The subject of a measurement.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Subject {
     /// An action: what it promised to change has changed.

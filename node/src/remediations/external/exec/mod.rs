@@ -98,7 +98,6 @@ struct ExecTable {
     start_alone: Option<start_alone::StartAloneTable>,
 }
 
-/// The adapter of a table.
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let ExecTable { command, kinds, finds, directory, position, start_alone } =
         table.clone().read()?;

@@ -23,7 +23,6 @@ const USUAL: Duration = Duration::from_secs(15);
 /// The two log segments that etcd allocates at its start.
 const LOG_BYTES: u64 = 128_000_000;
 
-/// The measurements before a join.
 #[derive(Debug)]
 pub(super) struct JoinChecks<'a> {
     pub(super) conditions: Vec<Precondition>,
@@ -181,7 +180,6 @@ fn old_log(site: &Site<'_>) -> Option<Precondition> {
 }
 
 impl JoinChecks<'_> {
-    /// Returns the report for the operators.
     pub(super) fn preflight(self, gate: &GateConfig) -> Preflight {
         // Another learner is usually the rejoin ahead of this one, which ends before this one starts.
         let (waits, conditions): (Vec<_>, Vec<_>) = self

@@ -20,7 +20,6 @@ pub(super) struct Declaration {
     pub(super) heights: BTreeMap<(String, Vault), u64>,
 }
 
-/// The method of recovery.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum Method {
     /// With an empty voter under a dead member's id.

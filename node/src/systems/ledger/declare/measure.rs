@@ -29,7 +29,6 @@ pub(super) struct Survey<'a> {
 }
 
 impl Survey<'_> {
-    /// Returns the status of the survivor's node.
     pub(super) fn survivor(&self) -> Option<(&Node, &NodeStatus)> {
         self.cluster.of(&self.survivor)
     }

@@ -21,7 +21,6 @@ use crate::remediations::declare::readmit::open_gate;
 use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
-    /// Executes the seat's part.
     pub(super) async fn seat(
         &self,
         declare: &Declare,

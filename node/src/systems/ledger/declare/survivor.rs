@@ -17,7 +17,6 @@ use crate::remediations::external::exec::ExecAdapter;
 use crate::toolkit::wait::Wait;
 
 impl LedgerAdapter {
-    /// Executes the survivor's part.
     pub(super) async fn keep(
         &self,
         declare: &Declare,
