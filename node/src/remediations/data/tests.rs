@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_attest::agent_statement::Effect;
+use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{Digest, ProposalId};
 use tokio_util::sync::CancellationToken;
 
