@@ -1,5 +1,7 @@
 //! `setban`: bans a peer through the JSON-RPC interface of Bitcoin Core or one of its forks.
 
+pub(super) mod profile;
+
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::sync::Arc;

@@ -9,8 +9,8 @@ use quorate_proto::foreign::etcd::Member;
 use super::EtcdAdapter;
 use super::peer_url::{ADVERTISED, urls};
 use super::roster::is_at;
+use super::settings::EtcdSettings;
 use super::store::Summary;
-use crate::host::launch::EtcdSettings;
 
 impl EtcdAdapter {
     /// Reads this member's store, and completes its member list.

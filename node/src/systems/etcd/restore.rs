@@ -19,13 +19,14 @@ use super::EtcdAdapter;
 use super::act::Declared;
 use super::measure;
 use super::repair::{restore, run};
+use super::settings::EtcdSettings;
 use super::snapshot::{AUTH, voters};
 use super::survivor::{Examined, no_leader, roster};
 use crate::action::{
     Action, Execution, Held, Measure, Order, Precondition, Preflight, PrepareRefused, Prepared,
     Verdict, Witness,
 };
-use crate::host::launch::{EtcdSettings, Launch};
+use crate::host::launch::Launch;
 use crate::remediations::data;
 use crate::remediations::data::{
     Backup, BackupError, Directory, Repository, Swap, remove_tree, with_work_folder,

@@ -14,7 +14,10 @@ mod chain;
 mod conditions;
 mod consensus_log;
 pub(crate) mod evidence;
+pub(super) mod init;
 mod neo_go;
+pub(super) mod profile;
+mod validators;
 
 use std::path::PathBuf;
 use std::sync::Arc;

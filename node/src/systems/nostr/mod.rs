@@ -7,6 +7,7 @@
 mod forgery;
 pub(crate) mod nip86;
 pub(crate) mod nostream;
+pub(super) mod profile;
 
 use std::fmt;
 use std::path::{Path, PathBuf};

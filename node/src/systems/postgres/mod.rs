@@ -1,6 +1,9 @@
 //! `[adapter.postgres]`: PostgreSQL 13 and later with streaming replication, through `psql` and
 //! `pg_rewind`. libpq therefore handles TLS and authentication.
 
+pub(super) mod init;
+pub(super) mod profile;
+
 use std::collections::BTreeMap;
 use std::io::Write as _;
 use std::path::{Path, PathBuf};

@@ -24,7 +24,9 @@
 
 mod conditions;
 mod contents;
+pub(super) mod init;
 mod judge;
+pub(super) mod profile;
 mod state;
 
 use std::path::PathBuf;

@@ -1,13 +1,81 @@
-//! The tables and the setup script for an agent beside a PostgreSQL server.
+//! The configuration and the setup script that `init` writes for an agent beside a PostgreSQL server.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
+use std::path::Path;
 
 use quorate_attest::shell;
 
-use super::{Auth, Start, SystemMember, quoted};
+use crate::profile::{Auth, FlagError, Flags, HostPort, Include, Start, SystemMember};
+use crate::profile::{Template, quoted, shipped};
 
-pub(super) fn probe(member: &SystemMember) -> String {
-    format!("postgres://{}", member.client)
+pub(crate) const PORT: u16 = 5432;
+pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!(
+    "s35-node-crash.toml",
+    "s43-unattended-failover.toml",
+    "s43-switchover.toml",
+    "s2-isolate-member.toml",
+    "s21-activate-standby-region.toml"
+);
+
+#[derive(Debug)]
+pub(crate) struct Init;
+
+impl Template for Init {
+    fn client_port(&self) -> u16 {
+        PORT
+    }
+
+    fn probe(&self, address: &str, _: bool) -> String {
+        format!("postgres://{address}")
+    }
+
+    fn fails_over(&self) -> bool {
+        true
+    }
+
+    fn complete(
+        &self,
+        flags: &Flags,
+        members: &mut [SystemMember],
+        _: BTreeSet<HostPort>,
+    ) -> Result<(), FlagError> {
+        if !flags.has("--password-file") {
+            return Err(FlagError::new("--adapter postgres needs a superuser's login")
+                .help("add --user postgres --password-file FILE; the file must have mode 0600"));
+        }
+        if flags.has("--member-ca") || flags.has("--forensic-dir") {
+            let why = "--member-ca and --forensic-dir do not apply to --adapter postgres";
+            return Err(FlagError::new(why).help("for TLS, set `connection` in [adapter.postgres]"));
+        }
+        for member in members {
+            member.bin_dir = flags.path("--pg-bin", &member.name)?.or_else(debian_postgres);
+            if !flags.has("--fence-agent") {
+                let why = "without --fence-agent, a lost primary is replaced only after two \
+                           operators attest that its host is off";
+                member.warnings.push(why.to_owned());
+            }
+        }
+        Ok(())
+    }
+
+    fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], _: &Flags) {
+        file.text.push_str(&tables(own, all));
+        file.setup = own.has_generated_command().then(|| setup(own, all));
+        // The probe needs no login.
+        file.access.clear();
+    }
+}
+
+/// Returns the newest of the folders in which Debian keeps PostgreSQL's programs off the `PATH`.
+fn debian_postgres() -> Option<String> {
+    let entries = std::fs::read_dir("/usr/lib/postgresql").ok()?.flatten();
+    let versions = entries.filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok());
+    let folder = |version: &u32| format!("/usr/lib/postgresql/{version}/bin");
+    versions
+        .filter(|it| Path::new(&folder(it)).join("postgres").exists())
+        .max()
+        .map(|it| folder(&it))
 }
 
 fn login(member: &SystemMember) -> (&str, &str) {
@@ -21,7 +89,7 @@ fn program(member: &SystemMember, name: &str) -> String {
     member.bin_dir.as_ref().map_or_else(|| name.to_owned(), |dir| format!("{dir}/{name}"))
 }
 
-pub(super) fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
+fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
     let mut file = match &own.start {
         Start::Command(command) => own.process_table(None, command),
         Start::Generated { .. } => {
@@ -59,7 +127,7 @@ pub(super) fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
 }
 
 /// Builds the script that creates the data directory of `own`.
-pub(super) fn setup(own: &SystemMember, all: &[SystemMember]) -> String {
+fn setup(own: &SystemMember, all: &[SystemMember]) -> String {
     let word = |text: &str| shell::command([text]);
     let (user, password_file) = login(own);
     let others: Vec<_> = all.iter().filter(|one| one.name != own.name).collect();

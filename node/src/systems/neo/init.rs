@@ -1,10 +1,15 @@
-//! The tables for an agent beside a neo-go validator.
+//! The configuration that `init` writes for an agent beside a neo-go validator.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use super::{HostPort, Start, SystemMember, quoted};
+use super::validators;
+use crate::profile::{FlagError, Flags, HostPort, Include, Start, SystemMember};
+use crate::profile::{Template, Validator, quoted, shipped};
 
+pub(crate) const PORT: u16 = 10332;
+pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!("s35-node-crash.toml", "view-change.toml");
 /// The agent's default `action.verify_ms`.
 const VERIFY_DEFAULT: Duration = Duration::from_secs(120);
 /// The greatest `action.verify_ms`.
@@ -12,22 +17,51 @@ const VERIFY_MAX: Duration = Duration::from_secs(3_600);
 /// The time that a restart may take before it waits for a block: `start_ms` and `stable_ms`.
 const RESTART: Duration = Duration::from_secs(90);
 
-/// The facts about a neo-go validator that other members do not have.
-#[derive(Debug, Clone)]
-pub struct Validator {
-    /// Its configuration file.
-    pub config: String,
-    /// Its P2P address.
-    pub p2p: HostPort,
-    /// Its compressed public key in lower-case hexadecimal, if known.
-    pub key: Option<String>,
-    /// How long the adapter waits for a block after an action, if the block time is known.
-    pub block_window: Option<Duration>,
-}
+#[derive(Debug)]
+pub(crate) struct Init;
 
-pub(super) fn probe(member: &SystemMember) -> String {
-    let tls = if member.is_tls() { "s" } else { "" };
-    format!("jsonrpc{tls}://{}/#getblockcount", member.client)
+impl Template for Init {
+    fn client_port(&self) -> u16 {
+        PORT
+    }
+
+    fn probe(&self, address: &str, is_tls: bool) -> String {
+        format!("jsonrpc{}://{address}/#getblockcount", if is_tls { "s" } else { "" })
+    }
+
+    fn has_gate(&self) -> bool {
+        false
+    }
+
+    fn missing(&self, _: &str, flags: &Flags, _: bool) -> Option<String> {
+        let why = "without --neo-config the agents get no [adapter.neo], and can neither force a \
+                   view change nor ban a validator";
+        (!flags.has("--neo-config")).then(|| why.to_owned())
+    }
+
+    fn complete(
+        &self,
+        flags: &Flags,
+        members: &mut [SystemMember],
+        _: BTreeSet<HostPort>,
+    ) -> Result<(), FlagError> {
+        if flags.has("--fence-agent") {
+            let why = "--fence-agent needs a gate, and --adapter neo writes none";
+            let help =
+                "add the gate and [adapter.fence] as in docs/how-to/fail-over-a-validator.md";
+            return Err(FlagError::new(why).help(help));
+        }
+        if flags.has("--forensic-dir") || flags.has("--gate-program") {
+            let why = "--forensic-dir and --gate-program do not apply to --adapter neo";
+            return Err(FlagError::new(why));
+        }
+        validators::complete(flags, members)
+    }
+
+    fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], _: &Flags) {
+        file.text.push_str(&tables(own, all));
+        file.agent_tables = agent_tables(own, all);
+    }
 }
 
 /// Returns the validators in dBFT's order, which is that of their keys' X coordinates, if all keys are
@@ -40,7 +74,7 @@ fn ordered(all: &[SystemMember]) -> Vec<(&SystemMember, &Validator)> {
     all
 }
 
-pub(super) fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
+fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
     let Some(Validator { config, .. }) = &own.neo else { return String::new() };
     let command = match &own.start {
         Start::Command(command) => command.clone(),
@@ -78,7 +112,7 @@ pub(super) fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
 }
 
 /// Builds the tables that belong in `agent.toml` itself.
-pub(super) fn agent_tables(own: &SystemMember, all: &[SystemMember]) -> String {
+fn agent_tables(own: &SystemMember, all: &[SystemMember]) -> String {
     let mut file = String::new();
     let window = own.neo.as_ref().and_then(|validator| validator.block_window);
     let verify = window.map(|window| window.saturating_add(RESTART).min(VERIFY_MAX));

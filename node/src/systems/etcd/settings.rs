@@ -12,8 +12,8 @@ use std::sync::Arc;
 use quorate_proto::file;
 use rustix::fs::{MemfdFlags, memfd_create};
 
-use super::yaml::Document;
-use super::{Launch, LaunchError, flag, is_false, script_words};
+use crate::host::launch::yaml::Document;
+use crate::host::launch::{Launch, LaunchError, flag, is_false, script_words};
 
 /// The setting that starts a member as a single-node cluster.
 pub const FORCE_NEW_CLUSTER: &str = "force-new-cluster";

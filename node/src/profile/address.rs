@@ -23,18 +23,6 @@ pub fn parse_host(text: &str) -> Result<String, String> {
     Ok(text.to_owned())
 }
 
-/// Returns whether `host` is `localhost` or a loopback address.
-pub fn is_loopback(host: &str) -> bool {
-    host.eq_ignore_ascii_case("localhost") || host.parse().is_ok_and(|ip: IpAddr| ip.is_loopback())
-}
-
-/// Returns whether two hosts would compete for a port, as far as their spelling shows.
-pub(super) fn is_same_host(one: &str, other: &str) -> bool {
-    let covers =
-        |name: &str, host: &str| name.eq_ignore_ascii_case("localhost") && is_loopback(host);
-    one.eq_ignore_ascii_case(other) || covers(one, other) || covers(other, one)
-}
-
 /// A host and a TCP port.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
 pub struct HostPort {

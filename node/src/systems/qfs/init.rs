@@ -2,10 +2,27 @@
 
 use std::fmt::Write as _;
 
-use super::{Include, quoted};
+use crate::profile::{FlagError, Flags, Include, quoted, shipped};
 
+/// The playbooks that are pinned by default for a QFS engine, as file name and text.
+pub const PLAYBOOKS: &[(&str, &str)] = shipped!(
+    "s1-storage-node-failed.toml",
+    "s5-moved-data-fails-its-proof.toml",
+    "s7-replay-from-logs.toml",
+    "s9-replayed-state-differs.toml"
+);
 /// A replay, a redistribution and a scan take time in proportion to the data.
 const DEADLINES: &str = "\n[action]\nexecute_ms = 3600000\nverify_ms = 1800000\n";
+
+/// Builds the agents' file if `--qfs-bridge` is given, which goes with no other flag.
+pub(super) fn configure(flags: &Flags) -> Result<Option<Include>, FlagError> {
+    let Some(bridge) = flags.get("--qfs-bridge") else { return Ok(None) };
+    if flags.names().count() > 1 || bridge.trim().is_empty() {
+        let why = "--qfs-bridge needs a command, --adapter qfs and no other system's flags";
+        return Err(FlagError::new(why).help("see docs/how-to/guard-qfs.md"));
+    }
+    Ok(Some(include(&bridge)))
+}
 
 /// Builds an agent's file. `bridge` runs `bridge.py SOCKET` on the engine's host; it is split at spaces.
 pub fn include(bridge: &str) -> Include {
