@@ -6,7 +6,7 @@ use quorate_attest::charter::QuorumKind;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::remediation::Kind;
 
-use crate::ledger::{Outage, Place, place};
+use crate::ledger::Outage;
 use crate::observation::Health;
 use crate::rule::{Context, addresses};
 
@@ -33,12 +33,11 @@ pub(super) enum Takes {
 
 /// The floor of an action that disturbs a member or takes it out; none for any other.
 pub(super) fn of(context: &Context<'_>) -> Option<Floor> {
-    match place(context.proposal.kind) {
-        Place::Disturbed | Place::TakenOut => {}
-        Place::Untouched if context.ledger.history().replaces(context.proposal).is_some() => {}
-        Place::BroughtBack(_) | Place::Untouched => return None,
-    }
     let (charter, proposal) = (context.charter(), context.proposal);
+    let is_replacement = || context.ledger.history().replaces(proposal).is_some();
+    if !(proposal.kind.disturbs() || proposal.kind.takes_out() || is_replacement()) {
+        return None;
+    }
     let named = |target| charter.member_named(&proposal.cluster, target);
     // In a BFT cluster a banned address or public key may be a validator's, which no fact shows: its own
     // agent still finds it healthy. Each such ban is assumed to cost one member.
