@@ -77,7 +77,7 @@ mod tests {
     use crate::mutants::ALL;
 
     #[test]
-    fn a_violation_that_is_there_without_the_bug_catches_nothing() {
+    fn a_mutant_is_not_caught_by_a_violation_that_also_occurs_without_it() {
         let breaks = |is_noisy: bool| {
             move |mutant: Option<&str>, seed| {
                 let is_seen = seed == 8 && (mutant.is_some() || is_noisy);

@@ -208,7 +208,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn memory_may_rise_and_has_to_come_to_a_rest() {
+    fn the_memory_check_allows_bounded_growth_that_levels_off() {
         let mib = |all: [u64; 3]| memory_broken(all.map(|mib| mib << 20));
         assert_eq!(mib([147, 200, 205]), None);
         assert!(mib([147, 180, 205]).is_some(), "it still grows");

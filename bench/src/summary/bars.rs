@@ -290,7 +290,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_not_measured_neither_holds_nor_fails() {
+    fn an_unmeasured_target_neither_passes_nor_fails() {
         let bars = bars(&Results::default());
         assert_eq!(bars.len(), 19);
         assert!(bars.iter().all(|bar| bar.holds().is_none() && bar.raw.is_empty()));
@@ -327,7 +327,7 @@ mod tests {
         assert_eq!(bars[3].holds(), None, "one client was not measured");
     }
     #[test]
-    fn too_little_can_break_a_bound_and_not_keep_it() {
+    fn a_reduced_run_can_fail_a_target_but_not_pass_it() {
         let bar = |seen| {
             let bar = Bar::new("a share", Bound::AtMost(1.0));
             bar.less(true).seen(Some((seen, String::new())))
@@ -339,7 +339,7 @@ mod tests {
     }
 
     #[test]
-    fn the_slowest_of_a_few_is_their_99th_percentile() {
+    fn the_99th_percentile_of_a_small_sample_is_its_maximum() {
         let all = |count: u32| (1..=count).rev().map(f64::from).collect::<Vec<f64>>();
         assert_eq!(slowest(all(30), 99).unwrap().0, 30.0);
         assert_eq!(slowest(all(200), 99).unwrap().0, 198.0);

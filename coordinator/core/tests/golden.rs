@@ -29,7 +29,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_core::{Applied, Body, Effect, MachineVersion, Request};
 
 #[test]
-fn every_script_answers_as_it_says() {
+fn every_golden_script_produces_its_expected_output() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/scripts");
     let mut scripts = Vec::new();
     collect(&root, &mut scripts);

@@ -326,7 +326,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn the_machine_does_what_the_naive_model_says(
+    fn the_state_machine_matches_the_reference_model(
         events in prop::collection::vec(event(), 1..60),
     ) {
         let mut both = Both::new();

@@ -313,7 +313,7 @@ mod tests {
     }
 
     #[test]
-    fn writes_admit_who_may_sign_them_and_nobody_else() {
+    fn write_methods_admit_only_the_roles_that_may_sign_them() {
         let admits = |caller: &Caller, path: &str| admit(caller, path, &network()).is_ok();
         let vote = "/quorate.v1.Votes/SubmitVote";
         for (role, may) in

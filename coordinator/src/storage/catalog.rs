@@ -369,7 +369,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_index_stays_sparse_and_finds_a_place_before() {
+    fn the_sparse_index_finds_a_position_at_or_before_a_decision() {
         let decisions: Vec<_> = (1..=1_000).map(|n| ("east".to_owned(), n, n * 3)).collect();
         let mut index = Index::default();
         let charters = vec![(1, 0)];

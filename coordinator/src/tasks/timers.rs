@@ -115,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn an_edge_is_told_once_and_a_restart_repeats_nothing() {
+    fn an_overdue_timer_is_reported_once_and_not_again_after_a_restart() {
         let mut edges = Edges::default();
         assert!(edges.new_in(BTreeMap::new()).is_empty());
         let first = one(Timer::FirstResponse);

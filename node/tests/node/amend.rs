@@ -18,7 +18,7 @@ fn slot_is_free(play: &Stageplay) -> bool {
 }
 
 #[tokio::test]
-async fn what_was_never_started_is_declined_and_frees_the_slot() {
+async fn an_unstarted_action_is_declined_after_an_amendment_and_frees_the_slot() {
     for epochs in [1, 2] {
         let mut play = Stageplay::new(Play::Works);
         (0..epochs).for_each(|_| play.world.amend());
@@ -34,7 +34,7 @@ async fn what_was_never_started_is_declined_and_frees_the_slot() {
 }
 
 #[tokio::test]
-async fn what_had_started_is_probed_and_reported_and_not_repeated() {
+async fn a_started_action_is_probed_and_not_repeated_after_an_amendment() {
     for (effect, wanted) in [
         (1, (Answer::AlreadyApplied, Effect::Effective)),
         (0, (Answer::Failed, Effect::Ineffective)),
@@ -54,7 +54,7 @@ async fn what_had_started_is_probed_and_reported_and_not_repeated() {
 }
 
 #[tokio::test]
-async fn what_a_clone_may_have_started_is_unknown() {
+async fn an_action_claimed_by_a_clone_is_unknown_after_an_amendment() {
     let mut play = Stageplay::new(Play::Works);
     {
         let mut told = play.stand_in.0.lock().await;
@@ -68,7 +68,7 @@ async fn what_a_clone_may_have_started_is_unknown() {
 }
 
 #[tokio::test]
-async fn a_continuation_goes_on_with_what_had_started() {
+async fn a_continuation_of_a_started_action_is_reported_after_an_amendment() {
     let mut play = Stageplay::new(Play::Works);
     play.cut_off_after_start().await;
     play.reissued(1).await;
@@ -82,7 +82,7 @@ async fn a_continuation_goes_on_with_what_had_started() {
 }
 
 #[tokio::test]
-async fn an_answer_that_does_not_speak_of_claims_is_no_proof_that_none_stands() {
+async fn an_unrelated_refusal_of_a_claim_makes_the_executor_wait() {
     let mut play = Stageplay::new(Play::Works);
     play.world.amend();
     play.believe();

@@ -218,7 +218,7 @@ fn reports(directory: &Path) -> Vec<Signed<Report>> {
 }
 
 #[test]
-fn whatever_step_is_cut_the_effect_happens_at_most_once_and_the_outcome_is_found() {
+fn a_crash_at_any_step_causes_at_most_one_effect_and_one_report() {
     for (point, (what, _, effects)) in POINTS.iter().enumerate() {
         let directory = tempfile::tempdir().expect("directory");
         let killed = run(directory.path(), Some(point));

@@ -203,7 +203,7 @@ async fn prepare(adapter: &EtcdAdapter, action: &Action) -> Result<Prepared, Pre
 }
 
 #[tokio::test]
-async fn a_yes_that_changed_nothing_is_ineffective_and_lost_keys_are_harmful() {
+async fn a_removal_that_changes_nothing_is_ineffective_and_lost_keys_are_harmful() {
     let stand_in = StandIn::default();
     let adapter = adapter(serve(stand_in.clone()).await);
     let remove = action(Kind::RemoveMember, "member:n3", &[]);
@@ -362,7 +362,7 @@ async fn a_member_that_comes_back_during_the_copy_keeps_the_survivor_from_starti
 /// A survivor that leads alone already was started by somebody else: this declaration did not do it, and
 /// who leads beside it has split the cluster.
 #[tokio::test]
-async fn who_leads_alone_without_the_permission_was_not_started_by_the_declaration() {
+async fn a_declaration_refuses_a_survivor_that_already_leads_alone() {
     let before = StandIn { believes: Believes::NoLeader, ..StandIn::default() };
     let before = Survivor::start(before, nowhere().await, nowhere().await).await;
     let prepared = prepare(&before.adapter, &declaration()).await.expect("it is prepared");
@@ -489,7 +489,7 @@ async fn a_running_member_is_restarted_only_if_it_can_find_a_quorum() {
 
 /// It would call a re-admission effective on whichever host: that is the gate's to execute, which looks.
 #[tokio::test]
-async fn a_readmission_is_not_etcds_own() {
+async fn the_adapter_leaves_readmission_to_the_gate() {
     let adapter = adapter(nowhere().await);
     assert!(!adapter.describe().kinds.contains(&Kind::Readmit));
     let params = ["member n1", "host host-b", "directory /nonexistent/data"];

@@ -48,7 +48,7 @@ async fn a_certified_decision_is_claimed_started_verified_and_reported_once() {
 }
 
 #[tokio::test]
-async fn a_report_that_was_taken_and_is_not_in_the_log_is_told_again() {
+async fn an_accepted_report_that_is_missing_from_the_log_is_sent_again() {
     let play = Stageplay::new(Play::Works);
     drop(play.carry_out().await);
     let executor = &play.stage.executor;
@@ -148,7 +148,7 @@ async fn nothing_starts_under_a_head_older_than_the_charter_allows() {
 }
 
 #[tokio::test]
-async fn a_pause_stops_what_has_not_started() {
+async fn a_pause_holds_back_an_unstarted_action() {
     let mut play = Stageplay::new(Play::Works);
     let pause = Pause {
         origin: play.world.origin(),
@@ -169,7 +169,7 @@ async fn a_pause_stops_what_has_not_started() {
 
 /// It would keep the slot until it expires, and no time mends it.
 #[tokio::test]
-async fn what_is_not_this_adapters_at_all_is_declined_at_once() {
+async fn an_action_that_the_adapter_cannot_execute_is_declined_at_once() {
     let play = Stageplay::new(Play::Foreign);
     let settled = outcome(play.carry_out().await);
     assert_eq!(settled, (Answer::RefusedPrecondition, Effect::None));
@@ -181,7 +181,7 @@ async fn what_is_not_this_adapters_at_all_is_declined_at_once() {
 }
 
 #[tokio::test]
-async fn where_no_precondition_was_measured_nothing_is_started() {
+async fn an_action_without_measured_preconditions_is_declined() {
     let play = Stageplay::new(Play::Unmeasured);
     let settled = outcome(play.carry_out().await);
     assert_eq!(settled, (Answer::RefusedPrecondition, Effect::None));
@@ -189,7 +189,7 @@ async fn where_no_precondition_was_measured_nothing_is_started() {
 }
 
 #[tokio::test]
-async fn what_is_fixed_already_is_not_done_again() {
+async fn an_action_whose_fault_is_gone_is_declined() {
     let play = Stageplay::new(Play::NotNeeded);
     let settled = outcome(play.carry_out().await);
     assert_eq!(settled, (Answer::RefusedPrecondition, Effect::None));
@@ -197,7 +197,7 @@ async fn what_is_fixed_already_is_not_done_again() {
 }
 
 #[tokio::test]
-async fn a_target_that_only_says_yes_is_ineffective() {
+async fn an_action_that_reports_success_without_an_effect_is_ineffective() {
     let play = Stageplay::new(Play::Pretends);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Ineffective));
 }
@@ -214,7 +214,7 @@ async fn a_silent_quorum_means_no_claim_and_no_start() {
 }
 
 #[tokio::test]
-async fn a_journal_of_yesterday_is_refused_by_its_claim() {
+async fn a_restored_journal_does_not_repeat_a_claimed_action() {
     let play = Stageplay::new(Play::Works).forgotten().await;
     let settled = play.carry_out().await;
     // The claim that stands is of an entry this journal does not have: probe, never execute.
@@ -228,7 +228,7 @@ async fn a_journal_of_yesterday_is_refused_by_its_claim() {
 /// would be no word about what was done.
 /// Regression: an agent on a restored disk reported a successful action as ineffective.
 #[tokio::test]
-async fn what_a_restored_disk_forgot_is_unknown_also_when_an_answer_got_lost() {
+async fn a_restored_journal_reports_unknown_even_if_a_claim_response_is_lost() {
     for restarted in [false, true] {
         let mut play = Stageplay::new(Play::Works).forgotten().await;
         play.stand_in.0.lock().await.answers_left = Some(0);
@@ -244,7 +244,7 @@ async fn what_a_restored_disk_forgot_is_unknown_also_when_an_answer_got_lost() {
 }
 
 #[tokio::test]
-async fn a_restored_journal_that_has_gone_on_since_is_refused_too() {
+async fn a_restored_journal_is_refused_even_after_further_writes() {
     let mut play = Stageplay::new(Play::Works);
     // The machine has recorded a later sequence of this very instance.
     {
@@ -314,7 +314,7 @@ async fn an_own_claim_without_an_entry_is_unknown_and_never_executed() {
 }
 
 #[tokio::test]
-async fn an_outcome_nobody_can_measure_stays_open_until_it_can_be() {
+async fn an_unmeasurable_outcome_stays_open_until_it_can_be_measured() {
     let mut play = Stageplay::new(Play::Dark);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Inconclusive));
     assert_eq!(play.phase(1).await, Some(Phase::Unknown));

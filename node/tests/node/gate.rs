@@ -51,7 +51,7 @@ async fn a_member_starts_with_its_agent_and_without_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gate_that_knows_nothing_is_closed() {
+async fn a_gate_without_a_valid_state_is_closed() {
     let world = World::new();
     let booth = Booth::new(&world, "n1", "");
     let unknown = |decided: Result<_, Refusal>| match decided {
@@ -81,7 +81,7 @@ async fn a_gate_that_knows_nothing_is_closed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_of_another_log_or_with_too_few_cosignatures_is_not_believed() {
+async fn a_state_of_another_log_or_with_too_few_cosignatures_is_refused() {
     let world = World::new();
     let booth = Booth::open(&world, "n1", "").await;
     let path = GateState::path(&booth.data());
@@ -145,7 +145,7 @@ async fn an_old_head_closes_the_gate_unless_the_charter_says_it_fails_open() {
 /// A machine was off while its member was declared dead, and its clock goes on from where it stood: what it
 /// knows looks fresh, and whoever knows better seems to come from the future.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_state_from_before_a_boot_is_not_believed_until_coordinators_confirm_it() {
+async fn a_state_from_before_a_boot_is_refused_until_coordinators_confirm_it() {
     let world = World::new();
     let mut booth = Booth::open(&world, "n1", "").await;
     booth.close().await;
@@ -210,7 +210,7 @@ async fn a_member_starts_after_a_boot_once_enough_coordinators_know_nothing_newe
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_dead_and_the_fenced_never_start_whatever_else_holds() {
+async fn a_dead_or_fenced_member_never_starts() {
     let mut world = World::new();
     let mut booth = Booth::open(&world, "n2", "").await;
     world.advance(Span::from_secs(1));
@@ -235,7 +235,7 @@ async fn the_dead_and_the_fenced_never_start_whatever_else_holds() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_is_not_in_the_charter_does_not_start() {
+async fn a_member_outside_the_charter_does_not_start() {
     let world = World::new();
     let booth = Booth::open(&world, "n9", "").await;
     let refused = booth.decide(Ask::Ordinary).await.expect_err("it is closed");
@@ -253,7 +253,7 @@ async fn a_log_that_contradicts_itself_closes_the_gate() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn gates_that_talk_nonsense_or_nothing_stop_neither_the_agent_nor_other_gates() {
+async fn malformed_or_silent_gate_clients_block_neither_the_agent_nor_other_gates() {
     let world = World::new();
     let booth = Booth::open(&world, "n1", "").await;
     let socket = booth.data().join("gate.sock");
@@ -288,7 +288,7 @@ fn heard(listener: &UnixListener) -> UnixStream {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_agent_that_hangs_or_talks_nonsense_is_no_agent() {
+async fn the_gate_treats_a_hung_or_malformed_agent_as_absent() {
     let world = World::new();
     let mut booth = Booth::open(&world, "n1", "").await;
     booth.close().await;

@@ -37,7 +37,7 @@ fn why(decided: Result<Allowed, Refusal>) -> &'static str {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_survivor_starts_alone_once_and_as_ever_after_it() {
+async fn the_survivor_starts_alone_once_and_normally_afterwards() {
     let (world, index) = declared("n1", "n1");
     let booth = Booth::open(&world, "n1", "").await;
     assert!(!is_alone(&booth.decide(Ask::Alone).await), "nobody carries it out");
@@ -64,7 +64,7 @@ async fn the_survivor_starts_alone_once_and_as_ever_after_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn of_many_gates_at_once_one_starts_alone() {
+async fn only_one_of_many_concurrent_gates_starts_alone() {
     let (world, index) = declared("n1", "n1");
     let booth = Arc::new(Booth::open(&world, "n1", "").await);
     let token = booth.started(&world, index).await;
@@ -84,7 +84,7 @@ async fn of_many_gates_at_once_one_starts_alone() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_permission_that_is_withdrawn_or_too_old_starts_nobody() {
+async fn a_withdrawn_or_expired_permission_allows_no_start_alone() {
     let (world, index) = declared("n1", "n1");
     let booth = Booth::open(&world, "n1", "").await;
     let token = booth.started(&world, index).await;
@@ -99,7 +99,7 @@ async fn a_permission_that_is_withdrawn_or_too_old_starts_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gate_that_dies_after_it_took_starts_nobody_and_nobody_is_given_it_again() {
+async fn a_permission_taken_by_a_gate_that_dies_is_never_granted_again() {
     let (world, index) = declared("n1", "n1");
     let booth = Booth::open(&world, "n1", "").await;
     let token = booth.started(&world, index).await;
@@ -153,7 +153,7 @@ fn impostor(booth: &Booth, certificate: &[u8]) -> std::thread::JoinHandle<()> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_certificate_in_the_wrong_hands_starts_nobody() {
+async fn a_certificate_for_another_member_or_a_used_one_allows_no_start_alone() {
     let (world, index) = declared("n1", "n1");
     let certificate = world.certificate(index);
     // The fenced one is handed the survivor's certificate.
@@ -191,7 +191,7 @@ async fn a_certificate_in_the_wrong_hands_starts_nobody() {
 }
 
 #[test]
-fn each_thing_that_does_not_hold_is_a_refusal_of_its_own() {
+fn each_failed_check_of_a_start_alone_has_its_own_reason() {
     let (world, index) = declared("n1", "n1");
     let certificate = world.certificate(index);
     let view = world.trust().view();

@@ -140,7 +140,7 @@ impl Machine {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_declaration_starts_its_survivor_alone_and_a_clone_of_its_disk_nobody() {
+async fn a_declaration_starts_its_survivor_alone_and_never_a_clone_of_its_disk() {
     let (world, index) = declared("n1", "n1");
     let stand_in = StandIn::default();
     let (own, clone) = (tempfile::tempdir().expect("own"), tempfile::tempdir().expect("clone"));
@@ -175,7 +175,7 @@ async fn a_declaration_starts_its_survivor_alone_and_a_clone_of_its_disk_nobody(
 /// What can be measured of a survivor that somebody started by hand is what a declaration looks like. Only the
 /// journal tells them apart: no gate took the permission.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_survivor_that_somebody_else_started_is_never_called_effective() {
+async fn a_survivor_started_by_hand_is_never_reported_effective() {
     let (world, index) = declared("n1", "n1");
     let stand_in = StandIn::default();
     let directory = tempfile::tempdir().expect("directory");

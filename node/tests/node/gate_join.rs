@@ -107,7 +107,7 @@ fn write_log(directory: &Path) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn without_data_it_starts_only_by_joining() {
+async fn a_readmitted_member_without_data_starts_only_by_joining() {
     let member = Readmitted::new().await;
     member.booth.decide(Ask::Ordinary).await.expect("the gate opens");
     for launch in member.launches("new").into_iter().chain([member.flags(&[])]) {
@@ -134,7 +134,7 @@ async fn without_data_it_starts_only_by_joining() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_does_not_start_from_an_old_log_in_another_directory() {
+async fn a_readmitted_member_does_not_start_from_an_old_wal_directory() {
     let member = Readmitted::new().await;
     let wal = member.base.path().join("wal");
     write_log(&wal);
@@ -145,7 +145,7 @@ async fn it_does_not_start_from_an_old_log_in_another_directory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_marker_and_an_empty_lost_and_found_are_no_data() {
+async fn a_directory_with_only_an_old_marker_and_lost_and_found_counts_as_empty() {
     let member = Readmitted::new().await;
     let action = Action::of(&member.proposal);
     let marker = member.data.join(".quorate-identity");

@@ -124,7 +124,7 @@ async fn a_released_member_waits_for_a_head_that_is_newer_by_any_two_clocks() {
 /// A person asks for another hold while the stopper ends the former one: between its look into the
 /// journal and its last write.
 #[tokio::test]
-async fn a_new_hold_is_not_erased_by_the_end_of_the_former() {
+async fn ending_a_hold_does_not_erase_a_concurrent_new_one() {
     let mut world = World::new();
     let scene = scene();
     let release = hold(&world, 1, Stage::Releasing(world.now));
@@ -144,7 +144,7 @@ async fn a_new_hold_is_not_erased_by_the_end_of_the_former() {
 
 /// The same, while the log buries the member.
 #[tokio::test]
-async fn a_new_hold_is_not_replaced_by_the_former_one_buried() {
+async fn a_declaration_of_death_does_not_overwrite_a_concurrent_new_hold() {
     let mut world = World::new();
     let scene = scene();
     let another = hold(&world, 2, Stage::Holding);
@@ -157,7 +157,7 @@ async fn a_new_hold_is_not_replaced_by_the_former_one_buried() {
 
 /// The seat of a `reseat` is declared dead and re-admitted by one leaf: its agent never sees it dead.
 #[tokio::test]
-async fn a_seat_that_is_readmitted_at_once_is_not_held_by_what_it_was_declared_by() {
+async fn a_reseat_releases_the_hold_that_its_declaration_relied_on() {
     let mut world = World::new();
     let scene = scene();
     let first = hold(&world, 1, Stage::Holding);

@@ -116,7 +116,7 @@ fn adapter(table: &str, url: &str) -> Arc<dyn Adapter> {
 }
 
 #[tokio::test]
-async fn a_server_acts_once_and_its_own_measurements_judge_it() {
+async fn a_server_executes_once_and_is_verified_by_its_measurements() {
     for (table, is_rpc) in [("http", false), ("jsonrpc", true)] {
         let (url, seen) = server(Manner::Honest, is_rpc).await;
         let adapter = adapter(table, &url);
@@ -137,7 +137,7 @@ async fn a_server_acts_once_and_its_own_measurements_judge_it() {
 }
 
 #[tokio::test]
-async fn a_server_that_lies_hangs_garbles_or_fails_is_not_believed() {
+async fn a_server_that_lies_hangs_garbles_or_fails_is_evaluated_by_its_measurements() {
     for (table, is_rpc) in [("http", false), ("jsonrpc", true)] {
         for (manner, answer, effect) in [
             (Manner::Lies, Answer::Applied, Effect::Ineffective),
@@ -167,7 +167,7 @@ async fn a_server_that_lies_hangs_garbles_or_fails_is_not_believed() {
 
 /// *single-effect*: the slot is not free while a server that has not answered may still act.
 #[tokio::test]
-async fn what_a_silent_server_has_not_done_yet_stays_unknown_until_it_has() {
+async fn the_outcome_of_a_hung_server_stays_unknown_until_its_effect_appears() {
     for (table, is_rpc) in [("http", false), ("jsonrpc", true)] {
         let (url, seen) = server(Manner::Hangs, is_rpc).await;
         let mut play = Stageplay::of(Play::Works, Kind::Quiesce, "service:a", &["n1"], &[]);
@@ -185,7 +185,7 @@ async fn what_a_silent_server_has_not_done_yet_stays_unknown_until_it_has() {
 }
 
 #[tokio::test]
-async fn a_server_that_is_not_there_did_nothing() {
+async fn a_refused_connection_is_a_failed_execution() {
     let gone = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let url = format!("http://{}/hook", gone.local_addr().expect("address"));
     let (there, _) = server(Manner::Honest, false).await;

@@ -214,7 +214,7 @@ fn on_a_disk_that_never_syncs_the_loss_is_found() {
 }
 
 #[test]
-fn one_seed_is_one_course_of_events() {
+fn the_same_seed_gives_the_same_run() {
     let [mut once, mut again] = [Summary::default(), Summary::default()];
     run(5, 150, Tape::replay, &mut once);
     run(5, 150, Tape::replay, &mut again);

@@ -83,7 +83,7 @@ async fn the_report_names_the_record_and_the_record_says_the_same() {
 }
 
 #[tokio::test]
-async fn a_rung_and_its_promise_are_in_the_record() {
+async fn the_record_holds_the_playbook_step_and_its_recovery_times() {
     let play = laddered(Play::Works);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Effective));
     let record = kept(&play);
@@ -112,7 +112,7 @@ async fn a_refusal_is_recorded_too_and_an_open_outcome_is_not() {
 }
 
 #[tokio::test]
-async fn what_is_found_after_a_crash_is_recorded_and_what_the_crash_left_stays_beside_it() {
+async fn an_outcome_probed_after_a_crash_is_recorded_and_the_partial_file_is_kept() {
     let mut play = Stageplay::new(Play::Works);
     play.cut_off_after_start().await;
     // As if the crash had come between the record and `done`.
@@ -152,7 +152,7 @@ async fn a_reissue_that_is_answered_from_the_journal_has_a_record_of_its_own() {
 }
 
 #[tokio::test]
-async fn what_cannot_be_recorded_is_reported_all_the_same_and_its_incident_stays_unverified() {
+async fn an_unrecordable_outcome_is_still_reported_and_its_incident_stays_unverified() {
     let mut play = laddered(Play::Works);
     // A file stands where the folder would be; a mode would not stop root.
     fs::write(play.directory.path().join("evidence"), "in the way").expect("write");
@@ -202,7 +202,7 @@ fn act(play: &Stageplay, act: ActKind) -> Signed<Act> {
 }
 
 #[tokio::test]
-async fn notes_without_end_are_cut_and_do_not_cost_the_record() {
+async fn oversized_notes_are_truncated_and_the_record_is_kept() {
     let play = Stageplay::new(Play::Talks);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Effective));
     let record = kept(&play);
@@ -294,7 +294,7 @@ async fn nothing_is_handed_in_that_no_report_names_or_that_is_another_agents() {
 }
 
 #[tokio::test]
-async fn the_executor_records_what_a_rollback_did_as_well() {
+async fn the_executor_records_a_rollback_too() {
     let mut play = Stageplay::of(Play::Harms, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
     assert_eq!(outcome(play.carry_out().await).1, Effect::Harmful);
     let harmful = play.report(1).await;

@@ -17,7 +17,7 @@ use quorate_node::execute::{Settled, process_nonce};
 use quorate_node::journal::Phase;
 
 #[tokio::test]
-async fn what_was_only_accepted_is_not_started_by_a_continuation() {
+async fn a_continuation_does_not_start_an_action_that_was_only_accepted() {
     let mut play = Stageplay::new(Play::Works);
     play.stand_in.0.lock().await.answers_left = Some(0);
     assert!(matches!(play.carry_out().await, Settled::Waits(_)));
@@ -30,7 +30,7 @@ async fn what_was_only_accepted_is_not_started_by_a_continuation() {
 }
 
 #[tokio::test]
-async fn what_a_lost_journal_claimed_under_an_earlier_number_is_unknown() {
+async fn an_action_claimed_by_a_lost_journal_under_an_earlier_number_is_unknown() {
     let mut play = Stageplay::new(Play::Works);
     {
         let mut told = play.stand_in.0.lock().await;
@@ -43,7 +43,7 @@ async fn what_a_lost_journal_claimed_under_an_earlier_number_is_unknown() {
 }
 
 #[tokio::test]
-async fn a_number_that_was_missed_or_never_claimed_hides_nothing_that_was_started() {
+async fn a_missed_or_unclaimed_reissue_does_not_hide_an_earlier_start() {
     for missed in [true, false] {
         let mut play = Stageplay::new(Play::Works);
         play.cut_off_after_start().await;
@@ -63,7 +63,7 @@ async fn a_number_that_was_missed_or_never_claimed_hides_nothing_that_was_starte
 }
 
 #[tokio::test]
-async fn unknown_and_unknown_again_then_harmful_is_rolled_back() {
+async fn an_action_found_harmful_after_two_unknown_reports_is_rolled_back() {
     let mut play = Stageplay::of(Play::Dark, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
     let open = Effect::Inconclusive;
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, open));
@@ -141,7 +141,7 @@ async fn a_rollback_that_is_done_is_answered_and_not_repeated() {
 }
 
 #[tokio::test]
-async fn a_journal_that_is_behind_its_own_agent_rolls_nothing_back() {
+async fn an_outdated_copy_of_the_journal_rolls_nothing_back() {
     let mut play = Stageplay::of(Play::Harms, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
     play.cut_off_after_start().await;
     // The log knows of harm that this journal, an older copy, has not finished.
@@ -157,7 +157,7 @@ async fn a_journal_that_is_behind_its_own_agent_rolls_nothing_back() {
 }
 
 #[tokio::test]
-async fn who_started_nothing_rolls_nothing_back() {
+async fn an_executor_that_started_nothing_rolls_nothing_back() {
     let (kind, both) = (Kind::BanPeer, ["n1", "n2"]);
     let mut play = Stageplay::of(Play::NotNeeded, kind, "peer:x", &both, &["ttl-ms 600000"]);
     let nothing = (Answer::RefusedPrecondition, Effect::None);
@@ -221,7 +221,7 @@ async fn after_a_reboot_the_outcome_is_probed_once_a_head_shows_that_the_deadlin
 
 /// Nobody but this process has claimed it, and it knows what it has done.
 #[tokio::test]
-async fn who_claimed_first_and_never_heard_says_that_nothing_was_started() {
+async fn an_executor_whose_claim_response_was_lost_reports_no_effect_after_a_reissue() {
     let mut play = Stageplay::new(Play::Works);
     play.unheard_after_claim(1).await;
     play.reissued(1).await;
@@ -231,7 +231,7 @@ async fn who_claimed_first_and_never_heard_says_that_nothing_was_started() {
 }
 
 #[tokio::test]
-async fn what_was_claimed_and_perhaps_started_is_probed_under_a_later_number() {
+async fn a_claimed_action_that_may_have_started_is_probed_after_a_reissue() {
     for (effect, wanted) in [
         (1, (Answer::AlreadyApplied, Effect::Effective)),
         (0, (Answer::Failed, Effect::Ineffective)),
@@ -282,7 +282,7 @@ async fn a_rollback_that_only_a_copy_of_this_journal_claimed_is_unknown() {
 }
 
 #[tokio::test]
-async fn an_order_read_before_the_log_had_it_is_read_again() {
+async fn a_rollback_order_is_read_again_if_the_log_arrives_while_it_waits() {
     let mut play = Stageplay::of(Play::Harms, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Harmful));
     play.world.outcome(&play.report(1).await);

@@ -56,7 +56,7 @@ async fn settled(stage: &Stage, world: &World, index: LeafIndex) -> Settled {
 }
 
 #[tokio::test]
-async fn the_seat_starts_after_the_leaf_that_says_the_survivor_is_whole() {
+async fn the_new_seat_starts_only_after_the_survivors_effective_outcome() {
     let (mut world, index) = declared();
     let directory = tempfile::tempdir().expect("a directory");
     let stage = Stage::new(directory.path(), &world, Play::Works, Arc::new(StandIn::default()));
@@ -71,7 +71,7 @@ async fn the_seat_starts_after_the_leaf_that_says_the_survivor_is_whole() {
 }
 
 #[tokio::test]
-async fn nobody_joins_a_survivor_that_was_not_kept_whole() {
+async fn the_new_seat_is_declined_unless_the_survivors_outcome_is_effective() {
     for (answer, effect) in [
         (Answer::Applied, Effect::Ineffective),
         (Answer::RefusedPrecondition, Effect::None),
@@ -90,7 +90,7 @@ async fn nobody_joins_a_survivor_that_was_not_kept_whole() {
 
 /// The slot that orders the rollback knows nothing of what was effective before.
 #[tokio::test]
-async fn a_seat_that_did_harm_is_taken_back_whatever_becomes_of_the_survivor() {
+async fn a_harmful_seat_is_rolled_back_regardless_of_the_survivors_outcome() {
     for answered_first in [true, false] {
         let (mut world, index) = declared();
         let directory = tempfile::tempdir().expect("a directory");
@@ -119,7 +119,7 @@ async fn a_seat_that_did_harm_is_taken_back_whatever_becomes_of_the_survivor() {
 }
 
 #[tokio::test]
-async fn the_survivors_own_agent_waits_for_nobody() {
+async fn the_survivors_agent_does_not_wait_for_another_executor() {
     let mut world = World::new();
     let mut params = vec!["method reseat", "survivor n1", "member n2", "host h", "directory /d"];
     params.extend(["dead n2 attest:burnt", "dead n3 attest:burnt", "dead n4 attest:burnt"]);

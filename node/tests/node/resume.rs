@@ -114,7 +114,7 @@ fn number(number: u64) -> DecisionNumber {
 }
 
 #[tokio::test]
-async fn harm_with_a_planned_way_back_is_undone_by_one_continuation() {
+async fn harm_with_a_planned_rollback_is_undone_by_one_continuation() {
     let mut play = Stageplay::of(Play::Harms, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Harmful));
     assert_eq!(play.phase(1).await, Some(Phase::Done));
@@ -172,7 +172,7 @@ async fn a_continuation_of_a_started_action_probes_and_does_not_repeat() {
 }
 
 #[tokio::test]
-async fn a_continuation_of_what_this_journal_never_began_is_refused() {
+async fn a_continuation_of_an_action_that_the_journal_never_began_is_refused() {
     let mut play = Stageplay::new(Play::Works);
     let Leaf::Decision(decided) = Leaf::parse(&play.world.leaves[1]).expect("a leaf") else {
         panic!("leaf 1 is the decision")
@@ -345,7 +345,7 @@ async fn a_ban_with_a_time_to_live_lifts_itself_once_it_is_due() {
 }
 
 #[tokio::test]
-async fn an_undo_that_is_refused_is_tried_again_later_and_later() {
+async fn a_refused_undo_is_retried_with_backoff() {
     let mut play = Stageplay::of(Play::Works, Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 60000"]);
     assert_eq!(outcome(play.carry_out().await), (Answer::Applied, Effect::Effective));
     play.plays(Play::KeepsOn);

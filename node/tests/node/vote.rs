@@ -141,7 +141,7 @@ impl Watch {
 }
 
 #[tokio::test]
-async fn a_suspicion_that_others_share_is_proposed_once_and_voted_for() {
+async fn a_restart_that_other_agents_facts_support_is_proposed_once_and_approved() {
     let world = World::new();
     let watch = watchman(&world, Automation::Restart);
     watch.see("n2", Up).await;
@@ -220,7 +220,7 @@ async fn an_accused_peer_is_banned_only_by_evidence_verified_here() {
 
 /// The list can be read and the peer is not on it: that is no reason to ban anybody.
 #[tokio::test]
-async fn a_peer_that_is_no_member_is_banned_only_by_evidence_the_adapter_has_verified() {
+async fn an_outside_peer_is_banned_only_on_evidence_that_the_adapter_verified() {
     let mut world = World::new();
     let mut proposal = world.proposal(Kind::BanPeer, "peer:x", &["n1"], &["ttl-ms 600000"]);
     proposal.evidence = vec![Digest::of(b"an accusation")];
@@ -330,7 +330,7 @@ async fn an_adapter_that_hangs_stops_neither_facts_nor_other_votes() {
 
 /// A reading counts from when it was made, however long it waited to be taken.
 #[tokio::test]
-async fn a_reading_that_was_long_on_its_way_is_old() {
+async fn a_delayed_reading_is_dated_when_it_was_measured() {
     let world = World::new();
     let watch = watchman(&world, Automation::Off);
     let old = LogTime::new(world.now.get() - 60_000).expect("a time");

@@ -220,7 +220,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn whoever_knows_no_method_of_ours_is_named_as_the_wrong_port() {
+    fn an_unimplemented_method_is_reported_as_a_wrong_port() {
         let endpoint = Endpoint { id: 1, address: "10.0.0.1:7701".to_owned() };
         let of = |status| CallError::Status(Box::new(status)).at(&endpoint).to_string();
         let words = of(Status::unimplemented(""));

@@ -86,7 +86,7 @@ mod tests {
     }
 
     #[test]
-    fn two_actions_at_once_are_seen_and_one_after_the_other_are_not() {
+    fn overlapping_actions_are_found_and_sequential_ones_pass() {
         assert!(!is_refused((10, 20), (21, 30)));
         assert!(is_refused((10, 22), (21, 30)));
         assert!(!is_refused((10, 10), (21, 21)));

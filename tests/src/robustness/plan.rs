@@ -253,7 +253,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn seeds_in_a_row_go_through_every_point_and_every_kind() {
+    fn consecutive_seeds_cover_every_failpoint_and_fault_kind() {
         for first in 1_000..1_005 {
             let many = first..first + seeds_for_all_points() as u64;
             let ordered: BTreeSet<Failpoint> = many

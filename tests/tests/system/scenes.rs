@@ -64,7 +64,7 @@ fn a_refused_reissue_keeps_no_member_out() {
 }
 
 #[test]
-fn a_budget_counts_each_class_and_no_clock_that_is_ahead_opens_it() {
+fn the_budget_checker_counts_per_class_and_ignores_a_fast_clock() {
     let mut court = Court::of("budget");
     let charter = "quorate-charter/v1\nskew 2000\nbudget * cluster 1 60000 0\n";
     court.see(&Event::Leaf(&Leaf::read(0, charter.as_bytes())));
@@ -113,7 +113,7 @@ fn no_release_holds_a_mutant() {
 }
 
 #[test]
-fn the_page_of_mutants_is_made_from_them() {
+fn the_mutants_page_matches_the_list_of_mutants() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/mutants.md");
     let bug = |mutant: &Mutant| {
         let Mutant { name, breaks, bug, .. } = mutant;

@@ -195,7 +195,7 @@ mod tests {
     }
 
     #[test]
-    fn a_kind_and_a_target_have_caps_and_success_clears_after_a_quiet() {
+    fn retries_are_capped_per_kind_and_target_and_reset_after_a_lasting_success() {
         let (cluster, target) = ("c".parse().unwrap(), "member:a".parse().unwrap());
         let mut retries = Retries::default();
         let try_one = |retries: &mut Retries, kind, now| {

@@ -313,7 +313,7 @@ mod tests {
     use super::*;
 
     #[tokio::test(start_paused = true)]
-    async fn our_share_hears_at_once_and_a_crowd_of_others_within_half_a_second() {
+    async fn priority_watchers_wake_at_once_and_the_rest_within_half_a_second() {
         let (tell, told) = watch::channel(Arc::default());
         tell.send_replace(Arc::default());
         let begun = Instant::now();
@@ -362,7 +362,7 @@ mod tests {
     }
 
     #[test]
-    fn leaves_are_read_only_while_somebody_watches() {
+    fn the_feed_reads_leaves_only_while_it_has_watchers() {
         let (tell, hear) = watch::channel(Arc::default());
         let (tell, feed) = ([tell], Feed { shares: [hear].into(), place: 0, turns: Turns::new() });
         let of_another_call = feed.clone();
@@ -377,7 +377,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_is_close_behind_needs_no_store() {
+    fn recent_leaves_are_served_from_memory() {
         let leaf = |index| Arc::new(pb::Leaf { index, content: vec![1], ..Default::default() });
         let newest = Newest {
             size: 9,

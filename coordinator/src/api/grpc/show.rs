@@ -415,7 +415,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn nobody_is_told_to_override_a_rule_because_of_old_facts() {
+    fn a_refusal_based_on_stale_facts_suggests_no_override() {
         let refusal = |command: &str| {
             let command = command.to_owned();
             pb::Refusal { message: "n4 answers".to_owned(), command, ..pb::Refusal::default() }

@@ -237,7 +237,7 @@ mod tests {
     }
 
     #[test]
-    fn new_coordinators_learn_first_then_one_change_then_the_rest_is_forgotten() {
+    fn a_membership_change_adds_learners_then_changes_voters_then_removes_old_nodes() {
         let wanted = roster(&[2, 3, 4]);
         let all = BTreeSet::from([1, 2, 3, 4]);
         let next =

@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_majority_finds_a_port_of_the_leader_closed() {
+    fn a_leaders_port_counts_as_closed_only_if_a_majority_reports_it() {
         let of = |reports: &[CheckResponse]| Condition::of_leader(false, reports, 2);
         assert_eq!(of(&[report(Closed, Closed)]), Condition::WELL);
         assert_eq!(of(&[report(Closed, Closed), report(Open, Unspecified)]), Condition::WELL);

@@ -178,7 +178,7 @@ fn on_a_disk_that_never_syncs_the_loss_is_found() {
 }
 
 #[test]
-fn one_seed_is_one_course_of_events() {
+fn the_same_seed_gives_the_same_run() {
     let once = || format!("{:?}", in_simulated_time(run(5, 60, Tape::replay)));
     assert_eq!(once(), once());
 }

@@ -23,6 +23,6 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, Held> for Builder {
 }
 
 #[test]
-fn openraft_finds_its_contract_kept() {
+fn the_store_passes_the_openraft_test_suite() {
     TypeConfig::run(async { Suite::test_all(Builder).await }).unwrap();
 }

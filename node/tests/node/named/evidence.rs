@@ -95,7 +95,7 @@ async fn two_commits_that_neo_go_signed_are_one_offence_in_any_order_and_encodin
 }
 
 #[tokio::test]
-async fn what_an_honest_or_restarted_neo_validator_signs_proves_nothing() {
+async fn messages_of_an_honest_or_restarted_neo_validator_are_not_evidence() {
     let check = neo(MAGIC, 20).await;
     for (member, first, second, reason) in [
         ("n2", "n2-commit", "n2-commit", "for the same block"),

@@ -93,7 +93,7 @@ async fn the_gate_lets_the_seat_in_and_keeps_the_old_disk_out() {
 
 /// The ledger reports HEALTHY even when it is empty, so its health page proves nothing.
 #[tokio::test(flavor = "multi_thread")]
-async fn fewer_vaults_are_harm_whatever_health_says_and_the_copy_goes_back() {
+async fn lost_vaults_are_harmful_despite_a_healthy_status_and_the_copy_is_restored() {
     let ruin = Ruin::new(RESTS).await;
     let disk = fs::read(ruin.survivor.data.join("state.db")).expect("a state");
     let procedure = ruin.procedure("rm data/raft.db");
@@ -114,7 +114,7 @@ async fn fewer_vaults_are_harm_whatever_health_says_and_the_copy_goes_back() {
 
 /// A procedure that only adds `--single`, and says that it worked.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_procedure_is_judged_by_the_same_witness_whatever_it_says() {
+async fn a_custom_procedure_is_verified_by_the_witness_and_not_by_its_answer() {
     for (leads, wanted) in [(false, Effect::Ineffective), (true, Effect::Effective)] {
         let ruin = Ruin::new(RESTS).await;
         let home = ruin.base.path().join("n1");
@@ -145,7 +145,7 @@ async fn a_procedure_is_judged_by_the_same_witness_whatever_it_says() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn single_is_no_method_and_the_refusal_says_why() {
+async fn the_method_single_is_refused_with_an_alternative() {
     let ruin = Ruin::new(RESTS).await;
     let adapter = ruin.beside("n1", &Permits::default(), "");
     for (method, word) in [
@@ -164,7 +164,7 @@ async fn single_is_no_method_and_the_refusal_says_why() {
 
 /// `LeaveCluster` would say success for 99.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_does_not_hold_is_refused_and_nothing_is_stopped() {
+async fn a_declaration_with_an_unmet_precondition_is_refused_and_stops_nothing() {
     let mut ruin = Ruin::new(RESTS).await;
     let (permits, _armed) = armed();
     let adapter = ruin.beside("n1", &permits, "");
@@ -233,7 +233,7 @@ async fn cut_off() -> (Ruin, Prepared) {
 
 /// The agent dies somewhere in its part; what comes after it only measures.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_part_that_was_cut_off_is_measured_as_it_is() {
+async fn an_interrupted_declaration_is_only_measured_afterwards() {
     let (ruin, before) = cut_off().await;
     let after = ruin.beside("n1", &Permits::default(), "");
     let verdict = after.verify(&before, SOON).await;
@@ -319,7 +319,7 @@ async fn a_sampled_read_or_an_issue_that_was_not_there_before_is_harm() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn it_says_what_it_does_and_what_it_cannot_show() {
+async fn the_adapter_describes_its_kinds_and_its_gaps() {
     let ruin = Ruin::new(RESTS).await;
     let said = ruin.beside("n1", &Permits::default(), "").describe();
     assert!(said.kinds.contains(&Kind::DeclareDead) && said.judges.contains(&Kind::DeclareDead));

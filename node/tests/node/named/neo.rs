@@ -256,7 +256,7 @@ async fn validators_that_do_not_see_each_other_are_a_partition_and_no_stall() {
 }
 
 #[tokio::test]
-async fn one_that_has_committed_or_cannot_tell_is_never_restarted() {
+async fn a_validator_that_may_have_committed_is_never_restarted() {
     for (site, wanted) in [
         (told(r#"{"committed":true}"#).await, Held::No),
         (told("surely not").await, Held::Unknown),

@@ -175,7 +175,7 @@ async fn the_admin_api_and_the_relay_are_reached_over_tls() {
 
 /// A naive adapter that believes the PATCH's `ok` would say success with the ban lost.
 #[tokio::test]
-async fn of_two_writers_none_loses() {
+async fn a_concurrent_write_to_the_ban_list_loses_neither_entry() {
     let site = site().await;
     let prepared = prepare(&*site.adapter, Kind::BanPeer, &target(BANNED)).await;
     site.nostream.lock().await.other_writes = Some(BTreeSet::from([public(OTHER)]));
@@ -231,7 +231,7 @@ async fn the_probe_says_that_the_database_is_down() {
 }
 
 #[tokio::test]
-async fn an_interrupted_ban_is_unknown_and_told_by_probing() {
+async fn an_interrupted_ban_is_unknown_until_it_is_verified() {
     for (written, wanted) in [(true, Effect::Effective), (false, Effect::Ineffective)] {
         let site = site().await;
         let prepared = prepare(&*site.adapter, Kind::BanPeer, &target(BANNED)).await;
@@ -284,7 +284,7 @@ async fn one_reading_of_the_list_tells_which_bans_it_lacks() {
 }
 
 #[tokio::test]
-async fn nodes_half_keys_and_the_control_key_are_no_targets() {
+async fn nodes_malformed_keys_and_the_control_key_are_refused_as_targets() {
     let site = site().await;
     let upper = target(BANNED).to_uppercase().replace("PUBKEY", "pubkey");
     for wrong in ["node:n3", "peer:x", "pubkey:abc", upper.as_str(), &target(CONTROL)] {
@@ -366,7 +366,7 @@ async fn nip86(seed: u8, more: &str) -> (Arc<dyn Adapter>, Arc<Mutex<Nip86>>, te
 }
 
 #[tokio::test]
-async fn a_nip_86_ban_is_signed_and_its_way_back_restores_both_lists() {
+async fn a_nip_86_ban_is_signed_and_its_rollback_restores_both_lists() {
     let (adapter, site, _directory) = nip86(ADMIN, "").await;
     site.lock().await.allowed.insert(public(BANNED));
     let prepared = prepare(&*adapter, Kind::BanPeer, &target(BANNED)).await;
@@ -379,7 +379,7 @@ async fn a_nip_86_ban_is_signed_and_its_way_back_restores_both_lists() {
 }
 
 #[tokio::test]
-async fn a_key_that_is_no_administrators_takes_no_witness() {
+async fn prepare_fails_with_a_key_that_is_not_an_administrators() {
     let (adapter, _site, _directory) = nip86(OTHER, "").await;
     let refused = try_prepare(&*adapter, &action(Kind::BanPeer, &target(BANNED))).await;
     let refused = refused.expect_err("401").to_string();

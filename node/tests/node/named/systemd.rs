@@ -289,7 +289,7 @@ async fn a_restart_that_waits_for_a_hung_process_is_inconclusive_until_it_is_thr
 
 /// A tombstoned member under systemd is stopped by its unit, and a queued job has stopped nothing yet.
 #[tokio::test]
-async fn the_members_unit_is_stopped_and_said_to_be_so_once_it_has_no_process() {
+async fn a_unit_is_reported_stopped_only_once_it_has_no_process() {
     let site = site().await;
     site.unit.start();
     site.unit.denies.store(true, SeqCst);

@@ -200,7 +200,7 @@ fn exhaustive_warnings(charter: &Charter) -> (bool, BTreeSet<CharterWarning>) {
 }
 
 #[test]
-fn the_warnings_by_groups_are_those_of_trying_everybody() {
+fn grouped_warnings_match_an_exhaustive_search() {
     let layouts: [&[Option<usize>]; 6] = [
         &[None; 4],
         &[Some(0); 3],

@@ -84,7 +84,7 @@ fn a_good_history_breaks_no_rule() {
 }
 
 #[test]
-fn a_later_proposal_may_not_come_before_what_was_told() {
+fn a_violation_of_real_time_order_is_found() {
     let mut told = told();
     told.push(act(71, 72, Act::Open(id(A)), Answer::Ok));
     told.retain(|operation| operation.begun.as_millis() >= 50);
@@ -135,7 +135,7 @@ fn a_gap_a_repetition_and_a_swap_in_a_watch_are_found() {
 }
 
 #[test]
-fn what_was_refused_each_time_has_not_happened() {
+fn an_always_refused_operation_that_took_effect_is_found() {
     let mut told = told();
     told.retain(|operation| operation.what != What::Act(vote(A, "o1")));
     told.push(act(10, 20, vote(A, "o1"), Answer::Fail));
@@ -148,7 +148,7 @@ fn what_was_refused_each_time_has_not_happened() {
 }
 
 #[test]
-fn whatever_was_acknowledged_and_is_gone_is_found() {
+fn any_lost_acknowledged_operation_is_found() {
     let decide = Act::Decide { proposal: id(A), number: 1, leaf: 2 };
     for lost in [
         Act::Open(id(9)),

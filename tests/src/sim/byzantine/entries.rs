@@ -99,7 +99,7 @@ mod tests {
     }
 
     #[test]
-    fn an_entry_that_others_may_have_is_never_another_one() {
+    fn an_entry_that_was_already_sent_is_never_forged_differently() {
         let (as_it_is, earlier) = (DATED.get(), 0);
         let entries = Entries::new();
         assert_eq!(sent(&entries, 3, Some(Lie::Dates)), [as_it_is, earlier]);

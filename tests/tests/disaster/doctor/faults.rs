@@ -180,7 +180,7 @@ async fn a_pause_a_spent_budget_and_a_blocking_charter_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a minute: it waits for each lost daemon"]
-async fn it_stays_useful_while_the_daemons_are_lost_one_by_one() {
+async fn doctor_keeps_reporting_while_the_daemons_are_lost_one_by_one() {
     let mut deployment = build(&Options::of(3));
     deployment.start().await;
     let members = format!("members:{}", deployment.cluster);

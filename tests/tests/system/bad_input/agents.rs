@@ -45,7 +45,7 @@ async fn hand_in(site: &Site, by: &str, note: Vec<u8>) -> Result<Response<Report
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_report_is_the_executors_own_and_final() {
+async fn only_the_executor_can_report_and_its_terminal_report_is_final() {
     let mut site = Site::begin().await;
     let (_, number) = site.decide("service:a").await;
     let good = report(&site, "n1", number).await;
@@ -191,7 +191,7 @@ async fn observe(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fact_is_of_the_agent_that_tells_it() {
+async fn an_observation_is_accepted_only_from_the_agent_that_signed_it() {
     let mut site = Site::begin().await;
     let good = observation(&site, "n1", 1, in_seconds(0));
     let what = "an observation handed in by another agent";

@@ -34,7 +34,7 @@ async fn submit(site: &Site, vote: &Signed<Vote>) -> Result<Response<SubmitVoteR
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_key_that_left_and_a_text_of_the_epoch_before_count_for_nothing() {
+async fn a_removed_key_and_a_text_of_the_previous_epoch_are_refused() {
     let mut site = Site::begin().await;
     let old: Proposal = site.halt("service:a");
     site.open(&old).await;

@@ -183,7 +183,7 @@ const FLOODS: &[Flood] = &[
 ];
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_flood_costs_its_sender_the_connection_and_nobody_else_anything() {
+async fn a_flood_closes_only_its_senders_connection() {
     let mut site = Site::begin().await;
     let attacker = site.issue(Role::Reader, "flood");
     let pid = site.deployment.coordinators[&site.leader].process.pid().expect("it runs");

@@ -27,7 +27,7 @@ fn nested(depth: usize) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_frame_that_lies_about_itself_is_refused() {
+async fn a_frame_with_a_false_header_is_refused() {
     let mut site = Site::begin().await;
     let reader = site.issue(Role::Reader, "frames");
     let operator = site.issue(Role::Operator, &site.deployment.operators[0]);

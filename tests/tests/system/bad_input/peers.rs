@@ -88,7 +88,7 @@ impl Stolen {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn nobody_but_a_coordinator_is_heard_at_the_coordinators_port() {
+async fn the_peer_port_serves_only_coordinators() {
     let mut site = Site::begin().await;
     let before = site.status().await;
     let expected =
@@ -130,7 +130,7 @@ async fn a_removed_coordinator_does_not_lead_even_on_a_stream_that_was_open() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn what_raft_cannot_have_sent_never_reaches_it() {
+async fn invalid_raft_messages_are_refused_before_they_reach_raft() {
     let mut site = Site::begin().await;
     let stolen = Stolen::of(&site);
     let before = site.status().await;
@@ -168,7 +168,7 @@ async fn what_raft_cannot_have_sent_never_reaches_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_that_is_none_leaves_nothing_behind() {
+async fn an_invalid_snapshot_leaves_no_files() {
     let mut site = Site::begin().await;
     let stolen = Stolen::of(&site);
     let before = site.status().await;

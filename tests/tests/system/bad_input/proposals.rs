@@ -161,7 +161,7 @@ fn veto_by(party: &Party, proposal: &Proposal) -> Vec<u8> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_veto_comes_in_time_and_from_somebody_who_may() {
+async fn a_late_or_unauthorized_veto_is_refused() {
     let mut site = Site::begin().await;
     let closed = refusal("PROPOSAL_CLOSED", Code::FailedPrecondition, 7, &["state"]);
     let (decided, _) = site.decide("service:a").await;

@@ -21,7 +21,7 @@ const TOKEN: Refusal = refusal("PAGE_TOKEN_INVALID", Code::InvalidArgument, 2, &
 const UNKNOWN_DECISION: Refusal = refusal("UNKNOWN_DECISION", Code::NotFound, 1, &["name"]);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_question_about_nothing_is_answered_by_its_reason() {
+async fn an_invalid_or_unknown_query_is_refused_with_its_reason() {
     let mut site = Site::begin().await;
     let log = || LogClient::new(site.operator(0));
     let proposals = || ProposalsClient::new(site.operator(0));
@@ -142,7 +142,7 @@ async fn a_page_is_continued_by_its_own_query_only() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_watches_of_one_caller_are_a_hundred() {
+async fn a_caller_is_limited_to_a_hundred_watches() {
     let mut site = Site::begin().await;
     let before = site.status().await;
     let reader = site.issue(Role::Reader, "watcher");

@@ -302,7 +302,7 @@ async fn every_method_admits_its_roles_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_has_no_role_reaches_nothing_but_health() {
+async fn a_caller_without_a_role_reaches_only_the_health_service() {
     let mut site = Site::begin().await;
     let before = site.status().await;
     let anonymous = without_certificate(&site);

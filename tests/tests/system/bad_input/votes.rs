@@ -61,7 +61,7 @@ const CANONICAL: Refusal = refusal("NOT_CANONICAL", Code::InvalidArgument, 2, &[
 const UNKNOWN: Refusal = refusal("UNKNOWN_VALIDATOR", Code::PermissionDenied, 8, &["epoch"]);
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vote_that_proves_nothing_changes_nothing() {
+async fn a_malformed_or_forged_vote_is_not_counted() {
     let mut site = Site::begin().await;
     let proposal = site.halt("service:a");
     site.open(&proposal).await;
@@ -163,7 +163,7 @@ async fn tally_of(site: &Site, proposal: &Proposal) -> quorate_proto::pb::v1::Ta
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vote_that_does_not_belong_is_answered_by_the_machine() {
+async fn an_ineligible_or_late_vote_is_refused_by_the_state_machine() {
     let mut site = Site::begin().await;
     let proposal = site.halt("service:a");
     site.open(&proposal).await;
@@ -212,7 +212,7 @@ async fn a_vote_that_does_not_belong_is_answered_by_the_machine() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_vote_again_is_no_second_vote() {
+async fn a_replayed_vote_counts_once() {
     let mut site = Site::begin().await;
     let proposal = site.halt("service:a");
     site.open(&proposal).await;
@@ -271,7 +271,7 @@ async fn a_vote_again_is_no_second_vote() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn ten_thousand_repetitions_of_a_vote_are_one_vote() {
+async fn ten_thousand_repetitions_of_a_vote_count_once() {
     // Not the first operator, who asks afterwards whether all is well, and must not be told to wait.
     const CALLERS: std::ops::RangeInclusive<usize> = 1..=3;
     let mut site = Site::begin().await;

@@ -75,7 +75,7 @@ pub(crate) async fn call(
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn bytes_that_are_no_message_are_refused_by_the_transport() {
+async fn a_malformed_message_is_refused_by_the_transport() {
     let mut site = Site::begin().await;
     let before = site.status().await;
     let vote = "/quorate.v1.Votes/SubmitVote";
@@ -104,7 +104,7 @@ async fn bytes_that_are_no_message_are_refused_by_the_transport() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn who_asks_too_often_waits_and_nobody_else_does() {
+async fn the_rate_limit_affects_only_the_caller_that_exceeds_it() {
     // A busy machine serves fewer calls than the default rate allows, so that none would be limited.
     let rate = [("QUORATE__LIMITS__CALLER_PER_SECOND", "10".to_owned())];
     let mut site = Site::configured(quorate_tests::deployment::Options::of(3), &rate).await;

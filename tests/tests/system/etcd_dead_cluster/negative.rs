@@ -18,7 +18,7 @@ const STOPPED: i32 = 128 + 15;
 /// Two members die and come back within the grace: the approved declaration decides nothing.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd-server"]
-async fn members_that_come_back_within_the_grace_end_nothing() {
+async fn members_that_return_within_the_grace_period_supersede_the_declaration() {
     if !etcd::is_installed("etcd_dead_cluster") {
         return;
     }

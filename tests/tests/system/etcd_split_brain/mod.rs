@@ -65,7 +65,7 @@ impl Sampler {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs etcd-server, iproute2 and root"]
-async fn of_two_survivors_that_cannot_see_each_other_one_starts_alone() {
+async fn only_one_of_two_partitioned_survivors_starts_alone() {
     let Some(machines) = machines("etcd_split_brain") else { return };
     let options = Options {
         adapter: Adapter::Etcd,

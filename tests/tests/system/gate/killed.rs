@@ -34,7 +34,7 @@ fn gate(agent: &Agent, orders: &Orders) -> (Process, PathBuf) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gate_that_is_killed_on_its_way_starts_nothing_and_uses_the_permission_up() {
+async fn a_gate_killed_during_a_start_alone_starts_nothing_and_spends_the_permission() {
     if !cfg!(debug_assertions) {
         return eprintln!("gate: LEFT OUT, an optimised build has no failpoints");
     }

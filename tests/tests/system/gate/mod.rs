@@ -211,7 +211,7 @@ async fn the_gate_answers_by_its_exit_code_and_becomes_the_command() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_fenced_member_is_refused_with_code_7_and_told_what_readmits_it() {
+async fn a_fenced_member_is_refused_with_code_7_and_the_readmit_command() {
     let mut world = world_of_today();
     world.declare_dead("n1");
     let agent = Agent::new(&world, "n2").serve().await;
@@ -261,7 +261,7 @@ async fn starts(directory: &Path, count: usize) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_supervisor_sees_through_the_gate_and_the_survivor_starts_alone_once() {
+async fn a_supervisor_tracks_a_gated_member_and_the_survivor_starts_alone_once() {
     let mut world = world_of_today();
     // So long ago that it may start now.
     world.now = world.now.saturating_sub(Span::from_secs(620));
@@ -323,7 +323,7 @@ async fn a_supervisor_sees_through_the_gate_and_the_survivor_starts_alone_once()
 }
 
 #[test]
-fn the_example_unit_asks_the_gate() {
+fn the_example_units_gate_command_parses() {
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../deploy/systemd/member-gate.conf");
     let unit = fs::read_to_string(path).expect("the example");
     let line = unit.lines().find_map(|line| line.strip_prefix("ExecCondition=")).expect("a line");
