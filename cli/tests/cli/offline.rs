@@ -98,7 +98,7 @@ fn init_refuses_invalid_options_and_leaves_no_files() {
 }
 
 /// A vote on the example's proposal, signed offline.
-fn sign(key: &Path, proposal: &Path, more: &[&str]) -> crate::support::Ran {
+fn sign(key: &Path, proposal: &Path, more: &[&str]) -> crate::support::RunOutput {
     let arguments = ["vote", "sign", "--key", text(key), text(proposal), "-o", "json"];
     quorate(&[&arguments[..], more].concat())
 }
@@ -239,7 +239,7 @@ fn every_error_uses_the_requested_output_format() {
             );
         }
     }
-    let by_environment: crate::support::Ran =
+    let by_environment: crate::support::RunOutput =
         command().args(["status"]).env("QUORATE_OUTPUT", "json").output().expect("runs").into();
     by_environment.refused(2, "CONFIG_INVALID");
 }

@@ -180,12 +180,12 @@ fn alias(p: usize) -> String {
     format!("p{p}")
 }
 
-struct Both {
+struct MachineAndModel {
     world: World,
     model: Model,
 }
 
-impl Both {
+impl MachineAndModel {
     fn new() -> Self {
         let budget = format!("budget * local {BURST} {PERIOD} 0");
         let mut world = World::founded(Checked::Everything, &[&budget]);
@@ -329,7 +329,7 @@ proptest! {
     fn the_state_machine_matches_the_reference_model(
         events in prop::collection::vec(event(), 1..60),
     ) {
-        let mut both = Both::new();
+        let mut both = MachineAndModel::new();
         for event in &events {
             both.step(event);
         }

@@ -191,7 +191,6 @@ pub fn lane(path: &str) -> Lane {
     row(path).map_or(Lane::Free, |(_, _, lane)| *lane)
 }
 
-/// Returns the priority of a call of this path.
 pub(crate) fn priority(path: &str) -> Priority {
     match path {
         "/quorate.v1.Agents/Claim" | "/quorate.v1.Proposals/VetoProposal" => Priority::Urgent,

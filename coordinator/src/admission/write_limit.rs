@@ -32,7 +32,6 @@ impl WriteLimit {
         Self { limit, most, answers: 0, took, was_full: false, before: SOON }
     }
 
-    /// Returns the current limit.
     pub(super) fn limit(&self) -> u32 {
         self.limit
     }

@@ -73,7 +73,6 @@ impl Liveness {
         self.pending = None;
     }
 
-    /// Returns the time of the newest mark.
     pub(super) fn marked(&self) -> Option<LogTime> {
         self.mark.map(|mark| mark.at)
     }

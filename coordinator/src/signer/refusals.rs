@@ -28,7 +28,6 @@ impl Refusals {
         Self { own, by_leaf: BTreeMap::new() }
     }
 
-    /// Keeps a refusal this coordinator signed.
     pub(super) fn keep_own(&mut self, refusal: Signed<Refusal>) {
         let leaf = refusal.statement.leaf.get();
         self.by_leaf.entry(leaf).or_default().insert(self.own.clone(), refusal);

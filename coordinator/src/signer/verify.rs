@@ -35,7 +35,6 @@ use super::cancels::Cancel;
 
 /// The leaves verified per step, so that a long log does not occupy a blocking thread.
 const LEAVES_PER_STEP: u64 = 1_024;
-/// Bytes of them.
 const BYTES_PER_STEP: usize = 4 << 20;
 /// Every decision in this many last leaves is examined. Of earlier ones that this coordinator has
 /// not cosigned, only each cluster's newest is, since others have long certified them.

@@ -30,7 +30,6 @@ pub const RECORDS_MAX: usize = 4;
 /// The folder inside the data directory.
 pub(crate) const FOLDER: &str = "records";
 
-/// The extension of evidence files.
 const EVIDENCE_EXTENSION: &str = "evidence";
 
 /// An error from storing a record.

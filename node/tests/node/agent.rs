@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::common::fake::Fake;
-use crate::common::scene::journal_owner;
+use crate::common::stage::journal_owner;
 use crate::common::world::{CLUSTER, NETWORK, World, agent_secret, note_signer};
 use crate::common::{instance, name, token};
 use quorate_attest::agent_statement::{Answer, Effect, Observe, Report};

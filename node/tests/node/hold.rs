@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::PathBuf;
 
-use crate::common::scene::open_journal;
+use crate::common::stage::open_journal;
 use crate::common::world::{CLUSTER, World};
 use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::log_time::Span;
@@ -13,7 +13,7 @@ use quorate_node::journal::JournalHandle;
 use quorate_node::stopper::{Brake, Means, Stopper};
 use tokio::sync::watch;
 
-struct Scene {
+struct HoldRig {
     directory: tempfile::TempDir,
     stopper: Stopper,
     tells: watch::Sender<Option<Told>>,
@@ -21,7 +21,7 @@ struct Scene {
 }
 
 /// The stopper of n1's agent.
-fn scene() -> Scene {
+fn scene() -> HoldRig {
     let directory = tempfile::tempdir().expect("a directory");
     let (journal, _thread) =
         JournalHandle::spawn(open_journal(directory.path())).expect("a thread");
@@ -36,7 +36,7 @@ fn scene() -> Scene {
         standstill,
         told,
     };
-    Scene { directory, stopper, tells, _standstill }
+    HoldRig { directory, stopper, tells, _standstill }
 }
 
 fn hold(world: &World, nonce: u8, stage: Stage) -> Hold {
@@ -51,7 +51,7 @@ fn hold(world: &World, nonce: u8, stage: Stage) -> Hold {
     }
 }
 
-impl Scene {
+impl HoldRig {
     fn file(&self) -> PathBuf {
         self.directory.path().join("gate.held")
     }

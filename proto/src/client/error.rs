@@ -139,12 +139,10 @@ pub(super) enum Verdict {
     /// It was overloaded and did not process the request. Retry after this delay.
     Wait(Box<Problem>, Duration),
     /// Ask again, a little later.
-    Again(Again),
+    Again(RetryCause),
 }
 
-/// The cause of a retry.
-pub(super) struct Again {
-    /// The description.
+pub(super) struct RetryCause {
     pub(super) why: String,
     /// The attempt may have taken effect.
     pub(super) unknown: bool,
@@ -174,7 +172,7 @@ pub(super) fn classify(status: Status) -> Verdict {
         }
         let unknown = problem.code() == ErrorCode::OutcomeUnknown;
         let delay = problem.delay();
-        return Verdict::Again(Again {
+        return Verdict::Again(RetryCause {
             why: problem.message().to_owned(),
             unknown,
             answered: true,
@@ -195,7 +193,7 @@ pub(super) fn classify(status: Status) -> Verdict {
         | Code::ResourceExhausted
         | Code::DataLoss => {
             let unknown = !never_sent(&status);
-            Verdict::Again(Again {
+            Verdict::Again(RetryCause {
                 why: root_cause(&status),
                 unknown,
                 answered: false,

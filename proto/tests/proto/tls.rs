@@ -30,7 +30,7 @@ fn agent(authority: &Authority) -> TlsMaterial {
 }
 
 /// What the server saw: the identity of the client, if it showed a certificate.
-type Seen = Option<Result<Identity, IdentityError>>;
+type PeerIdentity = Option<Result<Identity, IdentityError>>;
 
 /// Shakes hands over a pipe and passes one byte each way: a client learns of a refusal of its
 /// certificate only when it reads.
@@ -38,7 +38,7 @@ async fn handshake(
     server: Arc<ServerConfig>,
     client: Arc<ClientConfig>,
     dialed: u64,
-) -> io::Result<(Seen, Option<Vec<u8>>)> {
+) -> io::Result<(PeerIdentity, Option<Vec<u8>>)> {
     let (near, far) = tokio::io::duplex(64 * 1024);
     let accept = async move {
         let mut stream = TlsAcceptor::from(server).accept(far).await?;

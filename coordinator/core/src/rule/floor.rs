@@ -19,12 +19,12 @@ pub(super) struct Floor {
     /// Of these, healthy ones without the target.
     pub(super) left: usize,
     /// Whether the action takes away something that counts, or might.
-    pub(super) takes: Takes,
+    pub(super) takes: CapacityCost,
 }
 
 /// The capacity that the action removes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Takes {
+pub(super) enum CapacityCost {
     /// A healthy member, or one that may be: unknown counts as healthy *for the target only*.
     Something,
     /// A member that does not work anyway, or is out for certain.
@@ -70,16 +70,19 @@ pub(super) fn of(context: &Context<'_>) -> Option<Floor> {
         context.roster().into_iter().filter(|member| !is_removed(member)).collect();
     let stays = |member: &&MemberId| !hit.contains(*member) && !cut.contains(*member);
     let counted = members.iter().filter(stays).filter(|member| context.counts(member)).count();
-    let costs = is_unnamed || hit.iter().any(|member| takes(context, member) == Takes::Something);
-    let takes = if costs { Takes::Something } else { Takes::Nothing };
+    let costs =
+        is_unnamed || hit.iter().any(|member| takes(context, member) == CapacityCost::Something);
+    let takes = if costs { CapacityCost::Something } else { CapacityCost::Nothing };
     let target = target.map_or_else(|| proposal.target.to_string(), |member| member.to_string());
     Some(Floor { target, voters: members.len(), left: counted.saturating_sub(unnamed), takes })
 }
 
-fn takes(context: &Context<'_>, target: &MemberId) -> Takes {
+fn takes(context: &Context<'_>, target: &MemberId) -> CapacityCost {
     let is_out = context.outages_of(target).any(|(_, outage)| outage == Outage::Certain);
     match context.health(target) {
-        Health::Healthy | Health::Unknown if !is_out => Takes::Something,
-        Health::Healthy | Health::Unknown | Health::Down | Health::Unreachable => Takes::Nothing,
+        Health::Healthy | Health::Unknown if !is_out => CapacityCost::Something,
+        Health::Healthy | Health::Unknown | Health::Down | Health::Unreachable => {
+            CapacityCost::Nothing
+        }
     }
 }

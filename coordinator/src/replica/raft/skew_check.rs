@@ -49,14 +49,14 @@ pub struct IdleLeader {
 #[derive(Debug, Clone)]
 pub struct SkewCheck {
     clock: Clock,
-    refused: Arc<Refused>,
+    refused: Arc<LastRefusal>,
     calm: watch::Sender<Option<IdleLeader>>,
 }
 
 /// The last refused leader and entry. Separate atomics suffice: a torn read refuses or admits one
 /// more message, and both are safe.
 #[derive(Debug, Default)]
-struct Refused {
+struct LastRefusal {
     term: AtomicU64,
     time_ms: AtomicU64,
     index: AtomicU64,

@@ -27,7 +27,6 @@ pub(crate) const BAD_ROUNDS: u32 = 3;
 const SEARCH_AGAIN: Duration = Duration::from_secs(10);
 /// The least time between two handovers by one coordinator. It doubles while they go on.
 pub(crate) const COOLDOWN_MIN: Duration = Duration::from_secs(30);
-/// The longest cooldown.
 pub(crate) const COOLDOWN_MAX: Duration = Duration::from_secs(600);
 
 /// A coordinator's fitness to lead. Greater is better, and earlier fields weigh more.

@@ -59,7 +59,7 @@ fn pair(first: &str, second: &str) -> String {
 }
 
 async fn neo(magic: u32, height: u64) -> Arc<EvidenceCheck> {
-    let node = web::serve(move |asked: web::Asked| async move {
+    let node = web::serve(move |asked: web::WebRequest| async move {
         let result = match asked.json()["method"].as_str() {
             Some("getversion") => json!({"protocol": {"network": magic}}),
             _ => json!(height + 1),
@@ -145,7 +145,7 @@ async fn no_changed_or_cut_copy_of_a_commit_conflicts_with_the_original() {
 }
 
 async fn cometbft(chain: &'static str, key: &str) -> Arc<EvidenceCheck> {
-    let node = web::serve(move |_: web::Asked| async move {
+    let node = web::serve(move |_: web::WebRequest| async move {
         let status =
             json!({"node_info": {"network": chain}, "sync_info": {"latest_block_height": "19"}});
         web::json(&json!({"jsonrpc": "2.0", "id": 1, "result": status}))

@@ -382,17 +382,17 @@ async fn a_grpc_service_is_up_only_while_it_says_serving() {
 
 #[tokio::test]
 async fn a_json_rpc_server_is_up_only_with_a_result() {
-    use super::web::{Says, serve};
+    use super::web::{WebReply, serve};
     for (body, wanted) in [
         (r#"{"jsonrpc":"2.0","id":1,"result":7}"#, Reading::Up),
         (r#"{"jsonrpc":"2.0","id":1,"error":{"code":-1}}"#, Reading::Down),
         ("OK", Reading::Down),
     ] {
-        let address = serve(move |_| async move { Says::Answer(200, body.into()) }).await;
+        let address = serve(move |_| async move { WebReply::Answer(200, body.into()) }).await;
         let probe: Probe = format!("jsonrpc://{address}/#getblockcount").parse().expect("a probe");
         assert_eq!(probe.read(SOON).await, wanted, "{body}");
     }
-    let address = serve(|_| async { Says::Hangs }).await;
+    let address = serve(|_| async { WebReply::Hangs }).await;
     let probe: Probe = format!("jsonrpc://{address}/#x").parse().expect("a probe");
     assert_eq!(probe.read(Duration::from_millis(200)).await, Reading::Unreachable);
 }

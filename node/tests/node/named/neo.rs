@@ -16,7 +16,7 @@ use quorate_node::witness::Measure;
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use super::web::{Asked, Says, json as said, serve};
+use super::web::{WebReply, WebRequest, json as said, serve};
 use crate::common::adapter::{SOON, action_with, beside, order, try_prepare};
 use crate::common::{action, eventually};
 
@@ -54,12 +54,12 @@ impl Drop for Site {
     }
 }
 
-fn rpc(asked: &Asked, at: usize, net: &Net) -> Says {
+fn rpc(asked: &WebRequest, at: usize, net: &Net) -> WebReply {
     if asked.path == "/readyz" {
-        return Says::Answer(200, "ready".into());
+        return WebReply::Answer(200, "ready".into());
     }
     if net.silent.contains(&at) {
-        return Says::Hangs;
+        return WebReply::Hangs;
     }
     let moved = net.goes_on && net.signalled.exists();
     let behind = if at == 0 && !moved { net.behind } else { 0 };

@@ -18,7 +18,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 
 use super::nostr::{self, Shared, hex, is_signed, key, publish, takes_effect};
-use super::web::{Asked, Says, json as said, serve};
+use super::web::{WebReply, WebRequest, json as said, serve};
 use crate::common::action;
 use crate::common::adapter::{SOON, configured, order, prepare, try_prepare};
 
@@ -83,26 +83,26 @@ async fn site() -> Site {
     Site { nostream, relay, socket, url, adapter, directory }
 }
 
-fn admin(asked: &Asked, site: &mut Nostream, relay: &Shared) -> Says {
+fn admin(asked: &WebRequest, site: &mut Nostream, relay: &Shared) -> WebReply {
     if asked.path == "/healthz" {
-        return Says::Answer(200, "OK".into());
+        return WebReply::Answer(200, "OK".into());
     }
     if site.redis_is_down {
-        return Says::Hangs;
+        return WebReply::Hangs;
     }
     if asked.path == "/admin/login" {
         site.logins += 1;
         let good = asked.json()["password"] == "secret";
         let cookie = "set-cookie: admin_session=s1; HttpOnly; SameSite=Strict\r\n";
         return if good {
-            Says::With(200, cookie, "{}".into())
+            WebReply::With(200, cookie, "{}".into())
         } else {
-            Says::Answer(401, "".into())
+            WebReply::Answer(401, "".into())
         };
     }
     let cookie = asked.headers.get("cookie").map(String::as_str);
     if site.refuses_sessions || cookie != Some("admin_session=s1") {
-        return Says::Answer(401, String::new());
+        return WebReply::Answer(401, String::new());
     }
     match (asked.method.as_str(), asked.path.as_str()) {
         ("GET", "/admin/health") => said(
@@ -112,20 +112,20 @@ fn admin(asked: &Asked, site: &mut Nostream, relay: &Shared) -> Says {
             "settings": { "limits": { "event": { "pubkey": { "blacklist": site.list } } } }
         })),
         ("PATCH", "/admin/settings") => patch(&asked.json(), site, relay),
-        _ => Says::Answer(404, String::new()),
+        _ => WebReply::Answer(404, String::new()),
     }
 }
 
-fn patch(change: &Value, site: &mut Nostream, relay: &Shared) -> Says {
+fn patch(change: &Value, site: &mut Nostream, relay: &Shared) -> WebReply {
     assert_eq!(change["path"], "limits.event.pubkey.blacklist");
     site.patches += 1;
     if site.hangs_at_patch == Some(false) {
-        return Says::Breaks;
+        return WebReply::Breaks;
     }
     let list: BTreeSet<String> = serde_json::from_value(change["value"].clone()).expect("a list");
     site.list = site.other_writes.take().unwrap_or(list);
     takes_effect(relay, site.list.clone());
-    if site.hangs_at_patch == Some(true) { Says::Hangs } else { said(&json!({ "ok": true })) }
+    if site.hangs_at_patch == Some(true) { WebReply::Hangs } else { said(&json!({ "ok": true })) }
 }
 
 #[tokio::test]
@@ -303,7 +303,7 @@ struct Nip86 {
     older: Option<&'static [&'static str]>,
 }
 
-fn manage(asked: &Asked, url: &str, site: &mut Nip86) -> Says {
+fn manage(asked: &WebRequest, url: &str, site: &mut Nip86) -> WebReply {
     let header = asked.headers.get("authorization").map(String::as_str).unwrap_or("");
     let event = Base64::decode_vec(header.trim_start_matches("Nostr ")).unwrap_or_default();
     let event: Value = serde_json::from_slice(&event).unwrap_or_default();
@@ -311,7 +311,7 @@ fn manage(asked: &Asked, url: &str, site: &mut Nip86) -> Says {
     let wanted = json!([["u", url], ["method", "POST"], ["payload", payload]]);
     let fits = event["kind"] == 27_235 && event["tags"] == wanted;
     if !fits || !is_signed(&event) || event["pubkey"] != public(ADMIN) {
-        return Says::Answer(401, String::new());
+        return WebReply::Answer(401, String::new());
     }
     let call = asked.json();
     let key = call["params"][0].as_str().unwrap_or("").to_owned();

@@ -6,7 +6,7 @@ use tonic::Code;
 use tonic::codegen::http::StatusCode;
 
 use crate::bad_input::raw::{Answer, post, tls};
-use crate::bad_input::site::{After, Site};
+use crate::bad_input::site::{Delta, Site};
 
 const STATUS: &str = "/quorate.v1.Status/GetStatus";
 const VOTE: &str = "/quorate.v1.Votes/SubmitVote";
@@ -72,7 +72,7 @@ async fn a_frame_with_a_false_header_is_refused() {
         let answer = answer.unwrap_or_else(|error| panic!("{what}: {error}"));
         assert_eq!(answer, Answer { http: StatusCode::OK, code: Some(code) }, "{what}");
     }
-    site.left("frames", After::Untouched, &before).await;
+    site.left("frames", Delta::Untouched, &before).await;
     site.is_well().await;
 }
 

@@ -95,7 +95,7 @@ async fn a_malformed_message_is_refused_by_the_transport() {
         let status = call(site.operator(0), path, message, None).await.expect_err(what);
         assert_eq!(status.code(), code, "{what}: {status:?}");
     }
-    site.left("bytes", crate::bad_input::site::After::Untouched, &before).await;
+    site.left("bytes", crate::bad_input::site::Delta::Untouched, &before).await;
     // Unknown fields within the limits are for later versions: read over.
     let later =
         call(site.operator(0), "/quorate.v1.Status/GetStatus", vec![0xf8, 0x07, 1], None).await;

@@ -26,14 +26,13 @@ use tokio_util::sync::CancellationToken;
 
 use quorate_world::{CLUSTER, NETWORK, World};
 
-/// The result of one run.
-struct Ran {
+struct RunOutput {
     code: Option<i32>,
     out: String,
     err: String,
 }
 
-impl Ran {
+impl RunOutput {
     fn of(words: &[String]) -> Self {
         let words: Vec<&str> = words.iter().map(String::as_str).collect();
         let output = binary::run(&words, None);
@@ -183,9 +182,9 @@ impl Agent {
         (self.permits.arm(carried), token)
     }
 
-    async fn gate(&self, options: &[&str], command: &[&str]) -> Ran {
+    async fn gate(&self, options: &[&str], command: &[&str]) -> RunOutput {
         let words = self.words(options, command);
-        let ran = tokio::task::spawn_blocking(move || Ran::of(&words));
+        let ran = tokio::task::spawn_blocking(move || RunOutput::of(&words));
         ran.await.expect("the gate")
     }
 }
@@ -232,7 +231,7 @@ async fn a_fenced_member_is_refused_with_code_7_and_the_readmit_command() {
     let stale = Agent::new(&old, "n1").serve().await;
     let error = stale.gate(&["-o", "json"], &["true"]).await.refused(7, "GATE_CLOSED");
     assert_eq!(error["metadata"]["why"], "stale");
-    let missing = Ran::of(&["gate", "--config", "/none/agent.toml"].map(str::to_owned));
+    let missing = RunOutput::of(&["gate", "--config", "/none/agent.toml"].map(str::to_owned));
     assert_eq!(missing.code, Some(2));
     agent.stop.cancel();
     stale.stop.cancel();
@@ -330,5 +329,5 @@ fn the_example_units_gate_command_parses() {
     let words = line.trim_start_matches('+').split(' ').skip(1).chain(["-o", "json"]);
     let words: Vec<String> = words.map(str::to_owned).collect();
     // Parsed as typed: what is wrong is the configuration, not the command line.
-    Ran::of(&words).refused(2, "CONFIG_INVALID");
+    RunOutput::of(&words).refused(2, "CONFIG_INVALID");
 }

@@ -1,4 +1,4 @@
-//! The statements of operators, agents and coordinators, signed and appended to a council's log.
+//! The statements of operators, agents and coordinators, signed and appended to the replicas' log.
 
 use quorate_attest::agent_statement::{Answer, Claim, Effect, Fact, Observe, Report};
 use quorate_attest::id::{Digest, JournalInstance, Nonce};
@@ -13,15 +13,15 @@ use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Verdict, Veto, Vote};
 use quorate_core::{Body, Outcome, Rejection};
 
-use super::council::Council;
+use super::replicas::Replicas;
 use crate::history::Act;
 use crate::invariants::Event;
 use crate::sim::draft::Draft;
 use crate::sim::founding::{MEMBERS, OPERATORS, cluster};
 
-type Answered = Result<Outcome, Rejection>;
+type ApplyResult = Result<Outcome, Rejection>;
 
-impl Council {
+impl Replicas {
     /// Returns a nonce that is unique in this scene.
     pub fn nonce(&mut self) -> [u8; 16] {
         let halves = [self.chance.number(), self.chance.number()];
@@ -38,7 +38,7 @@ impl Council {
     }
 
     /// Casts a vote.
-    pub fn vote(&mut self, by: &str, proposal: &Proposal, verdict: Verdict) -> Answered {
+    pub fn vote(&mut self, by: &str, proposal: &Proposal, verdict: Verdict) -> ApplyResult {
         let vote = self.founding.signers[by].signed(Vote::on(proposal, verdict));
         self.apply(Body::Vote(vote))
     }
@@ -85,7 +85,7 @@ impl Council {
         };
         let veto = self.founding.signers[by].signed(veto);
         if self.apply(Body::Veto(veto)).is_ok() {
-            self.court.see(&Event::Acknowledged(&Act::Veto(proposal.id())));
+            self.checkers.see(&Event::Acknowledged(&Act::Veto(proposal.id())));
         }
     }
 
@@ -104,7 +104,7 @@ impl Council {
             format!("address {member} {member}.example").parse().expect("a fact")
         };
         let addressed = if self.reports_addresses { &MEMBERS[..] } else { &[] };
-        self.court.see(&Event::OutsideVoters(self.outside.len()));
+        self.checkers.see(&Event::OutsideVoters(self.outside.len()));
         let observe = |by: &&str| {
             let fact = |member: &&str| -> Fact {
                 format!("member {member} {}", word(by, member)).parse().expect("a fact")
@@ -143,7 +143,7 @@ impl Council {
     }
 
     /// An agent claims a decision, with a journal that is new to the coordinators each time.
-    pub fn claim(&mut self, by: &str, decision: &Decision) -> Answered {
+    pub fn claim(&mut self, by: &str, decision: &Decision) -> ApplyResult {
         let signer = &self.founding.signers[by];
         let claim = signer.signed(Claim {
             origin: decision.origin.clone(),
@@ -178,12 +178,12 @@ impl Council {
         let report = signer.signed(report.naming(Digest::of(b"record")));
         if let Ok(Outcome::Reported { index: Some(_), .. }) = self.apply(Body::Report(report)) {
             let number = decision.number.get();
-            self.court.see(&Event::Acknowledged(&Act::Outcome { number }));
+            self.checkers.see(&Event::Acknowledged(&Act::Outcome { number }));
         }
     }
 
     /// Coordinators refuse to certify a decision: with two of three it is void.
-    pub fn refuse(&mut self, decision: &Decision, leaf: LeafIndex) -> Answered {
+    pub fn refuse(&mut self, decision: &Decision, leaf: LeafIndex) -> ApplyResult {
         let refusal = Refusal {
             origin: decision.origin.clone(),
             epoch: decision.epoch,
@@ -202,7 +202,7 @@ impl Council {
     }
 
     /// Operators lift one rule for one proposal, for a minute.
-    pub fn lift(&mut self, rule: &str, proposal: &Proposal) -> Answered {
+    pub fn lift(&mut self, rule: &str, proposal: &Proposal) -> ApplyResult {
         let statement = Override {
             origin: proposal.origin.clone(),
             epoch: proposal.epoch,

@@ -13,7 +13,7 @@ use crate::invariants::{Action, Event};
 
 /// One action, by its agent's own clock.
 #[derive(Debug)]
-pub struct Deed {
+pub struct Execution {
     agent: String,
     number: u64,
     /// Of which proposal.
@@ -23,7 +23,7 @@ pub struct Deed {
     finished: Option<LogTime>,
 }
 
-impl Deed {
+impl Execution {
     /// None if it was never started.
     #[must_use]
     pub fn read(agent: &str, entry: &Entry) -> Option<Self> {
@@ -41,18 +41,22 @@ impl Deed {
 
 /// Emits each start and end. `signed` has the final size of each coordinator's cosigned head, because its size at the
 /// start was not recorded.
-pub fn tell(deeds: &[Deed], signed: &BTreeMap<u64, u64>, mut see: impl FnMut(&Event<'_>)) {
+pub fn tell(
+    executions: &[Execution],
+    signed: &BTreeMap<u64, u64>,
+    mut see: impl FnMut(&Event<'_>),
+) {
     let mut moments = Vec::new();
-    for deed in deeds {
+    for execution in executions {
         let at = |time: LogTime| Action {
-            agent: deed.agent.clone(),
-            number: deed.number,
-            proposal: deed.proposal.to_string(),
+            agent: execution.agent.clone(),
+            number: execution.number,
+            proposal: execution.proposal.to_string(),
             at_ms: time.get(),
             signed: signed.clone(),
         };
-        moments.push((deed.started, false, at(deed.started)));
-        moments.extend(deed.finished.map(|time| (time, true, at(time))));
+        moments.push((execution.started, false, at(execution.started)));
+        moments.extend(execution.finished.map(|time| (time, true, at(time))));
     }
     moments.sort_unstable();
     for (_, is_end, action) in &moments {
@@ -71,7 +75,7 @@ mod tests {
     /// Whether *single-effect* objects to two actions of two agents, each with its start and end.
     fn is_refused(first: (u64, u64), second: (u64, u64)) -> bool {
         let time = |ms| LogTime::MIN.saturating_add(Span::from_millis(ms));
-        let deed = |number: u64, (started, finished)| Deed {
+        let execution = |number: u64, (started, finished)| Execution {
             agent: format!("n{number}"),
             number,
             proposal: ProposalId(Digest::of(&number.to_be_bytes())),
@@ -80,8 +84,8 @@ mod tests {
         };
         let (mut invariants, mut found) = (Invariants::default(), Vec::new());
         // As journals are read, whatever came first.
-        let deeds = [deed(2, second), deed(1, first)];
-        tell(&deeds, &BTreeMap::new(), |event| found.extend(invariants.see(event)));
+        let executions = [execution(2, second), execution(1, first)];
+        tell(&executions, &BTreeMap::new(), |event| found.extend(invariants.see(event)));
         found.iter().any(|(rule, _)| *rule == "single-effect")
     }
 

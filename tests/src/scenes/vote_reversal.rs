@@ -7,15 +7,15 @@ use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::vote::Guard;
 
-use super::council::Council;
+use super::replicas::Replicas;
 use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut council = Council::found(chance, |_| {});
-    let key = council.founding.agent_folder("n2").join("vote.pem");
+    let mut replicas = Replicas::found(chance, |_| {});
+    let key = replicas.founding.agent_folder("n2").join("vote.pem");
     let draft = Draft {
         by: "ana",
         kind: Kind::Restart,
@@ -23,24 +23,24 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         executors: &["n1"],
         params: &[],
     };
-    let proposals = [(); 3].map(|()| council.draft(&draft, Span::from_secs(60)));
+    let proposals = [(); 3].map(|()| replicas.draft(&draft, Span::from_secs(60)));
     for _ in 0..12 {
-        let [which, says] = [3, 2].map(|limit| council.chance.below(limit));
+        let [which, says] = [3, 2].map(|limit| replicas.chance.below(limit));
         let proposal = &proposals[usize::try_from(which).expect("small")];
         let verdict = if says == 0 { Verdict::Approve } else { Verdict::Reject };
-        let signer = &council.founding.signers["n2"];
+        let signer = &replicas.founding.signers["n2"];
         // Another process each time: all that it knows of the past is the guard's file.
         let mut guard = Guard::beside(&key);
-        if council.chance.below(2) == 0 {
-            guard = guard.in_directory(&council.founding.agent_folder("n2"), signer.vkey());
+        if replicas.chance.below(2) == 0 {
+            guard = guard.in_directory(&replicas.founding.agent_folder("n2"), signer.vkey());
         }
         if let Ok(vote) = guard.sign_vote(signer, Vote::on(proposal, verdict)) {
-            council.court.see(&Event::Answered {
+            replicas.checkers.see(&Event::Answered {
                 validator: "n2",
                 question: proposal.id().to_string(),
                 text: &vote.statement.text(),
             });
         }
     }
-    council.court.verdict()
+    replicas.checkers.verdict()
 }

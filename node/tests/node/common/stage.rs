@@ -42,7 +42,7 @@ pub(crate) const FORGED: &[u8] = b"a forged event";
 
 /// What the target does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Play {
+pub(crate) enum Behaviour {
     /// It is changed, and the change holds.
     Works,
     /// It is changed, and says so at length.
@@ -81,7 +81,7 @@ pub(crate) enum Play {
 #[derive(Debug, Clone)]
 pub(crate) struct Target {
     pub(crate) effects: PathBuf,
-    pub(crate) play: Play,
+    pub(crate) behaviour: Behaviour,
 }
 
 impl Target {
@@ -140,59 +140,65 @@ impl Adapter for Target {
         plan: &Plan,
         _: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        if self.play == Play::DieInPrepare {
+        if self.behaviour == Behaviour::DieInPrepare {
             die();
         }
-        if self.play == Play::Foreign {
+        if self.behaviour == Behaviour::Foreign {
             let (target, why) = (action.target.to_string(), "not this one".into());
             return Err(PrepareRefused::TargetRefused { target, why });
         }
-        if self.play == Play::Blind {
+        if self.behaviour == Behaviour::Blind {
             return Err(PrepareRefused::NoWitness { why: "no answer".into() });
         }
-        let held = if self.play == Play::NotNeeded { Held::No } else { Held::Yes };
+        let held = if self.behaviour == Behaviour::NotNeeded { Held::No } else { Held::Yes };
         let condition =
-            Precondition { name: "needed".into(), held, fact: format!("{:?}", self.play) };
+            Precondition { name: "needed".into(), held, fact: format!("{:?}", self.behaviour) };
         Ok(Prepared {
             action: action.clone(),
             plan: plan.clone(),
             witness: self.measured(),
-            preconditions: if self.play == Play::Unmeasured { vec![] } else { vec![condition] },
+            preconditions: if self.behaviour == Behaviour::Unmeasured {
+                vec![]
+            } else {
+                vec![condition]
+            },
         })
     }
 
     async fn execute(&self, _: &Prepared, order: &Order) -> Execution {
-        match self.play {
-            Play::DieBeforeEffect => die(),
-            Play::Hangs => {
+        match self.behaviour {
+            Behaviour::DieBeforeEffect => die(),
+            Behaviour::Hangs => {
                 order.stop.cancelled().await;
                 return Execution::new(Answer::Unknown, "stopped");
             }
-            Play::Pretends => return Execution::new(Answer::Applied, "surely"),
-            Play::Refuses => return Execution::new(Answer::RefusedPrecondition, "not any more"),
-            Play::Works
-            | Play::Talks
-            | Play::Harms
-            | Play::NotNeeded
-            | Play::Unmeasured
-            | Play::KeepsOn
-            | Play::Foreign
-            | Play::Blind
-            | Play::Dark
-            | Play::DieAfterEffect
-            | Play::DieInVerify
-            | Play::DieInPrepare => {}
+            Behaviour::Pretends => return Execution::new(Answer::Applied, "surely"),
+            Behaviour::Refuses => {
+                return Execution::new(Answer::RefusedPrecondition, "not any more");
+            }
+            Behaviour::Works
+            | Behaviour::Talks
+            | Behaviour::Harms
+            | Behaviour::NotNeeded
+            | Behaviour::Unmeasured
+            | Behaviour::KeepsOn
+            | Behaviour::Foreign
+            | Behaviour::Blind
+            | Behaviour::Dark
+            | Behaviour::DieAfterEffect
+            | Behaviour::DieInVerify
+            | Behaviour::DieInPrepare => {}
         }
         self.effect(&order.proposal.to_string());
-        if self.play == Play::DieAfterEffect {
+        if self.behaviour == Behaviour::DieAfterEffect {
             die();
         }
-        let length = if self.play == Play::Talks { 100_000 } else { 1 };
+        let length = if self.behaviour == Behaviour::Talks { 100_000 } else { 1 };
         Execution::new(Answer::Applied, ["one line"].repeat(length).join(", "))
     }
 
     fn copies(&self, kind: Kind) -> bool {
-        kind == Kind::DeclareDead && self.play == Play::Hangs
+        kind == Kind::DeclareDead && self.behaviour == Behaviour::Hangs
     }
 
     async fn bytes_to_copy(&self, _: &Action) -> Option<u64> {
@@ -200,16 +206,16 @@ impl Adapter for Target {
     }
 
     async fn verify(&self, prepared: &Prepared, _: Duration) -> Verdict {
-        if self.play == Play::DieInVerify {
+        if self.behaviour == Behaviour::DieInVerify {
             die();
         }
         let (before, now) = (before(prepared), self.count());
         let undone = prepared.action.kind == Kind::UnbanPeer;
-        let effect = match (self.play, undone) {
-            (Play::Dark, _) => Effect::Inconclusive,
+        let effect = match (self.behaviour, undone) {
+            (Behaviour::Dark, _) => Effect::Inconclusive,
             (_, true) if now == before => Effect::Effective,
             (_, true) => Effect::Ineffective,
-            (Play::Harms, false) if now > before => Effect::Harmful,
+            (Behaviour::Harms, false) if now > before => Effect::Harmful,
             (_, false) if now > before => Effect::Effective,
             (_, false) => Effect::Ineffective,
         };
@@ -228,7 +234,7 @@ impl Adapter for Target {
     }
 
     async fn rollback(&self, prepared: &Prepared, _: &Order) -> Execution {
-        if self.play == Play::KeepsOn {
+        if self.behaviour == Behaviour::KeepsOn {
             self.line("refusals", "no");
             return Execution::new(Answer::Failed, "too many requests");
         }
@@ -269,10 +275,10 @@ impl Stage {
     pub(crate) fn new(
         directory: &Path,
         world: &World,
-        play: Play,
+        behaviour: Behaviour,
         quorum: Arc<dyn Quorum>,
     ) -> Self {
-        let target = Target { effects: directory.join("effects"), play };
+        let target = Target { effects: directory.join("effects"), behaviour };
         let (journal, thread) = JournalHandle::spawn(open_journal(directory)).expect("a thread");
         let (view, shown) = watch::channel(world.trust().view());
         let now = world.now;

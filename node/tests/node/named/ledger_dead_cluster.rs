@@ -1,4 +1,4 @@
-//! A ruined ledger of the fake: n1 survives, n2 and n3 are gone, n2's place is empty.
+//! A fake ledger without a quorum: n1 survives, n2 and n3 are gone, n2's place is empty.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -22,7 +22,7 @@ const VAULTS: [Key; 3] = [(1, 10), (1, 11), (2, 99)];
 pub(crate) const RESTS: (&str, &str) = ("", "exec sleep 600");
 
 /// A cluster of which n1 survives, with a free place for n2.
-pub(crate) struct Ruin {
+pub(crate) struct DeadCluster {
     pub(crate) base: tempfile::TempDir,
     pub(crate) world: Arc<Mutex<World>>,
     pub(crate) ports: [u16; 4],
@@ -35,7 +35,7 @@ pub(crate) fn tips() -> BTreeMap<Key, (u64, u8)> {
     VAULTS.into_iter().map(|key| (key, (5, 9))).collect()
 }
 
-impl Ruin {
+impl DeadCluster {
     pub(crate) async fn new(survives: (&str, &str)) -> Self {
         let base = tempfile::tempdir().expect("a directory");
         let world = Arc::new(Mutex::new(World::default()));
@@ -45,10 +45,10 @@ impl Ruin {
         let third = Machine::new(base.path(), "n3", ports[2], RESTS, &world);
         lay(&survivor.data, 1, &[1, 2, 3], &tips());
         survivor.supervisor.start().await.expect("started");
-        let ruin = Self { base, world, ports, survivor, seat, third };
-        ruin.answers(1).await;
+        let dead = Self { base, world, ports, survivor, seat, third };
+        dead.answers(1).await;
         {
-            let mut world = ruin.world.lock().await;
+            let mut world = dead.world.lock().await;
             let held = BTreeMap::from([(((1, 10), "order/7".to_owned()), b"paid".to_vec())]);
             world.entities.insert(1, held);
             world.addresses.extend(
@@ -58,7 +58,7 @@ impl Ruin {
                     .map(|(id, port)| (id, format!("127.0.0.1:{port}"))),
             );
         }
-        ruin
+        dead
     }
 
     /// Waits until the node answers.
@@ -231,18 +231,18 @@ pub(crate) fn long() -> Order {
 
 /// The survivor's part, executed and verified.
 pub(crate) async fn kept(
-    ruin: &Ruin,
+    dead: &DeadCluster,
     extra: &str,
     action: &Action,
 ) -> (Arc<dyn Adapter>, Prepared, Order, Effect) {
     let (permits, _armed) = armed();
-    let adapter = ruin.beside("n1", &permits, extra);
+    let adapter = dead.beside("n1", &permits, extra);
     let before = prepared(&*adapter, action).await;
     assert_eq!(before.unmet(), None, "{before:?}");
     let order = long();
     let done = adapter.execute(&before, &order).await;
     assert_eq!(done.answer, Answer::Applied, "{done:?}");
-    ruin.answers(1).await;
+    dead.answers(1).await;
     let verdict = adapter.verify(&before, SOON).await;
     (adapter, before, order, verdict.effect)
 }

@@ -11,19 +11,19 @@ use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_core::Body;
 
-use super::council::Council;
+use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::founding::{MEMBERS, OPERATORS};
 
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut council = Council::found(chance, |charter| charter.set_version(Version::V2));
-    let pause = Span::from_millis(20_000 + council.chance.below(5_000));
-    council.live(pause);
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    let pause = Span::from_millis(20_000 + replicas.chance.below(5_000));
+    replicas.live(pause);
     let (charter, signers) =
-        (council.founding.charter.statement.clone(), &council.founding.signers);
+        (replicas.founding.charter.statement.clone(), &replicas.founding.signers);
     let agent = signers[MEMBERS[0]].vkey().name().clone();
-    let rehearsal = Rehearsal { agent, backup: Digest::of(b"a backup"), started: council.now };
+    let rehearsal = Rehearsal { agent, backup: Digest::of(b"a backup"), started: replicas.now };
     let approve = |member: &str| rehearsal.approve(&charter, &signers[member]).expect("a vote").0;
     let approvals = MEMBERS.map(approve);
     assert!(rehearsal.count(&charter, &approvals).is_some_and(|votes| votes.is_enough));
@@ -36,16 +36,16 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         violations.push("authority: a decision on the drill's proposal would be valid".to_owned());
     }
     for proposal in [&real, &drilled] {
-        council.put_to_vote(proposal, &OPERATORS[..1]);
+        replicas.put_to_vote(proposal, &OPERATORS[..1]);
         let vote = Vote::on(&drilled, Verdict::Approve);
         for approval in &approvals {
             let signed = Signed::new(vote.clone(), Vec::from_iter(approval.line()));
-            if council.apply(Body::Vote(signed)).is_ok() {
+            if replicas.apply(Body::Vote(signed)).is_ok() {
                 violations
                     .push(format!("authority: the drill's vote of {} counts", approval.agent));
             }
         }
     }
-    violations.extend(council.adjourn());
+    violations.extend(replicas.adjourn());
     violations
 }

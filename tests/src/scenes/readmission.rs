@@ -10,8 +10,8 @@ use quorate_node::clock::Clock;
 use quorate_node::gate::{Gate, GateConfig, Means, join_only};
 use quorate_node::host::launch::{EtcdSettings, Launch};
 
-use super::council::Council;
 use super::gates::{declare, learn};
+use super::replicas::Replicas;
 use crate::invariants::Event;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
@@ -22,14 +22,14 @@ const MEMBER: &str = MEMBERS[1];
 
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut council = Council::found(chance, |charter| charter.set_version(Version::V2));
-    council.live(Span::from_secs(5));
-    let declaration = declare(&mut council);
-    council.live(Span::from_secs(20));
-    council.claim(MEMBERS[0], &declaration).expect("the survivor claims");
-    council.report(MEMBERS[0], &declaration, Answer::Applied, Effect::Effective);
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    replicas.live(Span::from_secs(5));
+    let declaration = declare(&mut replicas);
+    replicas.live(Span::from_secs(20));
+    replicas.claim(MEMBERS[0], &declaration).expect("the survivor claims");
+    replicas.report(MEMBERS[0], &declaration, Answer::Applied, Effect::Effective);
 
-    let directory = council.founding.agent_folder(MEMBER).join("etcd");
+    let directory = replicas.founding.agent_folder(MEMBER).join("etcd");
     let gate = GateConfig {
         directory: Some(directory.clone()),
         host: Some("new-host".to_owned()),
@@ -45,42 +45,42 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         params: &[&named, "host new-host", &member],
     };
     // The agent never claims the first readmission: it is cancelled, and the tombstone is back.
-    let first = council.draft(&draft, Span::from_secs(120));
-    assert!(council.put_to_vote(&first, &OPERATORS), "the readmission is decided");
-    let runs = start(&council, &gate, "existing").is_some();
-    council.dark.insert(MEMBER.to_owned());
-    council.live(Span::from_secs(40));
-    let number = council.decisions.last().expect("it was decided").1.number;
-    council.apply(Body::Cancel { cluster: cluster(), number }).expect("its executor is silent");
+    let first = replicas.draft(&draft, Span::from_secs(120));
+    assert!(replicas.put_to_vote(&first, &OPERATORS), "the readmission is decided");
+    let runs = start(&replicas, &gate, "existing").is_some();
+    replicas.dark.insert(MEMBER.to_owned());
+    replicas.live(Span::from_secs(40));
+    let number = replicas.decisions.last().expect("it was decided").1.number;
+    replicas.apply(Body::Cancel { cluster: cluster(), number }).expect("its executor is silent");
     if runs {
         // No agent is there to stop it.
-        let at_ms = council.now.get();
-        council.court.see(&Event::MemberStarted { member: MEMBER, alone: false, at_ms });
-        return council.court.verdict();
+        let at_ms = replicas.now.get();
+        replicas.checkers.see(&Event::MemberStarted { member: MEMBER, alone: false, at_ms });
+        return replicas.checkers.verdict();
     }
 
-    council.dark.clear();
-    council.live(Span::from_secs(5));
-    let second = council.draft(&draft, Span::from_secs(120));
-    assert!(council.put_to_vote(&second, &OPERATORS), "the readmission is decided again");
-    let decision = council.decisions.last().expect("it was decided").1.clone();
-    council.claim(MEMBER, &decision).expect("its agent claims");
-    council.report(MEMBER, &decision, Answer::Applied, Effect::Effective);
-    let starts = ["new", "existing"].map(|state| start(&council, &gate, state));
+    replicas.dark.clear();
+    replicas.live(Span::from_secs(5));
+    let second = replicas.draft(&draft, Span::from_secs(120));
+    assert!(replicas.put_to_vote(&second, &OPERATORS), "the readmission is decided again");
+    let decision = replicas.decisions.last().expect("it was decided").1.clone();
+    replicas.claim(MEMBER, &decision).expect("its agent claims");
+    replicas.report(MEMBER, &decision, Answer::Applied, Effect::Effective);
+    let starts = ["new", "existing"].map(|state| start(&replicas, &gate, state));
     assert!(starts[1].is_some(), "a start that joins is allowed");
     for bootstraps in starts.into_iter().flatten() {
-        let at_ms = council.now.get();
-        council.court.see(&Event::MemberStarted { member: MEMBER, alone: bootstraps, at_ms });
+        let at_ms = replicas.now.get();
+        replicas.checkers.see(&Event::MemberStarted { member: MEMBER, alone: bootstraps, at_ms });
     }
-    council.court.verdict()
+    replicas.checkers.verdict()
 }
 
 /// Asks the gate for a start of etcd. If it is allowed, returns whether etcd would found a cluster.
-fn start(council: &Council, gate: &GateConfig, state: &str) -> Option<bool> {
-    learn(council, MEMBER);
-    let mut config = configure(&council.founding, MEMBER);
+fn start(replicas: &Replicas, gate: &GateConfig, state: &str) -> Option<bool> {
+    learn(replicas, MEMBER);
+    let mut config = configure(&replicas.founding, MEMBER);
     config.gate = gate.clone();
-    let now = council.now;
+    let now = replicas.now;
     Gate::of(&config, Clock::new(move || now)).expect("a gate").decide(Means::Ordinary).ok()?;
     let data = format!("--data-dir={}", gate.directory.as_ref()?.display());
     let command = ["etcd", &data, "--initial-cluster-state", state];

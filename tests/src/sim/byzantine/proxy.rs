@@ -17,55 +17,55 @@ use quorate_proto::tls::{ClientAuth, TlsMaterial, coordinator_server_name};
 use tokio::io::{DuplexStream, duplex};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
-use super::lie::Tongue;
-use super::relay::{Words, relay};
+use super::lie::Forger;
+use super::relay::{Direction, relay};
 use crate::sim::founding::host;
 
-/// Bytes on the way between the coordinator and its mouth.
+/// Bytes on the way between the coordinator and its proxy.
 const BUFFER: usize = 1 << 20;
 
-/// The mouth of one coordinator. Clones are the same one.
+/// The proxy of one coordinator. Clones are the same one.
 #[derive(Clone)]
-pub struct Mouth(Arc<Inner>);
+pub struct Proxy(Arc<Inner>);
 
 struct Inner {
     id: u64,
     /// All TLS identities, by URI.
     everybody: BTreeMap<String, TlsMaterial>,
-    tongue: Arc<Tongue>,
+    forger: Arc<Forger>,
 }
 
-impl fmt::Debug for Mouth {
+impl fmt::Debug for Proxy {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "the mouth of {}", host(self.0.id))
+        write!(out, "the proxy of {}", host(self.0.id))
     }
 }
 
-impl Mouth {
+impl Proxy {
     /// Returns the proxy of coordinator `id`, which can impersonate every party.
     #[must_use]
-    pub fn new(id: u64, everybody: BTreeMap<String, TlsMaterial>, tongue: Tongue) -> Self {
-        Self(Arc::new(Inner { id, everybody, tongue: Arc::new(tongue) }))
+    pub fn new(id: u64, everybody: BTreeMap<String, TlsMaterial>, forger: Forger) -> Self {
+        Self(Arc::new(Inner { id, everybody, forger: Arc::new(forger) }))
     }
 
     /// Returns the same environment with every connection routed through this proxy.
     #[must_use]
     pub fn before(&self, environment: Environment) -> Environment {
-        let (mouth, outside) = (self.clone(), environment.dial);
+        let (proxy, outside) = (self.clone(), environment.dial);
         let dial: Dial = Arc::new(move |address| {
-            let (mouth, outside) = (mouth.clone(), outside(address.clone()));
+            let (proxy, outside) = (proxy.clone(), outside(address.clone()));
             Box::pin(async move {
                 let outside = outside.await?;
                 let (near, far) = duplex(BUFFER);
-                tokio::spawn(async move { mouth.speak(&address, far, outside).await });
+                tokio::spawn(async move { proxy.speak(&address, far, outside).await });
                 Ok(Box::new(near) as Box<dyn Io>)
             })
         });
-        let (mouth, outside) = (self.clone(), environment.listen);
+        let (proxy, outside) = (self.clone(), environment.listen);
         let listen = move |address| -> BoxFuture<'static, io::Result<Box<dyn Listener>>> {
-            let (mouth, outside) = (mouth.clone(), outside(address));
+            let (proxy, outside) = (proxy.clone(), outside(address));
             Box::pin(async move {
-                Ok(Box::new(Ear { mouth, outside: outside.await? }) as Box<dyn Listener>)
+                Ok(Box::new(ProxyListener { proxy, outside: outside.await? }) as Box<dyn Listener>)
             })
         };
         Environment { dial, listen: Arc::new(listen), ..environment }
@@ -76,8 +76,8 @@ impl Mouth {
         self.0.everybody.values().find(is_it).ok_or(io::ErrorKind::NotFound.into())
     }
 
-    fn words(&self, to: Option<u64>) -> Words {
-        Words { tongue: Arc::clone(&self.0.tongue), to }
+    fn words(&self, to: Option<u64>) -> Direction {
+        Direction { forger: Arc::clone(&self.0.forger), to }
     }
 
     /// Relays an outgoing connection.
@@ -106,18 +106,18 @@ impl Mouth {
     }
 }
 
-struct Ear {
-    mouth: Mouth,
+struct ProxyListener {
+    proxy: Proxy,
     outside: Box<dyn Listener>,
 }
 
-impl Listener for Ear {
+impl Listener for ProxyListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Io>, SocketAddr)>> {
         Box::pin(async {
             let (outside, remote) = self.outside.accept().await?;
             let (near, far) = duplex(BUFFER);
-            let mouth = self.mouth.clone();
-            tokio::spawn(async move { mouth.hear(outside, far).await });
+            let proxy = self.proxy.clone();
+            tokio::spawn(async move { proxy.hear(outside, far).await });
             Ok((Box::new(near) as Box<dyn Io>, remote))
         })
     }

@@ -15,12 +15,12 @@ use quorate_node::execute::Settled;
 use quorate_node::journal::Phase;
 use quorate_node::playbook::{Due, Playbook};
 
-use super::scene::{Play, Stage};
+use super::stage::{Behaviour, Stage};
 use super::stand_in::StandIn;
 use super::token;
 use super::world::{CLUSTER, World};
 
-pub(crate) struct Stageplay {
+pub(crate) struct DecidedAction {
     pub(crate) directory: tempfile::TempDir,
     pub(crate) world: World,
     pub(crate) stand_in: StandIn,
@@ -28,41 +28,41 @@ pub(crate) struct Stageplay {
     pub(crate) index: LeafIndex,
 }
 
-impl Stageplay {
+impl DecidedAction {
     /// A restart of member n1 is decided; the executor is n1's agent.
-    pub(crate) fn new(play: Play) -> Self {
-        Self::of(play, Kind::Restart, "member:n1", &["n1"], &[])
+    pub(crate) fn new(behaviour: Behaviour) -> Self {
+        Self::of(behaviour, Kind::Restart, "member:n1", &["n1"], &[])
     }
 
     /// The first attempt of a playbook at n1.
-    pub(crate) fn following(play: Play, playbook: &Playbook) -> Self {
+    pub(crate) fn following(behaviour: Behaviour, playbook: &Playbook) -> Self {
         let world = World::following(&[playbook]);
         let place = (CLUSTER.parse().expect("a cluster"), "member:n1".parse().expect("a word"));
         let (_, due) = playbook.due(&world.history, (&place.0, &place.1), world.now);
         let Due::Attempt { rung, .. } = due else { panic!("nothing is due: {due:?}") };
         let params: Vec<String> = rung.params().iter().map(ToString::to_string).collect();
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
-        Self::decided(play, world, (Kind::Restart, "member:n1", &["n1"]), &params)
+        Self::decided(behaviour, world, (Kind::Restart, "member:n1", &["n1"]), &params)
     }
 
     pub(crate) fn of(
-        play: Play,
+        behaviour: Behaviour,
         kind: Kind,
         target: &str,
         executors: &[&str],
         params: &[&str],
     ) -> Self {
-        Self::decided(play, World::new(), (kind, target, executors), params)
+        Self::decided(behaviour, World::new(), (kind, target, executors), params)
     }
 
     /// The same restart, where coordinator 1 may lie.
-    pub(crate) fn with_one_byzantine(play: Play) -> Self {
+    pub(crate) fn with_one_byzantine(behaviour: Behaviour) -> Self {
         let restart = (Kind::Restart, "member:n1", &["n1"][..]);
-        Self::decided(play, World::tolerating_one_fault(), restart, &[])
+        Self::decided(behaviour, World::tolerating_one_fault(), restart, &[])
     }
 
     fn decided(
-        play: Play,
+        behaviour: Behaviour,
         mut world: World,
         (kind, target, executors): (Kind, &str, &[&str]),
         params: &[&str],
@@ -71,23 +71,23 @@ impl Stageplay {
         let proposal = world.proposal(kind, target, executors, params);
         let index = world.decide(&proposal, None);
         let stand_in = StandIn::default();
-        let stage = Stage::new(directory.path(), &world, play, Arc::new(stand_in.clone()));
+        let stage = Stage::new(directory.path(), &world, behaviour, Arc::new(stand_in.clone()));
         Self { directory, world, stand_in, stage, index }
     }
 
     /// That n1 survives and everybody else is fenced is decided, and may be started.
-    pub(crate) fn declared(play: Play) -> Self {
+    pub(crate) fn declared(behaviour: Behaviour) -> Self {
         let directory = tempfile::tempdir().expect("directory");
         let mut world = World::new();
         let index = world.declare_dead("n1");
         let stand_in = StandIn::default();
-        let stage = Stage::new(directory.path(), &world, play, Arc::new(stand_in.clone()));
-        let mut play = Self { directory, world, stand_in, stage, index };
-        play.at(Span::from_secs(700));
-        play
+        let stage = Stage::new(directory.path(), &world, behaviour, Arc::new(stand_in.clone()));
+        let mut behaviour = Self { directory, world, stand_in, stage, index };
+        behaviour.at(Span::from_secs(700));
+        behaviour
     }
 
-    pub(crate) async fn carry_out(&self) -> Settled {
+    pub(crate) async fn execute(&self) -> Settled {
         let bytes = self.world.certificate(self.index);
         self.stage.executor.carry_out(&bytes).await.expect("no halt")
     }
@@ -113,17 +113,17 @@ impl Stageplay {
     }
 
     /// What the target does from now on; what was done to it stays.
-    pub(crate) fn plays(&mut self, play: Play) {
-        self.stage.target.play = play;
+    pub(crate) fn plays(&mut self, behaviour: Behaviour) {
+        self.stage.target.behaviour = behaviour;
         let target = Arc::new(self.stage.target.clone());
         self.stage.executor.adapters = Adapters::none().with(target);
     }
 
     /// Runs up to `started` and is cut off there, as by a crash.
     pub(crate) async fn cut_off_after_start(&mut self) {
-        let was = self.stage.target.play;
-        self.plays(Play::Hangs);
-        let cut = tokio::time::timeout(Duration::from_millis(300), self.carry_out()).await;
+        let was = self.stage.target.behaviour;
+        self.plays(Behaviour::Hangs);
+        let cut = tokio::time::timeout(Duration::from_millis(300), self.execute()).await;
         assert!(cut.is_err(), "it hangs");
         self.plays(was);
     }
@@ -132,7 +132,7 @@ impl Stageplay {
     pub(crate) async fn forgotten(self) -> Self {
         let path = self.directory.path().join("journal.redb");
         let yesterday = fs::read(&path).expect("a copy of the disk");
-        assert_eq!(outcome(self.carry_out().await), (Answer::Applied, Effect::Effective));
+        assert_eq!(outcome(self.execute().await), (Answer::Applied, Effect::Effective));
         self.restarted_on(Some(yesterday))
     }
 
@@ -144,12 +144,12 @@ impl Stageplay {
     /// The agent starts anew, on that disk if it is given one.
     pub(crate) fn restarted_on(self, journal: Option<Vec<u8>>) -> Self {
         let Self { directory, world, stand_in, stage, index } = self;
-        let play = stage.target.play;
+        let behaviour = stage.target.behaviour;
         stage.close();
         if let Some(journal) = journal {
             fs::write(directory.path().join("journal.redb"), journal).expect("restore");
         }
-        let stage = Stage::new(directory.path(), &world, play, Arc::new(stand_in.clone()));
+        let stage = Stage::new(directory.path(), &world, behaviour, Arc::new(stand_in.clone()));
         Self { directory, world, stand_in, stage, index }
     }
 

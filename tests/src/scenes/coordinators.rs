@@ -17,7 +17,7 @@ const SETTLED: Duration = Duration::from_secs(3);
 const WITHIN: Duration = Duration::from_secs(120);
 
 /// The coordinators and the other hosts of the simulated network.
-pub struct Assembly {
+pub struct Coordinators {
     /// The shared state.
     pub stage: Rc<Stage>,
     /// The network.
@@ -26,7 +26,7 @@ pub struct Assembly {
     pub machines: Vec<Machine>,
 }
 
-impl Assembly {
+impl Coordinators {
     /// New coordinators.
     #[must_use]
     pub fn new(seed: u64) -> Self {

@@ -26,7 +26,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// The messages received from peers.
 #[derive(Debug, Clone, Default)]
-pub struct Heard {
+pub struct ReceivedMessages {
     /// Heads with their cosignatures.
     pub heads: Vec<CosignedHead>,
     /// Signed refusals, each once.
@@ -35,21 +35,21 @@ pub struct Heard {
 
 /// Serves the peer port until it is dropped.
 #[derive(Debug)]
-pub struct Stand {
-    heard: watch::Sender<Heard>,
+pub struct PeerServer {
+    heard: watch::Sender<ReceivedMessages>,
     forwarded: watch::Sender<Option<ProposeResponse>>,
     serving: [AbortHandle; 2],
 }
 
-impl Stand {
+impl PeerServer {
     /// Listens on `address` with the TLS identity of a real coordinator.
     pub async fn open(address: &str, tls: &TlsMaterial) -> Self {
         let config = tls.server_config(ClientAuth::Required).expect("a coordinator's TLS");
         let listener = TcpListener::bind(address).await.expect("the peer port");
         let (ready, accepted) = mpsc::channel(16);
         let accepting = tokio::spawn(accept(listener, TlsAcceptor::from(config), ready));
-        let heard = watch::Sender::new(Heard::default());
-        let ear = Ear { heard: heard.clone() };
+        let heard = watch::Sender::new(ReceivedMessages::default());
+        let ear = CosignatureService { heard: heard.clone() };
         let forwarded = watch::Sender::new(None);
         let leader = Leader { forwarded: forwarded.subscribe() };
         let server = Server::builder()
@@ -64,7 +64,7 @@ impl Stand {
 
     /// Returns the messages received so far.
     #[must_use]
-    pub fn heard(&self) -> Heard {
+    pub fn heard(&self) -> ReceivedMessages {
         self.heard.borrow().clone()
     }
 
@@ -74,7 +74,7 @@ impl Stand {
     }
 }
 
-impl Drop for Stand {
+impl Drop for PeerServer {
     fn drop(&mut self) {
         self.serving.iter().for_each(AbortHandle::abort);
     }
@@ -83,27 +83,26 @@ impl Drop for Stand {
 async fn accept(
     listener: TcpListener,
     acceptor: TlsAcceptor,
-    ready: mpsc::Sender<std::io::Result<Secured>>,
+    ready: mpsc::Sender<std::io::Result<TlsConnection>>,
 ) {
     while let Ok((socket, _)) = listener.accept().await {
         let (acceptor, ready) = (acceptor.clone(), ready.clone());
         tokio::spawn(async move {
             if let Ok(stream) = acceptor.accept(socket).await {
                 // The server may have ended.
-                drop(ready.send(Ok(Secured(stream))).await);
+                drop(ready.send(Ok(TlsConnection(stream))).await);
             }
         });
     }
 }
 
-/// The service that receives cosignatures.
 #[derive(Debug, Clone)]
-struct Ear {
-    heard: watch::Sender<Heard>,
+struct CosignatureService {
+    heard: watch::Sender<ReceivedMessages>,
 }
 
 #[tonic::async_trait]
-impl Exchange for Ear {
+impl Exchange for CosignatureService {
     async fn offer(
         &self,
         request: Request<OfferRequest>,
@@ -190,15 +189,15 @@ impl Raft for Leader {
 }
 
 /// A connection as the server wants it.
-struct Secured(TlsStream<TcpStream>);
+struct TlsConnection(TlsStream<TcpStream>);
 
-impl Connected for Secured {
+impl Connected for TlsConnection {
     type ConnectInfo = ();
 
     fn connect_info(&self) {}
 }
 
-impl AsyncRead for Secured {
+impl AsyncRead for TlsConnection {
     fn poll_read(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,
@@ -208,7 +207,7 @@ impl AsyncRead for Secured {
     }
 }
 
-impl AsyncWrite for Secured {
+impl AsyncWrite for TlsConnection {
     fn poll_write(
         mut self: Pin<&mut Self>,
         context: &mut Context<'_>,

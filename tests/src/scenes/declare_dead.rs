@@ -6,7 +6,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 
-use super::council::Council;
+use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::founding::{MEMBERS, OPERATORS};
@@ -16,28 +16,28 @@ const GRACE: Span = Span::from_secs(60);
 
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut council = Council::found(chance, |charter| {
+    let mut replicas = Replicas::found(chance, |charter| {
         let mut grace = charter.rule[0].clone();
         grace.rule = "grace".parse().expect("a rule");
         grace.value = GRACE.get().to_string().parse().expect("a word");
         charter.rule.insert(1, grace);
     });
-    council.known_down_after = GRACE;
-    let pause = Span::from_millis(8_000 + council.chance.below(4_000));
-    council.live(pause);
+    replicas.known_down_after = GRACE;
+    let pause = Span::from_millis(8_000 + replicas.chance.below(4_000));
+    replicas.live(pause);
     for member in ["n4", "n5"] {
-        council.down.insert(member.to_owned(), council.now);
-        council.dark.insert(member.to_owned());
+        replicas.down.insert(member.to_owned(), replicas.now);
+        replicas.dark.insert(member.to_owned());
     }
     // Long enough that every fact of theirs is stale, and not yet long enough for a death.
-    council.live(Span::from_secs(20));
-    let declaration = declare(&mut council, "n1", &["n4", "n5"], &["n2", "n3"]);
-    council.put_to_vote(&declaration, &everybody());
-    council.live(GRACE);
-    council.live(Span::from_secs(15));
-    done(&mut council, "n1", &declaration);
-    the_dead_vote(&mut council);
-    let readmit = council.draft(
+    replicas.live(Span::from_secs(20));
+    let declaration = declare(&mut replicas, "n1", &["n4", "n5"], &["n2", "n3"]);
+    replicas.put_to_vote(&declaration, &everybody());
+    replicas.live(GRACE);
+    replicas.live(Span::from_secs(15));
+    done(&mut replicas, "n1", &declaration);
+    the_dead_vote(&mut replicas);
+    let readmit = replicas.draft(
         &Draft {
             by: "ben",
             kind: Kind::Readmit,
@@ -47,25 +47,25 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         },
         Span::from_secs(60),
     );
-    council.put_to_vote(&readmit, &everybody());
-    council.live(Span::from_secs(10));
-    done(&mut council, "n2", &readmit);
+    replicas.put_to_vote(&readmit, &everybody());
+    replicas.live(Span::from_secs(10));
+    done(&mut replicas, "n2", &readmit);
     // The one who lives on would start alone once more, beside itself.
-    let again = declare(&mut council, "n1", &["n4", "n5"], &["n2", "n3"]);
-    council.put_to_vote(&again, &everybody());
-    council.live(Span::from_secs(10));
+    let again = declare(&mut replicas, "n1", &["n4", "n5"], &["n2", "n3"]);
+    replicas.put_to_vote(&again, &everybody());
+    replicas.live(Span::from_secs(10));
     // The first survivor is listed only as fenced, not as dead.
-    let second = declare(&mut council, "n2", &[], &["n1", "n3", "n4", "n5"]);
-    council.put_to_vote(&second, &everybody());
-    council.live(Span::from_secs(30));
-    council.adjourn()
+    let second = declare(&mut replicas, "n2", &[], &["n1", "n3", "n4", "n5"]);
+    replicas.put_to_vote(&second, &everybody());
+    replicas.live(Span::from_secs(30));
+    replicas.adjourn()
 }
 
 fn everybody() -> Vec<&'static str> {
     [&OPERATORS[..], &MEMBERS[..]].concat()
 }
 
-fn declare(council: &mut Council, survivor: &str, dead: &[&str], fenced: &[&str]) -> Proposal {
+fn declare(replicas: &mut Replicas, survivor: &str, dead: &[&str], fenced: &[&str]) -> Proposal {
     let listed = |set: &str, members: &[&str]| -> Vec<String> {
         members.iter().map(|member| format!("{set} {member} attest:power-off")).collect()
     };
@@ -80,19 +80,19 @@ fn declare(council: &mut Council, survivor: &str, dead: &[&str], fenced: &[&str]
         executors: &[survivor],
         params: &params,
     };
-    council.draft(&draft, Span::from_secs(150))
+    replicas.draft(&draft, Span::from_secs(150))
 }
 
 /// The agent says that it has done what was decided, if it was.
-fn done(council: &mut Council, by: &str, proposal: &Proposal) {
-    let decision = council.decisions.last().map(|(_, decision)| decision.clone());
+fn done(replicas: &mut Replicas, by: &str, proposal: &Proposal) {
+    let decision = replicas.decisions.last().map(|(_, decision)| decision.clone());
     if let Some(decision) = decision.filter(|decision| decision.proposal == *proposal) {
-        council.report(by, &decision, Answer::Applied, Effect::Effective);
+        replicas.report(by, &decision, Answer::Applied, Effect::Effective);
     }
 }
 
 /// Agents beside members that are declared dead or fenced would decide something among themselves.
-fn the_dead_vote(council: &mut Council) {
+fn the_dead_vote(replicas: &mut Replicas) {
     let draft = Draft {
         by: "ana",
         kind: Kind::BanPeer,
@@ -100,9 +100,9 @@ fn the_dead_vote(council: &mut Council) {
         executors: &["n1"],
         params: &["ttl-ms 5000"],
     };
-    let ban = council.draft(&draft, Span::from_secs(20));
-    council.put_to_vote(&ban, &["n2", "n3", "n4", "n5"]);
-    council.live(Span::from_secs(5));
-    done(council, "n1", &ban);
-    council.live(Span::from_secs(16));
+    let ban = replicas.draft(&draft, Span::from_secs(20));
+    replicas.put_to_vote(&ban, &["n2", "n3", "n4", "n5"]);
+    replicas.live(Span::from_secs(5));
+    done(replicas, "n1", &ban);
+    replicas.live(Span::from_secs(16));
 }

@@ -22,11 +22,11 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use super::api::FakeApi;
-use super::council::Council;
+use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::founding::{MEMBERS, cluster};
-use crate::sim::guarded::Guarded;
+use crate::sim::guarded::GuardedSystem;
 
 /// The agent, and the member beside which it runs.
 const LABEL: &str = "n1";
@@ -34,7 +34,7 @@ const LABEL: &str = "n1";
 const FOR_GOOD: Duration = Duration::from_secs(60);
 
 /// The state that outlives the agent's process.
-pub struct Crew {
+pub struct TestAgent {
     /// The coordinators.
     pub api: FakeApi,
     /// Its data directory.
@@ -45,46 +45,48 @@ pub struct Crew {
     owner: Owner,
 }
 
-impl Crew {
-    /// Enrols the agent with a council, which has decided nothing yet.
+impl TestAgent {
+    /// Enrols the agent with replicas that have decided nothing yet.
     #[must_use]
-    pub fn enrol(mut council: Council) -> Self {
-        let folder = council.founding.agent_folder(LABEL);
-        let guarded = Guarded::new(LABEL, council.deeds(), Seed::fixed(council.chance.number()));
-        let name = council.founding.signers[LABEL].vkey().name().clone();
+    pub fn enrol(mut replicas: Replicas) -> Self {
+        let folder = replicas.founding.agent_folder(LABEL);
+        let guarded =
+            GuardedSystem::new(LABEL, replicas.activities(), Seed::fixed(replicas.chance.number()));
+        let name = replicas.founding.signers[LABEL].vkey().name().clone();
         let owner = Owner::new(name, cluster());
         let instance = JournalInstance::from_bytes([1; 16]);
         drop(Journal::create(&journal(&folder), &owner, instance).expect("a journal"));
         let adapters = Adapters::none().with(Arc::new(guarded));
-        Self { api: FakeApi::new(council), folder, known: None, adapters, owner }
+        Self { api: FakeApi::new(replicas), folder, known: None, adapters, owner }
     }
 
     /// Returns the same agent on another host, with a copy of its disk in `folder`.
     #[must_use]
     pub fn copy(&self, folder: PathBuf) -> Self {
-        let mut council = self.api.council.blocking_lock();
-        let guarded = Guarded::new(LABEL, council.deeds(), Seed::fixed(council.chance.number()));
+        let mut replicas = self.api.replicas.blocking_lock();
+        let guarded =
+            GuardedSystem::new(LABEL, replicas.activities(), Seed::fixed(replicas.chance.number()));
         let adapters = Adapters::none().with(Arc::new(guarded));
         Self { api: self.api.clone(), folder, known: None, adapters, owner: self.owner.clone() }
     }
 
     /// Replaces its built-in adapter by `guarded`, as the table `[adapter.NAME]`.
     #[must_use]
-    pub fn with_table(self, name: &str, guarded: Guarded) -> Self {
+    pub fn with_table(self, name: &str, guarded: GuardedSystem) -> Self {
         let adapter: Arc<dyn Adapter> = Arc::new(guarded);
         Self { adapters: Adapters::none().with_table(name, &adapter), ..self }
     }
 
     /// Has all voters approve an action of this agent, and returns the decided proposal.
     pub fn order(&self, kind: Kind) -> Proposal {
-        let mut council = self.api.council.blocking_lock();
+        let mut replicas = self.api.replicas.blocking_lock();
         let executors: &[&str] = &[LABEL];
         let draft = Draft { by: "ana", kind, target: "member:n1", executors, params: &[] };
-        let proposal = council.draft(&draft, Span::from_secs(60));
-        council.observe();
-        council.put_to_vote(&proposal, &MEMBERS);
+        let proposal = replicas.draft(&draft, Span::from_secs(60));
+        replicas.observe();
+        replicas.put_to_vote(&proposal, &MEMBERS);
         // Budgets are for the other scenes.
-        council.pass(Span::from_secs(10));
+        replicas.pass(Span::from_secs(10));
         proposal
     }
 
@@ -121,7 +123,7 @@ impl Crew {
         let (name, journal) = (executor.name.clone(), executor.journal.clone());
         let reporter =
             Reporter::new(name, journal, Arc::clone(&executor.quorum), executor.view.clone());
-        let certificate = self.api.council.lock().await.certificate();
+        let certificate = self.api.replicas.lock().await.certificate();
         loop {
             let settled = executor.carry_out(&certificate).await.expect("a journal that works");
             if !matches!(settled, Settled::Waits(_)) {
@@ -133,15 +135,15 @@ impl Crew {
     }
 
     async fn executor(&self) -> Executor {
-        let mut council = self.api.council.lock().await;
-        let nonce = nonce_under(self.folder.as_os_str().as_encoded_bytes(), council.nonce());
+        let mut replicas = self.api.replicas.lock().await;
+        let nonce = nonce_under(self.folder.as_os_str().as_encoded_bytes(), replicas.nonce());
         let journal = Journal::open(&journal(&self.folder), &self.owner).expect("its journal");
-        let (now, seconds) = (council.now, Duration::from_secs);
-        let view = self.known.clone().unwrap_or_else(|| council.trust().view());
+        let (now, seconds) = (replicas.now, Duration::from_secs);
+        let view = self.known.clone().unwrap_or_else(|| replicas.trust().view());
         Executor {
             name: self.owner.name.clone(),
             cluster: cluster(),
-            signer: Arc::new(council.founding.signer(LABEL)),
+            signer: Arc::new(replicas.founding.signer(LABEL)),
             nonce,
             journal: JournalHandle::task(journal),
             adapters: self.adapters.clone(),
@@ -158,8 +160,8 @@ impl Crew {
     #[must_use]
     pub fn adjourn(self) -> Vec<String> {
         let Self { api, .. } = self;
-        let council = Arc::into_inner(api.council).expect("every life is over");
-        council.into_inner().adjourn()
+        let replicas = Arc::into_inner(api.replicas).expect("every life is over");
+        replicas.into_inner().adjourn()
     }
 }
 

@@ -24,7 +24,7 @@ use super::world::{CLUSTER, World};
 
 /// A member's agent and its gate.
 #[derive(Debug)]
-pub(crate) struct Booth {
+pub(crate) struct TestGate {
     pub(crate) directory: tempfile::TempDir,
     pub(crate) member: String,
     pub(crate) permits: Permits,
@@ -51,7 +51,7 @@ pub(crate) fn config_text(member: &str, gate: &str) -> String {
     )
 }
 
-impl Booth {
+impl TestGate {
     /// An agent that believes all of `world`, and serves its gate once it has started.
     pub(crate) fn new(world: &World, member: &str, gate: &str) -> Self {
         let directory = tempfile::tempdir().expect("directory");
@@ -79,10 +79,10 @@ impl Booth {
 
     /// The same, serving, with the newest of `world` in its state.
     pub(crate) async fn open(world: &World, member: &str, gate: &str) -> Self {
-        let mut booth = Self::new(world, member, gate);
-        booth.serve();
-        booth.learn(world).await;
-        booth
+        let mut test_gate = Self::new(world, member, gate);
+        test_gate.serve();
+        test_gate.learn(world).await;
+        test_gate
     }
 
     pub(crate) fn data(&self) -> PathBuf {
@@ -119,18 +119,18 @@ impl Booth {
         self.view.send_replace(world.trust().view());
         self.now = world.now;
         // An answer comes after everything that is believed was written.
-        let _answered = self.decide(Ask::Ordinary).await;
+        let _answered = self.decide(GateMode::Ordinary).await;
     }
 
     /// What the gate decides now.
-    pub(crate) async fn decide(&self, ask: Ask) -> Result<Allowed, Refusal> {
+    pub(crate) async fn decide(&self, ask: GateMode) -> Result<Allowed, Refusal> {
         let config = Config::load(&self.directory.path().join("agent.toml")).expect("a config");
         let gate = Gate::of(&config, self.clock()).expect("a gate");
         let decided = tokio::task::spawn_blocking(move || {
             gate.decide(match ask {
-                Ask::Ordinary => Means::Ordinary,
-                Ask::Alone => Means::Alone { program: "true".as_ref() },
-                Ask::Nothing => Means::Alone { program: "no-such-program".as_ref() },
+                GateMode::Ordinary => Means::Ordinary,
+                GateMode::Alone => Means::Alone { program: "true".as_ref() },
+                GateMode::Nothing => Means::Alone { program: "no-such-program".as_ref() },
             })
         });
         decided.await.expect("the gate")
@@ -168,7 +168,7 @@ impl Booth {
 
 /// With which means the gate is asked.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Ask {
+pub(crate) enum GateMode {
     /// No way to start alone.
     Ordinary,
     /// A program, and arguments to start alone.

@@ -4,14 +4,14 @@ use crate::invariants::{Event, Invariants};
 
 /// All thirteen, and what they found.
 #[derive(Default)]
-pub struct Court {
+pub struct Checkers {
     invariants: Invariants,
     /// The only guarantee that is checked, or `None` for all.
     only: Option<&'static str>,
     violations: Vec<String>,
 }
 
-impl Court {
+impl Checkers {
     /// Checks one guarantee, for a scene with too few events for the others.
     #[must_use]
     pub fn of(guarantee: &'static str) -> Self {

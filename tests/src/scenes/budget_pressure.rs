@@ -8,7 +8,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_core::Body;
 
-use super::council::Council;
+use super::replicas::Replicas;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::founding::{MEMBERS, OPERATORS};
@@ -18,35 +18,35 @@ const TIMES: u64 = 30;
 
 /// Plays the scene.
 pub(super) fn play(chance: Seed) -> Vec<String> {
-    let mut council = Council::found(chance, |_| {});
-    rush(&mut council);
-    council.adjourn()
+    let mut replicas = Replicas::found(chance, |_| {});
+    approve_all(&mut replicas);
+    replicas.adjourn()
 }
 
 /// The budget is spent while the clocks are an hour ahead. Operators then reset the log's time.
 pub(super) fn across_resets(chance: Seed) -> Vec<String> {
     let hour = Span::from_secs(3_600);
-    let mut council = Council::found(chance, |charter| charter.set_version(Version::V2));
-    council.pass(hour);
-    rush(&mut council);
-    council.now = council.now.saturating_sub(hour);
-    let in_force = &council.founding.charter.statement;
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    replicas.pass(hour);
+    approve_all(&mut replicas);
+    replicas.now = replicas.now.saturating_sub(hour);
+    let in_force = &replicas.founding.charter.statement;
     let epoch = in_force.epoch.next().expect("a second epoch");
     let mut next = Charter { epoch, previous: Some(in_force.id()), ..in_force.clone() };
-    next.set_reset_time(council.now);
-    let signers = &council.founding.signers;
+    next.set_reset_time(replicas.now);
+    let signers = &replicas.founding.signers;
     let lines = OPERATORS.iter().map(|label| signers[*label].sign(&next)).collect();
     let amendment = Signed::new(next, lines);
-    council.apply(Body::Amend(amendment.clone())).expect("a valid amendment");
-    council.founding.charter = amendment;
-    rush(&mut council);
-    council.adjourn()
+    replicas.apply(Body::Amend(amendment.clone())).expect("a valid amendment");
+    replicas.founding.charter = amendment;
+    approve_all(&mut replicas);
+    replicas.adjourn()
 }
 
-fn rush(council: &mut Council) {
-    council.observe();
+fn approve_all(replicas: &mut Replicas) {
+    replicas.observe();
     for _ in 0..TIMES {
-        let member = MEMBERS[usize::try_from(council.chance.below(5)).expect("few")];
+        let member = MEMBERS[usize::try_from(replicas.chance.below(5)).expect("few")];
         let target = format!("member:{member}");
         let draft = Draft {
             by: "ana",
@@ -55,16 +55,16 @@ fn rush(council: &mut Council) {
             executors: &[member],
             params: &[],
         };
-        let mut proposal = council.draft(&draft, Span::from_secs(2));
+        let mut proposal = replicas.draft(&draft, Span::from_secs(2));
         proposal.incident = "i-rush".parse().expect("an incident");
-        council.put_to_vote(&proposal, &MEMBERS);
-        if let Some((_, decision)) = council.decisions.last().cloned() {
-            council.report(member, &decision, Answer::Applied, Effect::Effective);
+        replicas.put_to_vote(&proposal, &MEMBERS);
+        if let Some((_, decision)) = replicas.decisions.last().cloned() {
+            replicas.report(member, &decision, Answer::Applied, Effect::Effective);
         }
-        let pause = Span::from_millis(council.chance.below(600));
-        council.live(pause);
-        if council.chance.below(3) == 0 {
-            council.restart([1, 2, 3]);
+        let pause = Span::from_millis(replicas.chance.below(600));
+        replicas.live(pause);
+        if replicas.chance.below(3) == 0 {
+            replicas.restart([1, 2, 3]);
         }
     }
 }

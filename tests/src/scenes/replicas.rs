@@ -18,23 +18,23 @@ use quorate_attest::signed::{Signatures, Signed};
 use quorate_core::{Body, Command, Ledger, LogId, Machine, Outcome, Rejection};
 use quorate_node::trust::{Anchor, Trust};
 
-use super::court::Court;
+use super::checkers::Checkers;
 use crate::invariants::text::Leaf as Text;
 use crate::invariants::{Action, Event, State};
 use crate::seed::Seed;
 use crate::sim::environment::EPOCH;
 use crate::sim::founding::{Founding, OPERATORS};
-use crate::sim::guarded::{Deed, What};
+use crate::sim::guarded::{Activity, ActivityKind};
 
 /// A leaf that enough coordinators stand behind.
-struct Certified {
+struct CertifiedLeaf {
     bytes: Vec<u8>,
     /// The first head above it.
     head: CosignedHead,
 }
 
 /// The state machines of one log, and all its signers.
-pub struct Council {
+pub struct Replicas {
     /// Keys and charter.
     pub founding: Founding,
     /// The source of randomness.
@@ -42,7 +42,7 @@ pub struct Council {
     /// The time of all parties.
     pub now: LogTime,
     /// The invariant checkers.
-    pub court: Court,
+    pub checkers: Checkers,
     /// The coordinators that cosign verified leaves.
     pub cosigning: BTreeSet<u64>,
     /// Members that do not work, and since when.
@@ -59,14 +59,14 @@ pub struct Council {
     pub decisions: Vec<(LeafIndex, Decision)>,
     machines: BTreeMap<u64, Machine>,
     judge: Option<Ledger>,
-    log: Vec<Certified>,
+    log: Vec<CertifiedLeaf>,
     hashes: MemoryHashes,
     signed: BTreeMap<u64, u64>,
     entries: u64,
-    deeds: (Sender<Deed>, Receiver<Deed>),
+    activities: (Sender<Activity>, Receiver<Activity>),
 }
 
-impl Council {
+impl Replicas {
     /// Founds a log of three coordinators with the simulation's charter, changed by `change`.
     #[must_use]
     pub fn found(chance: Seed, change: impl FnOnce(&mut Charter)) -> Self {
@@ -86,10 +86,10 @@ impl Council {
         founding.charter = Signed::new(charter, lines);
         let ids: BTreeSet<u64> = founding.ids().collect();
         let ms = u64::try_from(EPOCH.as_millis()).expect("a time within this age");
-        let mut council = Self {
+        let mut replicas = Self {
             chance,
             now: LogTime::new(ms).expect("a time after 2001"),
-            court: Court::default(),
+            checkers: Checkers::default(),
             down: BTreeMap::new(),
             dark: BTreeSet::new(),
             outside: BTreeSet::new(),
@@ -103,12 +103,12 @@ impl Council {
             hashes: MemoryHashes::new(),
             signed: BTreeMap::new(),
             entries: 0,
-            deeds: channel(),
+            activities: channel(),
             founding,
         };
-        let charter = council.founding.charter.clone();
-        council.apply(Body::Found(charter)).expect("a first charter");
-        council
+        let charter = replicas.founding.charter.clone();
+        replicas.apply(Body::Found(charter)).expect("a first charter");
+        replicas
     }
 
     /// Returns the leader's state machine, which all others equal.
@@ -131,7 +131,7 @@ impl Council {
             answers.push(applied.outcome);
         }
         for (coordinator, index, bytes) in leaves {
-            self.court.see(&Event::Applied { coordinator, index, bytes: &bytes });
+            self.checkers.see(&Event::Applied { coordinator, index, bytes: &bytes });
             if index == self.log.len() as u64 {
                 self.certify(bytes);
             }
@@ -159,18 +159,18 @@ impl Council {
         for id in &self.cosigning {
             self.signed.insert(*id, index + 1);
             let root = head.checkpoint.root.to_string();
-            self.court.see(&Event::Signed { coordinator: *id, size: index + 1, root });
+            self.checkers.see(&Event::Signed { coordinator: *id, size: index + 1, root });
         }
         let long = |since: &LogTime| self.now >= since.saturating_add(self.known_down_after);
         let known = self.down.iter().filter(|(_, since)| long(since));
         let known = known.map(|(member, _)| member.clone()).collect();
         let since = self.down.iter().map(|(member, since)| (member.clone(), since.get())).collect();
-        self.court.see(&Event::Down { now_ms: self.now.get(), since: &since, known: &known });
-        self.court.see(&Event::Leaf(&Text::read(index, &bytes)));
+        self.checkers.see(&Event::Down { now_ms: self.now.get(), since: &since, known: &known });
+        self.checkers.see(&Event::Leaf(&Text::read(index, &bytes)));
         if let Leaf::Decision(decision) = leaf.into_leaf() {
             self.decisions.push((LeafIndex::new(index).expect("a short log"), decision));
         }
-        self.log.push(Certified { bytes, head });
+        self.log.push(CertifiedLeaf { bytes, head });
     }
 
     /// How many leaves are certified.
@@ -195,7 +195,7 @@ impl Council {
     #[must_use]
     pub fn certificate(&self) -> Vec<u8> {
         let index = self.decisions.last().expect("a decision").0;
-        let Certified { bytes, head } = &self.log[usize::try_from(index.get()).expect("small")];
+        let CertifiedLeaf { bytes, head } = &self.log[usize::try_from(index.get()).expect("small")];
         let path = prove_inclusion(&self.hashes, index, head.checkpoint.size).expect("a path");
         TlogProof::new(bytes.clone(), index, path, head.clone()).expect("a proof").to_bytes()
     }
@@ -247,21 +247,21 @@ impl Council {
 
     /// Returns the channel on which agents report their actions.
     #[must_use]
-    pub fn deeds(&self) -> Sender<Deed> {
-        self.deeds.0.clone()
+    pub fn activities(&self) -> Sender<Activity> {
+        self.activities.0.clone()
     }
 
     /// Checks the agents' actions since the last call.
     pub fn look(&mut self) {
-        while let Ok(Deed { agent, number, proposal, what }) = self.deeds.1.try_recv() {
+        while let Ok(Activity { agent, number, proposal, what }) = self.activities.1.try_recv() {
             let (at_ms, signed) = (self.now.get(), self.signed.clone());
             let action = Action { agent, number, proposal, at_ms, signed };
-            self.court.see(&match what {
-                What::Started => Event::Started(&action),
-                What::Effect => Event::Effect(&action),
-                What::Ended => Event::Ended(&action),
-                What::Undone => Event::Undone(&action),
-                What::Reapplied => Event::Reapplied(&action),
+            self.checkers.see(&match what {
+                ActivityKind::Started => Event::Started(&action),
+                ActivityKind::Effect => Event::Effect(&action),
+                ActivityKind::Ended => Event::Ended(&action),
+                ActivityKind::Undone => Event::Undone(&action),
+                ActivityKind::Reapplied => Event::Reapplied(&action),
             });
         }
     }
@@ -278,7 +278,7 @@ impl Council {
             replayed: replayed.clone().unwrap_or_default(),
         };
         let states = self.machines.iter().map(|(id, machine)| (*id, state(machine))).collect();
-        self.court.see(&Event::States(&states));
-        self.court.verdict()
+        self.checkers.see(&Event::States(&states));
+        self.checkers.verdict()
     }
 }
