@@ -24,6 +24,7 @@ pub(crate) struct Rate {
     period: Span,
 }
 
+/// An invalid rate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[error(
     "invalid rate of {burst} per {period_ms} ms: both must be positive, and their product \

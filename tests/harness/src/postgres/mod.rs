@@ -1,12 +1,12 @@
 //! Three real PostgreSQL servers with streaming replication, each on a host of its own.
 //!
 //! [`Hosts`] are network namespaces whose processes run as the user `postgres`, so they need root.
-//! [`GuardedSystem`] adds what `quorate init --adapter postgres` writes.
+//! [`Guarded`] adds what `quorate init --adapter postgres` writes.
 
 mod guarded;
 mod hosts;
 
-pub use self::guarded::GuardedSystem;
+pub use self::guarded::Guarded;
 pub use self::hosts::{Hosts, PASSWORD};
 
 /// The members of the cluster `db`, in the order of their hosts. The first starts as the primary.
