@@ -18,7 +18,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use common::{Checked, Draft, NETWORK, World, at, origin, times};
+use common::{CheckLevel, Draft, NETWORK, World, at, origin, times};
 use quorate_attest::id::{Digest, JournalInstance, KeyName, ProposalId};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::operator_statement::Automation;
@@ -79,7 +79,7 @@ fn first_difference(want: &str, have: &str) -> String {
 /// Runs a script and writes it anew with the machine's answers.
 fn run(name: &str, text: &str) -> String {
     let mut script =
-        Script { world: World::new(Checked::Everything), nonce: 0, manual: Vec::new() };
+        Script { world: World::new(CheckLevel::Everything), nonce: 0, manual: Vec::new() };
     let mut out = String::new();
     for line in text.lines() {
         if let Some(event) = line.strip_prefix("> ") {
