@@ -1,33 +1,47 @@
 //! Free ports for a deployment.
 //!
 //! A killed process must find its port free again, so ports come from below the range that the
-//! kernel hands out to outgoing connections, and every deployment of this machine gets its own.
+//! kernel hands out to outgoing connections. No two blocks of a process overlap, and each process
+//! starts at a port that depends on its id.
 
 use std::net::{Ipv4Addr, TcpListener};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::ops::Range;
+use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The first port that is tried.
 const LOWEST: u16 = 20_000;
 /// Below the kernel's range for outgoing connections, 32768.
 const HIGHEST: u16 = 32_000;
 
-static TAKEN: AtomicU16 = AtomicU16::new(0);
+/// The number of ports that this process has tried so far.
+static TAKEN: AtomicU32 = AtomicU32::new(0);
 
 /// The first of `count` free ports in a row.
 #[must_use]
 pub fn block(count: u16) -> u16 {
-    let span = HIGHEST - LOWEST;
-    let start = u16::try_from(u64::from(std::process::id()) * 64 % u64::from(span)).unwrap_or(0);
-    for _ in 0..span / count {
-        let offset = (start + TAKEN.fetch_add(count, Ordering::Relaxed)) % (span - count);
-        let first = LOWEST + offset;
-        if (first..first + count).all(is_free) {
-            return first;
-        }
-    }
-    panic!("no {count} free ports in a row between {LOWEST} and {HIGHEST}");
+    let start = std::process::id().wrapping_mul(64);
+    let next = || start.wrapping_add(TAKEN.fetch_add(count.into(), Ordering::Relaxed));
+    (0..(HIGHEST - LOWEST) / count)
+        .map(|_| ports_at(next(), count))
+        .find(|ports| ports.end <= HIGHEST && ports.clone().all(is_free))
+        .unwrap_or_else(|| panic!("no {count} free ports in a row between {LOWEST} and {HIGHEST}"))
+        .start
+}
+
+/// A position maps to the same port whatever `count` is, or blocks of different sizes would overlap
+/// once the position has wrapped around.
+fn ports_at(position: u32, count: u16) -> Range<u16> {
+    let offset = position % u32::from(HIGHEST - LOWEST);
+    let first = LOWEST + u16::try_from(offset).expect("an offset within the range");
+    first..first + count
 }
 
 fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+}
+
+#[test]
+fn consecutive_blocks_of_different_sizes_are_disjoint_after_a_wrap() {
+    let wrapped = u32::from(HIGHEST - LOWEST) + 100;
+    assert_eq!(ports_at(wrapped, 40).end, ports_at(wrapped + 40, 3).start);
 }
