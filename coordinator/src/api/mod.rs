@@ -5,3 +5,4 @@ pub(crate) mod directory;
 pub mod grpc;
 pub mod http;
 pub(crate) mod local_refusals;
+mod readings;

@@ -53,7 +53,7 @@ use crate::{
         records::Records,
         store_watch::StoreWatch,
     },
-    tasks::leader,
+    tasks::{leader, readings::HeldReadings},
     telemetry,
 };
 
@@ -116,6 +116,7 @@ struct Components {
     files: Files,
     replica: Replica,
     signer: SignerHandle,
+    readings: HeldReadings,
     served: Servers,
     raft_gate: watch::Sender<bool>,
     stop: CancellationToken,
@@ -167,7 +168,9 @@ async fn assemble(
         raft_gate.subscribe(),
         verifiers.clone(),
     );
+    let readings = HeldReadings::load(&config.data_dir, &charter);
     let serving = ServerInputs {
+        readings: &readings,
         config: &config,
         environment: &environment,
         files: &files,
@@ -178,7 +181,7 @@ async fn assemble(
     let handle = replica.handle.clone();
     PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }
         .start();
-    Ok(Components { config, files, replica, signer, served, raft_gate, stop, tasks })
+    Ok(Components { config, files, replica, signer, readings, served, raft_gate, stop, tasks })
 }
 
 struct ServerInputs<'a> {
@@ -186,6 +189,7 @@ struct ServerInputs<'a> {
     environment: &'a Environment,
     files: &'a Files,
     replica: &'a Replica,
+    readings: &'a HeldReadings,
 }
 
 impl ServerInputs<'_> {
@@ -198,7 +202,7 @@ impl ServerInputs<'_> {
         notify: notify::Settings,
         stop: &CancellationToken,
     ) -> Result<Servers, StartError> {
-        let Self { config, environment, files, replica } = self;
+        let Self { config, environment, files, replica, readings } = self;
         let (clients, peers) = (ListenerGroup::default(), ListenerGroup::default());
         let readiness = Readiness::new();
         let news = Arc::new(Notify::new());
@@ -218,6 +222,7 @@ impl ServerInputs<'_> {
             presence: crate::tasks::presence::Presence::start(
                 replica.handle.clone(),
                 config.data_dir.clone(),
+                readings.clone(),
                 stop.clone(),
             ),
             inspections: check::inspections(config.clone(), files.tls.clone()),
@@ -228,7 +233,8 @@ impl ServerInputs<'_> {
             peers: config.peers.clone(),
         };
         let watched = context.clone();
-        context.notifier.start(Box::new(move || Box::pin(watched.clone().members_health())), stop);
+        let members: notify::Members = Box::new(move || Box::pin(watched.clone().members_health()));
+        context.notifier.start(members, readings.clone(), stop);
         let handle = replica.handle.clone();
         let plan = serve::Plan {
             config,
@@ -282,6 +288,7 @@ impl Components {
         Ok(Running {
             handle: self.replica.handle,
             signer: self.signer,
+            readings: self.readings,
             readiness: self.served.readiness,
             addresses: self.served.addresses,
             fault: self.replica.fault,

@@ -12,6 +12,7 @@ use crate::{
     replica::handle::Handle,
     runtime::Readiness,
     signer::SignerHandle,
+    tasks::readings::HeldReadings,
 };
 
 /// Connections of clients get this long to end their requests.
@@ -34,6 +35,7 @@ pub struct Addresses {
 pub struct Running {
     pub(super) handle: Handle,
     pub(super) signer: SignerHandle,
+    pub(super) readings: HeldReadings,
     pub(super) readiness: Readiness,
     pub(super) addresses: Addresses,
     pub(super) fault: FaultCell,
@@ -87,6 +89,7 @@ impl Running {
         if timeout(DRAIN, join(self.tasks.wait(), self.signer.ended())).await.is_err() {
             tracing::warn!("some tasks did not end in time");
         }
+        self.readings.save(&self.handle, true).await;
         self.end_raft().await;
         self.peers.end(DRAIN_PEERS).await;
         self.close().await;

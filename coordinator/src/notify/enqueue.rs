@@ -15,7 +15,7 @@ use super::{
     settings::Settings,
     source::{self, Health, Inputs},
 };
-use crate::replica::handle::Handle;
+use crate::{replica::handle::Handle, tasks::readings::HeldReadings};
 
 /// The interval between two looks at the state.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -35,8 +35,10 @@ pub(super) async fn run(
     outboxes: Outboxes,
     settings: Arc<Settings>,
     members: Members,
+    readings: HeldReadings,
 ) {
-    let mut task = Task { handle, outboxes, settings, health: Health::default(), looked: None };
+    let mut task =
+        Task { handle, outboxes, settings, readings, health: Health::default(), looked: None };
     let (mut looks, mut before) = (0_u32, Health::default());
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -63,6 +65,7 @@ struct Task {
     handle: Handle,
     outboxes: Outboxes,
     settings: Arc<Settings>,
+    readings: HeldReadings,
     health: Health,
     /// The leaves that this leader has looked at, which may be more than the outbox's cursor.
     looked: Option<u64>,
@@ -75,6 +78,7 @@ impl Task {
             machine: self.handle.machine(Machine::clone).ok()?,
             outbox: outbox.clone(),
             health: self.health.clone(),
+            readings: self.readings.clone(),
             recovery_time: self.settings.recovery_time,
             now,
         };

@@ -27,10 +27,12 @@ pub(super) const RECOVERY_CLOSED: &str = "quorate.recovery.closed";
 pub(super) const DRILL_OVERDUE: &str = "quorate.drill.overdue";
 pub(super) const DRILL_FAILED: &str = "quorate.drill.failed";
 pub(super) const DRILL_CLOSED: &str = "quorate.drill.closed";
+pub(super) const BACKUP_FAILING: &str = "quorate.backup.failing";
+pub(super) const BACKUP_CLOSED: &str = "quorate.backup.closed";
 pub(super) const TEST: &str = "quorate.test";
 
 /// The first words of topics.
-pub(super) const TOPICS: [&str; 5] = ["draft", "proposal", "action", "recovery", "drill"];
+pub(super) const TOPICS: [&str; 6] = ["draft", "proposal", "action", "recovery", "drill", "backup"];
 
 /// The most bytes of a summary or a detail. PagerDuty allows a summary 1,024 characters.
 const TEXT_BYTES_MAX: usize = 1_000;

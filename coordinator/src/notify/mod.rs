@@ -32,7 +32,7 @@ pub(crate) use self::{
     outbox::{Outboxes, replicate},
     source::Health,
 };
-use crate::replica::handle::Handle;
+use crate::{replica::handle::Handle, tasks::readings::HeldReadings};
 
 /// `status` mentions a delivery that has been pending for this long.
 const LATE_AFTER: Span = Span::from_secs(60);
@@ -53,7 +53,7 @@ impl Notifier {
     }
 
     /// Starts the tasks, which run until `stop`.
-    pub(crate) fn start(&self, members: Members, stop: &CancellationToken) {
+    pub(crate) fn start(&self, members: Members, readings: HeldReadings, stop: &CancellationToken) {
         let until_stop = |task: futures::future::BoxFuture<'static, ()>| {
             tokio::spawn(stop.clone().run_until_cancelled_owned(task));
         };
@@ -63,7 +63,8 @@ impl Notifier {
         }
         if !self.settings.sinks.is_empty() {
             let (handle, outboxes) = (self.handle.clone(), self.outboxes.clone());
-            until_stop(Box::pin(enqueue::run(handle, outboxes, self.settings.clone(), members)));
+            let settings = self.settings.clone();
+            until_stop(Box::pin(enqueue::run(handle, outboxes, settings, members, readings)));
         }
     }
 

@@ -15,6 +15,7 @@ use quorate_attest::{
     position::Position,
     preflight::Preflight,
     proposal::Proposal,
+    reading::ReadingNote,
     signed::{Signed, SignedError},
     text::{Statement, TextError},
     vote::{Veto, Vote},
@@ -81,14 +82,15 @@ macro_rules! bound {
         }
     )*};
     (@in_force $self:ident) => { Some($self.epoch) };
-    // Claims and reports name the epoch of their decision, and a position names none.
+    // Claims and reports name the epoch of their decision, and positions and readings name none.
     (@of_decision $self:ident) => { None };
 }
 
 bound!(
     Vote: in_force, Veto: in_force, Act: in_force, Pause: in_force, Proposal: in_force,
     Observe: in_force by agent, Preflight: in_force by agent,
-    Claim: of_decision by agent, Report: of_decision by agent, Position: of_decision by agent
+    Claim: of_decision by agent, Report: of_decision by agent, Position: of_decision by agent,
+    ReadingNote: of_decision by agent
 );
 
 impl EpochStatement for Override {

@@ -2,7 +2,9 @@
 
 pub mod catalog;
 pub mod create;
+mod notes;
 pub mod positions;
+pub mod readings;
 pub mod records;
 pub mod recovered;
 pub mod replay;

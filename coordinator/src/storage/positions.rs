@@ -6,8 +6,9 @@
 
 use std::{collections::BTreeMap, io, path::Path};
 
-use quorate_attest::{position::Position, signed::Signed, text::Statement as _};
-use quorate_proto::file::{self, Replace};
+use quorate_attest::{position::Position, signed::Signed};
+
+use super::notes;
 
 /// The file's name in the data directory.
 pub const FILE: &str = "positions";
@@ -16,18 +17,7 @@ const BYTES_MAX: u64 = 16 << 20;
 
 /// Reads the saved positions; none if there is no file. The signatures are not verified.
 pub fn read(data_dir: &Path) -> io::Result<Vec<Signed<Position>>> {
-    let bytes = file::read_optional(data_dir.join(FILE), BYTES_MAX)?.unwrap_or_default();
-    let damaged = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
-    let text = String::from_utf8(bytes).map_err(|error| damaged(error.to_string()))?;
-    let mut notes: Vec<String> = Vec::new();
-    for line in text.split_inclusive('\n') {
-        match notes.last_mut() {
-            Some(note) if line.trim_end() != Position::FIRST_LINE => note.push_str(line),
-            Some(_) | None => notes.push(line.to_owned()),
-        }
-    }
-    let parse = |note: &String| Signed::parse(note.as_bytes());
-    notes.iter().map(|note| parse(note).map_err(|error| damaged(error.to_string()))).collect()
+    notes::read(&data_dir.join(FILE), "", BYTES_MAX)
 }
 
 /// Adds `newest` to the file. Agents that this process has not heard from keep their saved position.
@@ -36,8 +26,7 @@ pub(crate) fn save(data_dir: &Path, newest: &[Signed<Position>]) -> io::Result<(
     let saved = read(data_dir).unwrap_or_default();
     let all = saved.iter().chain(newest).map(|signed| (&signed.statement.agent, signed));
     let of_agent: BTreeMap<_, _> = all.collect();
-    let bytes: Vec<u8> = of_agent.values().flat_map(|signed| signed.to_bytes()).collect();
-    file::replace(&data_dir.join(FILE), &bytes, Replace::DURABLE)
+    notes::write(&data_dir.join(FILE), "", of_agent.into_values())
 }
 
 /// Removes the file, whose positions go out of date once the quorum is back.

@@ -6,4 +6,5 @@ pub(crate) mod hosts;
 pub(crate) mod inspections;
 pub mod leader;
 pub mod presence;
+pub(crate) mod readings;
 pub(crate) mod timers;

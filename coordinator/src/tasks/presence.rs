@@ -15,11 +15,12 @@ use quorate_attest::{
     proposal::Proposal,
     signed::Signed,
 };
-use quorate_core::Body;
+use quorate_core::{Body, Machine};
 use quorate_proto::pb::v1::AgentState;
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
+use super::readings::HeldReadings;
 use crate::replica::handle::{Handle, Submission};
 use crate::storage::positions;
 
@@ -65,16 +66,22 @@ struct Memory {
 pub struct Presence {
     memory: Arc<watch::Sender<Memory>>,
     started: Instant,
+    pub(crate) readings: HeldReadings,
 }
 
 impl Presence {
-    /// Starts with an empty memory, and replicates abandoned positions until `stop`.
-    pub(crate) fn start(handle: Handle, data_dir: PathBuf, stop: CancellationToken) -> Self {
-        let presence = Self { memory: Arc::default(), started: Instant::now() };
+    /// Starts without check-ins, and preserves abandoned positions and readings until `stop`.
+    pub(crate) fn start(
+        handle: Handle,
+        data_dir: PathBuf,
+        readings: HeldReadings,
+        stop: CancellationToken,
+    ) -> Self {
+        let presence = Self { memory: Arc::default(), started: Instant::now(), readings };
         let (saving, watched, stopped) = (presence.clone(), handle.clone(), stop.clone());
-        tokio::spawn(async move {
-            stopped.run_until_cancelled(saving.save_without_quorum(watched, data_dir)).await
-        });
+        tokio::spawn(
+            async move { stopped.run_until_cancelled(saving.save(watched, data_dir)).await },
+        );
         let replicating = presence.clone();
         tokio::spawn(async move {
             stop.run_until_cancelled(async {
@@ -88,13 +95,15 @@ impl Presence {
         presence
     }
 
-    /// Keeps the file of positions current while there is no quorum, and removes it afterwards.
-    async fn save_without_quorum(self, handle: Handle, data_dir: PathBuf) {
+    /// Saves the readings. Keeps the file of positions current while there is no quorum, and removes
+    /// it afterwards.
+    async fn save(self, handle: Handle, data_dir: PathBuf) {
         // The numbers that were written last; `None` until the file has been looked at.
         let mut saved: Option<Vec<(KeyName, u64)>> = None;
         loop {
             tokio::time::sleep(LOOK_EVERY).await;
             let has_quorum = handle.age() < SAVE_AFTER;
+            self.readings.save(&handle, !has_quorum).await;
             let held: Vec<Signed<Position>> = {
                 let memory = self.memory.borrow();
                 let agents = memory.agents.values().filter(|_| !has_quorum);
@@ -175,6 +184,17 @@ impl Presence {
     /// Returns the position that an agent sent last.
     pub(crate) fn position(&self, agent: &KeyName) -> Option<Signed<Position>> {
         Some(self.memory.borrow().agents.get(agent)?.position.as_ref()?.0.clone())
+    }
+
+    /// Returns the newer of an agent's held and replicated positions.
+    pub(crate) fn last_position(
+        &self,
+        machine: &Machine,
+        agent: &KeyName,
+    ) -> Option<Signed<Position>> {
+        let replicated = machine.state().position(agent).cloned();
+        let both = replicated.into_iter().chain(self.position(agent));
+        both.max_by_key(|signed| signed.statement.observed)
     }
 
     /// Returns an agent's description of its work on decision `number`.

@@ -13,7 +13,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 12] = [
+const SERVICES: [&str; 13] = [
     "Agents",
     "Automation",
     "Charters",
@@ -24,6 +24,7 @@ const SERVICES: [&str; 12] = [
     "Notifications",
     "Proposals",
     "Quorum",
+    "Readings",
     "Status",
     "Votes",
 ];

@@ -1,12 +1,14 @@
-//! The methods of the `Executors` service.
+//! The methods of the `Executors` and `Readings` services.
 
 use tonic::transport::Channel;
 
 use super::{CallError, Client, DECODE_BYTES_MAX, Route};
-use crate::pb::v1::{self as pb, executors_client::ExecutorsClient};
+use crate::pb::v1::{
+    self as pb, executors_client::ExecutorsClient, readings_client::ReadingsClient,
+};
 
 macro_rules! routed {
-    ($($method:ident ($request:ident) -> $response:ident: $doc:literal;)*) => {
+    ($client:ident: $($method:ident ($request:ident) -> $response:ident: $doc:literal;)*) => {
         impl Client {
             $(
                 #[doc = $doc]
@@ -19,7 +21,7 @@ macro_rules! routed {
                     message: pb::$request,
                 ) -> Result<pb::$response, CallError> {
                     self.call(route, "", message, |channel: Channel, request| async move {
-                        ExecutorsClient::new(channel)
+                        $client::new(channel)
                             .max_decoding_message_size(DECODE_BYTES_MAX)
                             .$method(request)
                             .await
@@ -32,6 +34,7 @@ macro_rules! routed {
 }
 
 routed! {
+    ExecutorsClient:
     check_in(CheckInRequest) -> CheckInResponse:
         "Reports that the calling agent is live, and returns the preflights that it should run.";
     submit_preflight(SubmitPreflightRequest) -> SubmitPreflightResponse:
@@ -44,4 +47,35 @@ routed! {
         "Returns the inspections of a coordinator's host and of its agents' hosts.";
     submit_inspection(SubmitInspectionRequest) -> SubmitInspectionResponse:
         "Submits the calling agent's inspection of its host.";
+}
+
+routed! {
+    ReadingsClient:
+    check_in_with_reading(CheckInWithReadingRequest) -> CheckInResponse:
+        "Checks in with the calling agent's reading of its member.";
+    list_readings(ListReadingsRequest) -> ListReadingsResponse:
+        "Lists the last known reading of each member of a cluster.";
+    list_cluster_readings(ListClusterReadingsRequest) -> ListClusterReadingsResponse:
+        "Lists one page of the clusters' readings as plain fields.";
+}
+
+impl Client {
+    /// Returns the readings of all clusters.
+    ///
+    /// # Errors
+    /// See [`CallError`]. A coordinator of an older version does not serve them.
+    pub async fn cluster_readings(&self) -> Result<Vec<pb::ClusterReading>, CallError> {
+        let page_size = i32::MAX;
+        let mut request = pb::ListClusterReadingsRequest { page_size, ..Default::default() };
+        let mut all = Vec::new();
+        loop {
+            let page = self.list_cluster_readings(Route::Any, request.clone()).await?;
+            let is_last = page.next_page_token.is_empty() || page.clusters.is_empty();
+            all.extend(page.clusters);
+            if is_last {
+                return Ok(all);
+            }
+            request.page_token = page.next_page_token;
+        }
+    }
 }

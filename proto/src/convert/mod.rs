@@ -4,6 +4,7 @@
 //! `quorate-attest`.
 
 mod preflight;
+mod reading;
 mod time;
 
 use quorate_attest::remediation::Class;

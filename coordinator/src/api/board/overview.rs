@@ -60,7 +60,9 @@ pub(super) async fn members(State(board): State<Board>) -> Page {
     let frame = Frame::read(&board, "Members").await?;
     let coordinators =
         Coordinators::new(board.source.coordinators(frame.is_current).await?, &frame);
-    let clusters = frame.status.clusters.iter().map(|it| Members::new(it, &frame, true)).collect();
+    let readings = board.source.readings().await?;
+    let clusters = frame.status.clusters.iter();
+    let clusters = clusters.map(|it| Members::new(it, &readings, &frame, true)).collect();
     render(&MembersPage { frame, clusters, coordinators })
 }
 
@@ -91,6 +93,7 @@ async fn overview(board: &Board, only: String) -> Page {
     )?;
     // An older coordinator has no drafts to list. After another failure, they are shown as alarms.
     let drafts = source.list_drafts(pb::ListDraftsRequest::default()).await.ok();
+    let readings = source.readings().await?;
     let alarms = notices(&frame, drafts.is_some());
     let drafts = drafts.into_iter().flat_map(|it| it.drafts).filter(|it| is_shown(&it.cluster));
     let mut decisions = recent.decisions;
@@ -114,7 +117,7 @@ async fn overview(board: &Board, only: String) -> Page {
         has_more_proposals: !proposals.next_page_token.is_empty(),
         proposals: proposals.proposals.into_iter().map(card).collect(),
         incidents: incidents.map(|incident| IncidentCard::new(incident, &frame)).collect(),
-        clusters: clusters.iter().map(|it| Members::new(it, &frame, false)).collect(),
+        clusters: clusters.iter().map(|it| Members::new(it, &readings, &frame, false)).collect(),
         coordinators: Coordinators::new(coordinators, &frame),
         budgets,
         unused_budgets,
@@ -229,6 +232,8 @@ struct Members {
     survivor: String,
     summary: Chip,
     tiles: Vec<Tile>,
+    /// The alarms that follow from the readings.
+    alarms: Vec<(Chip, String)>,
     next: Option<Command>,
 }
 
@@ -244,12 +249,25 @@ struct Tile {
 }
 
 impl Members {
-    fn new(cluster: &pb::ClusterStatus, frame: &Frame, is_detailed: bool) -> Self {
-        let tiles = cluster.members.iter().map(|member| Tile::new(member, frame, is_detailed));
-        let mut tiles: Vec<_> = tiles.collect();
+    fn new(
+        cluster: &pb::ClusterStatus,
+        readings: &[pb::ClusterReading],
+        frame: &Frame,
+        is_detailed: bool,
+    ) -> Self {
+        let read = readings.iter().find(|it| it.cluster == cluster.name);
+        let tile =
+            |member| Tile::new(member, &pb::MemberReading::of(member, read), frame, is_detailed);
+        let mut tiles: Vec<_> = cluster.members.iter().map(tile).collect();
+        let alarms = read.into_iter().flat_map(|it| &it.alarms).map(|alarm| {
+            let tone = if alarm.name == "two-writers" { Tone::Bad } else { Tone::Warn };
+            (Chip::new(tone, alarm.name.as_str()), alarm.message.clone())
+        });
+        let alarms: Vec<_> = alarms.collect();
         tiles.sort_by_key(Tile::tone);
         let up = tiles.iter().filter(|tile| tile.state.tone == Tone::Good).count();
         let worst = tiles.first().map_or(Tone::Quiet, Tile::tone);
+        let worst = alarms.iter().map(|(chip, _)| chip.tone).fold(worst, Tone::min);
         let next = Command::new("For the next step", shell::quorate("status"));
         Self {
             name: cluster.name.clone(),
@@ -257,13 +275,19 @@ impl Members {
             survivor: cluster.survivor.clone(),
             summary: Chip::new(worst, format!("{up} of {} up", tiles.len())),
             tiles,
+            alarms,
             next: (worst <= Tone::Warn).then_some(next),
         }
     }
 }
 
 impl Tile {
-    fn new(member: &pb::MemberStatus, frame: &Frame, is_detailed: bool) -> Self {
+    fn new(
+        member: &pb::MemberStatus,
+        reading: &pb::MemberReading,
+        frame: &Frame,
+        is_detailed: bool,
+    ) -> Self {
         // A released coordinator sends only the state that the rules see.
         let is_known = member.health() != MemberState::Unspecified;
         let state = match if is_known { member.health() } else { member.state() } {
@@ -274,9 +298,18 @@ impl Tile {
             MemberState::Unreachable => Chip::new(Tone::Warn, "unreachable"),
             MemberState::Unspecified => Chip::new(Tone::Quiet, "unknown"),
         };
+        let number = |value: Option<u64>| value.map_or("unknown".to_owned(), |it| it.to_string());
         let facts = || {
             Facts::default()
-                .text("Position", member.position.map(|it| it.to_string()).unwrap_or_default())
+                .text("Role", reading.role_text())
+                .text("Position", number(reading.position))
+                .text("Lag", number(reading.lag))
+                .time("Read", reading.measured, frame.now_ms)
+                .time(
+                    "Backed up",
+                    reading.backups.as_ref().and_then(|it| it.last_verified),
+                    frame.now_ms,
+                )
                 .time("Agent heard", member.agent_heard, frame.now_ms)
                 .time("Observed", member.seen, frame.now_ms)
         };

@@ -5,7 +5,7 @@
 use std::time::{Duration, SystemTime};
 
 use quorate_proto::{
-    client::{Client, DECODE_BYTES_MAX, Route},
+    client::{CallError, Client, DECODE_BYTES_MAX, Route},
     pb::v1::{
         self as pb, Consistency, agents_server::Agents, automation_client::AutomationClient,
         automation_server::Automation, charters_server::Charters, log_server::Log,
@@ -94,6 +94,9 @@ pub(super) trait Source: ReadRpcs {
     /// Lists at least the incidents that are not over, without a scan of the log.
     async fn active_incidents(&self, cluster: &str) -> ReadResult<pb::ListIncidentsResponse>;
 
+    /// Lists the readings of all clusters; none if the coordinator is of a version without them.
+    async fn readings(&self) -> ReadResult<Vec<pb::ClusterReading>>;
+
     /// Returns the present time in POSIX milliseconds.
     fn now_ms(&self) -> u64;
 
@@ -140,6 +143,10 @@ impl Source for Context {
     async fn active_incidents(&self, cluster: &str) -> ReadResult<pb::ListIncidentsResponse> {
         let request = active_only(Request::new(incidents_request(cluster)));
         Ok(Automation::list_incidents(self, request).await?.into_inner())
+    }
+
+    async fn readings(&self) -> ReadResult<Vec<pb::ClusterReading>> {
+        Ok(self.cluster_readings(None).await?)
     }
 
     fn now_ms(&self) -> u64 {
@@ -196,6 +203,13 @@ impl Source for Client {
                     .await
             });
         Ok(listed.await?)
+    }
+
+    async fn readings(&self) -> ReadResult<Vec<pb::ClusterReading>> {
+        match self.cluster_readings().await {
+            Err(CallError::NotServed { .. }) => Ok(Vec::new()),
+            answer => Ok(answer?),
+        }
     }
 
     fn now_ms(&self) -> u64 {

@@ -9,10 +9,12 @@ use quorate_attest::{
     position::Position,
     preflight::{self, AcceptedLoss, Preflight, Purpose, printable},
     proposal::Proposal,
+    reading::ReadingNote,
     signed::Signed,
     text::Statement as _,
 };
 use quorate_core::{Body, Health, Machine, Observers, health};
+use quorate_proto::identity::Identity;
 use quorate_proto::pb::v1::{
     self as pb, AgentState, CheckInRequest, CheckInResponse, ListPositionsRequest,
     ListPositionsResponse, MemberState, RunPreflightRequest, RunPreflightResponse,
@@ -33,32 +35,7 @@ impl Executors for Context {
         request: Request<CheckInRequest>,
     ) -> Result<Response<CheckInResponse>, Status> {
         let caller = caller(&request)?;
-        let (agent, request) = (caller.key_name(), request.into_inner());
-        authority::check_caller(&self.handle, &agent, None).map_err(|refused| *refused)?;
-        let held = self.presence.position(&agent).map(|held| held.to_bytes());
-        let mut position = None;
-        if !request.position.is_empty() && held.as_ref() != Some(&request.position) {
-            let signed: Signed<Position> =
-                verify::verified(&self.handle, &self.verifiers, &request.position).await?;
-            own_text(&caller, &signed.statement.agent)?;
-            position = Some(signed);
-        }
-        let progress = request
-            .progress
-            .map(|progress| (progress.number, printable(&progress.detail, DETAIL_BYTES_MAX)));
-        self.presence.check_in(agent.clone(), self.now(), position, progress);
-        let task = |proposal: &Proposal, dry_run| pb::PreflightTask {
-            proposal: proposal.text().into_bytes(),
-            dry_run,
-        };
-        let mut tasks = Vec::new();
-        if self.handle.age() <= AGE_MAX {
-            let open = self.machine(|machine| awaiting_preflight(machine, &agent))?;
-            tasks.extend(open.iter().map(|proposal| task(proposal, false)));
-        }
-        let dry_runs = self.presence.dry_runs_for(&agent);
-        tasks.extend(dry_runs.iter().map(|proposal| task(proposal, true)));
-        Ok(Response::new(CheckInResponse { tasks, inspect: self.inspections.awaits(&agent) }))
+        self.take_check_in(&caller, request.into_inner(), None, None).await.map(Response::new)
     }
 
     async fn submit_preflight(
@@ -147,7 +124,8 @@ impl Executors for Context {
         let in_force = verify::in_force(&self.handle)?;
         let notes = self.machine(|machine| {
             let agents = in_force.charter.agents(&cluster);
-            let known = agents.filter_map(|line| self.last_position(machine, line.key.name()));
+            let known =
+                agents.filter_map(|line| self.presence.last_position(machine, line.key.name()));
             known.map(|signed| signed.to_bytes()).collect()
         })?;
         Ok(Response::new(ListPositionsResponse { notes, read: Some(read) }))
@@ -172,11 +150,45 @@ fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
 }
 
 impl Context {
-    /// Returns the newer of an agent's held and replicated positions.
-    fn last_position(&self, machine: &Machine, agent: &KeyName) -> Option<Signed<Position>> {
-        let replicated = machine.state().position(agent).cloned();
-        let both = replicated.into_iter().chain(self.presence.position(agent));
-        both.max_by_key(|signed| signed.statement.observed)
+    /// Records a check-in, and returns the agent's tasks. `reading` is verified and the caller's own.
+    pub(super) async fn take_check_in(
+        &self,
+        caller: &Identity,
+        request: CheckInRequest,
+        reading: Option<Signed<ReadingNote>>,
+        backups: Option<pb::BackupStatus>,
+    ) -> Result<CheckInResponse, Status> {
+        let agent = caller.key_name();
+        authority::check_caller(&self.handle, &agent, None).map_err(|refused| *refused)?;
+        let held = self.presence.position(&agent).map(|held| held.to_bytes());
+        let mut position = None;
+        if !request.position.is_empty() && held.as_ref() != Some(&request.position) {
+            let signed: Signed<Position> =
+                verify::verified(&self.handle, &self.verifiers, &request.position).await?;
+            own_text(caller, &signed.statement.agent)?;
+            position = Some(signed);
+        }
+        let progress = request
+            .progress
+            .map(|progress| (progress.number, printable(&progress.detail, DETAIL_BYTES_MAX)));
+        if let Some(reading) = reading {
+            let horizon = self.now().saturating_add(verify::in_force(&self.handle)?.charter.skew);
+            self.presence.readings.record(reading, horizon);
+        }
+        self.presence.readings.record_backups(&agent, backups);
+        self.presence.check_in(agent.clone(), self.now(), position, progress);
+        let task = |proposal: &Proposal, dry_run| pb::PreflightTask {
+            proposal: proposal.text().into_bytes(),
+            dry_run,
+        };
+        let mut tasks = Vec::new();
+        if self.handle.age() <= AGE_MAX {
+            let open = self.machine(|machine| awaiting_preflight(machine, &agent))?;
+            tasks.extend(open.iter().map(|proposal| task(proposal, false)));
+        }
+        let dry_runs = self.presence.dry_runs_for(&agent);
+        tasks.extend(dry_runs.iter().map(|proposal| task(proposal, true)));
+        Ok(CheckInResponse { tasks, inspect: self.inspections.awaits(&agent) })
     }
 
     /// Adds each member's current health, its agent's liveness and its last known position.
@@ -259,9 +271,13 @@ impl Context {
             let (state, heard) = liveness(own);
             status.set_agent_state(state);
             status.agent_heard = heard.map(Into::into);
-            let last = self.last_position(machine, own.key.name()).map(|signed| signed.statement);
-            status.position = last.as_ref().map(|last| last.position);
-            status.position_observed = last.map(|last| last.observed.into());
+            let sent = self.presence.last_position(machine, own.key.name());
+            let sent = sent.map(|signed| (signed.statement.observed, signed.statement.position));
+            let read = self.presence.readings.of(own).map(|(signed, _)| signed.statement);
+            let read = read.and_then(|note| Some((note.measured, note.reading.position?)));
+            let last = sent.into_iter().chain(read).max_by_key(|(time, _)| *time);
+            status.position = last.map(|(_, position)| position);
+            status.position_observed = last.map(|(time, _)| time.into());
         }
     }
 }

@@ -25,6 +25,7 @@ mod log_watch;
 mod notifications;
 pub(crate) mod proposals;
 mod quorum;
+mod readings;
 mod records;
 mod show;
 pub(crate) mod size_limit;
@@ -128,7 +129,8 @@ pub(crate) fn routes(
         charters_server::ChartersServer, evidence_server::EvidenceServer,
         executors_server::ExecutorsServer, hosts_server::HostsServer, log_server::LogServer,
         notifications_server::NotificationsServer, proposals_server::ProposalsServer,
-        quorum_server::QuorumServer, status_server::StatusServer, votes_server::VotesServer,
+        quorum_server::QuorumServer, readings_server::ReadingsServer, status_server::StatusServer,
+        votes_server::VotesServer,
     };
     macro_rules! limited {
         ($server:ident, $bytes:expr) => {
@@ -150,6 +152,7 @@ pub(crate) fn routes(
         .add_service(limited!(NotificationsServer, SMALL_BYTES_MAX))
         .add_service(limited!(ProposalsServer, REQUEST_BYTES_MAX))
         .add_service(limited!(QuorumServer, SMALL_BYTES_MAX))
+        .add_service(limited!(ReadingsServer, SMALL_BYTES_MAX))
         .add_service(limited!(StatusServer, SMALL_BYTES_MAX))
         .add_service(limited!(VotesServer, SMALL_BYTES_MAX))
         .add_service(health);
@@ -168,6 +171,7 @@ pub(crate) fn routes(
         NotificationsServer::<Context>::NAME,
         ProposalsServer::<Context>::NAME,
         QuorumServer::<Context>::NAME,
+        ReadingsServer::<Context>::NAME,
         StatusServer::<Context>::NAME,
         VotesServer::<Context>::NAME,
         "grpc.health.v1.Health",

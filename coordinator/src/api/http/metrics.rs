@@ -13,8 +13,8 @@ use quorate_attest::{
 };
 use quorate_core::{Machine, Rejection};
 
-use super::HttpState;
-use crate::{storage::catalog::Counts, tasks::presence::Presence, telemetry};
+use super::{HttpState, reading_metrics};
+use crate::{api::readings, storage::catalog::Counts, tasks::presence::Presence, telemetry};
 
 /// Prometheus text.
 pub(super) async fn metrics(
@@ -41,6 +41,11 @@ pub(super) async fn metrics(
             record(machine, now);
             record_agents(machine, presence.as_deref());
         }));
+        if let (Some(presence), Ok(machine)) = (&presence, state.handle.machine(Machine::clone)) {
+            readings::describe(&machine, presence, None, now)
+                .iter()
+                .for_each(reading_metrics::record);
+        }
         if let Some(counts) = &counts {
             record_counts(counts);
         }
@@ -97,7 +102,7 @@ fn record_agents(machine: &Machine, presence: Option<&Presence>) {
 
 /// Converts a count for Prometheus; exact up to 2^53.
 #[expect(clippy::cast_precision_loss, reason = "metrics are floating point")]
-fn float(count: u64) -> f64 {
+pub(super) fn float(count: u64) -> f64 {
     count as f64
 }
 

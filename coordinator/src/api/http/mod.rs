@@ -3,6 +3,7 @@
 pub(crate) mod alertmanager;
 mod health;
 mod metrics;
+mod reading_metrics;
 mod tiles;
 
 use axum::{Router, routing::get};

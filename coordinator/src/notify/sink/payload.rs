@@ -75,7 +75,8 @@ pub(super) fn pagerduty(origin: &Origin, event: &Event, routing_key: &str) -> St
         | event::PROPOSAL_CLOSED
         | event::ACTION_CLOSED
         | event::RECOVERY_CLOSED
-        | event::DRILL_CLOSED => "resolve",
+        | event::DRILL_CLOSED
+        | event::BACKUP_CLOSED => "resolve",
         _ => "trigger",
     };
     // Decision numbers and cluster names repeat between deployments.

@@ -4,6 +4,7 @@
 //! of the outbox. A failure is read from its leaf, because the state forgets it.
 
 mod actions;
+mod backups;
 mod drills;
 mod recovery;
 mod votes;
@@ -23,6 +24,7 @@ use quorate_core::{
 use quorate_store::LeavesView;
 
 use super::event::{self, Topic};
+use crate::tasks::readings::HeldReadings;
 
 /// The most contacts in one event. `charter set` knows as many roles.
 const CONTACTS_MAX: usize = 4;
@@ -34,6 +36,7 @@ pub(super) struct Inputs {
     pub(super) machine: Machine,
     pub(super) outbox: Shared<Outbox>,
     pub(super) health: Health,
+    pub(super) readings: HeldReadings,
     /// The recovery time of a cluster that has lost its majority, while no playbook states one.
     pub(super) recovery_time: Span,
     pub(super) now: LogTime,
@@ -61,6 +64,7 @@ pub(super) fn events(
     conditions.extend(actions::stuck(scene, ledger));
     conditions.extend(recovery::overdue(scene, ledger));
     conditions.extend(drills::missed(scene, ledger));
+    conditions.extend(backups::failing(scene, ledger));
     let current: BTreeSet<&String> = conditions.iter().map(|event| &event.topic).collect();
     let over = scene.outbox.open().values().filter(|last| !current.contains(&last.topic));
     let closing: Vec<Event> = over.map(|last| closing(scene, ledger, last)).collect();
@@ -103,6 +107,10 @@ fn closing(scene: &Inputs, ledger: &Ledger, last: &Event) -> Event {
         Some("drill") => {
             let summary = format!("the drills of {target} need no more attention");
             (event::DRILL_CLOSED, summary, shell::quorate("drill report"))
+        }
+        Some("backup") => {
+            let summary = format!("the backups of {target} need no more attention");
+            (event::BACKUP_CLOSED, summary, shell::quorate("status"))
         }
         _ => {
             let summary = format!("the recovery of {target} is no longer overdue");

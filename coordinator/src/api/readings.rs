@@ -1,0 +1,192 @@
+//! The members' readings in plain fields, for the API, the board and the metrics.
+
+use std::collections::BTreeMap;
+
+use quorate_attest::{
+    charter::AgentLine,
+    id::{ClusterId, MemberId},
+    log_time::LogTime,
+    position::Position,
+    reading::{ClusterReadings, ReadingNote, Role, Source},
+    signed::Signed,
+};
+use quorate_core::{Bar, Machine};
+use quorate_proto::pb::v1::{self as pb, MemberRole, ReadingSource};
+
+use crate::tasks::{presence::Presence, readings::Backups};
+
+/// The newest notes of one agent.
+pub(crate) struct AgentNotes {
+    pub(crate) reading: Option<Signed<ReadingNote>>,
+    /// Only if no reading is as new.
+    pub(crate) position: Option<Signed<Position>>,
+    role_since: Option<LogTime>,
+}
+
+impl AgentNotes {
+    pub(crate) fn new(machine: &Machine, presence: &Presence, line: &AgentLine) -> Self {
+        let (reading, role_since) = presence.readings.of(line).unzip();
+        let position = presence.last_position(machine, line.key.name()).filter(|position| {
+            reading.as_ref().is_none_or(|it| it.statement.observed < position.statement.observed)
+        });
+        Self { reading, position, role_since }
+    }
+
+    fn newest(self) -> Option<ReadingNote> {
+        let position = self.position.map(|signed| ReadingNote::from(&signed.statement));
+        position.or(self.reading.map(|signed| signed.statement))
+    }
+}
+
+/// Describes every cluster, or the one that is named.
+pub(crate) fn describe(
+    machine: &Machine,
+    presence: &Presence,
+    only: Option<&ClusterId>,
+    now: LogTime,
+) -> Vec<pb::ClusterReading> {
+    let clusters = machine.state().ledger().into_iter().flat_map(|it| &it.charter().cluster);
+    let wanted = clusters.map(|line| &line.name).filter(|it| only.is_none_or(|only| only == *it));
+    wanted.filter_map(|cluster| of_cluster(machine, presence, cluster, now)).collect()
+}
+
+fn of_cluster(
+    machine: &Machine,
+    presence: &Presence,
+    cluster: &ClusterId,
+    now: LogTime,
+) -> Option<pb::ClusterReading> {
+    let ledger = machine.state().ledger()?;
+    let charter = ledger.charter();
+    let names = || charter.members(cluster).map(|line| &line.member);
+    let mut all = ClusterReadings::new(names().cloned(), now);
+    let (mut role_since, mut backups) = (BTreeMap::new(), BTreeMap::new());
+    for line in charter.agents(cluster) {
+        let notes = AgentNotes::new(machine, presence, line);
+        role_since.insert(&line.member, notes.role_since);
+        if let Some(note) = notes.newest() {
+            all.insert(&line.member, note);
+        }
+        if let Backups::Reported(status) = presence.readings.backups(line.key.name()) {
+            backups.insert(&line.member, status);
+        }
+    }
+    let mut kept = all.clone();
+    kept.drop_given_up(ledger.history(), cluster);
+    kept.retain(|member| !ledger.is_removed(cluster, member, now));
+    let member = |name: &MemberId| pb::MemberReading {
+        member: name.to_string(),
+        retired: ledger.tombstone(cluster, name).is_some() || ledger.is_removed(cluster, name, now),
+        lag: kept.lag(name),
+        backups: backups.get(name).cloned(),
+        ..all.of(name).map(|note| of_note(note, now)).unwrap_or_default()
+    };
+    let members: Vec<_> = names().map(member).collect();
+    let writers = simultaneous_writers(&all, &role_since);
+    let alarms = two_writers(&writers).into_iter().chain(members.iter().flat_map(alarms));
+    Some(pb::ClusterReading {
+        cluster: cluster.to_string(),
+        alarms: alarms.collect(),
+        members,
+        writers,
+        serving: all.serves(),
+        bars: machine.state().bars(cluster).iter().map(of_bar).collect(),
+    })
+}
+
+fn of_bar(bar: &Bar) -> pb::AutomationBar {
+    pb::AutomationBar {
+        kind: bar.kind.to_string(),
+        target: bar.target.to_string(),
+        proposal_id: bar.proposal.to_string(),
+        has_recovered: bar.has_recovered,
+        command: bar.remedy(),
+    }
+}
+
+/// Returns the writers that were read since the newest of them began to write. A lost writer's last
+/// reading stays current for some seconds, and would make every election look like a split.
+fn simultaneous_writers(
+    all: &ClusterReadings,
+    role_since: &BTreeMap<&MemberId, Option<LogTime>>,
+) -> Vec<String> {
+    let writers = all.writers();
+    let newest = writers.iter().filter_map(|member| *role_since.get(member)?).max();
+    let confirmed = writers.iter().filter(|member| all.of(member).map(|it| it.observed) >= newest);
+    confirmed.map(ToString::to_string).collect()
+}
+
+fn of_note(note: &ReadingNote, now: LogTime) -> pb::MemberReading {
+    let reading = &note.reading;
+    let role = match reading.role {
+        Some(Role::Writer) => MemberRole::Writer,
+        Some(Role::Follower) => MemberRole::Follower,
+        Some(Role::NotApplicable) => MemberRole::None,
+        Some(_) | None => MemberRole::Unspecified,
+    };
+    let source = match note.source {
+        Source::Running => ReadingSource::Running,
+        Source::Disk => ReadingSource::Disk,
+        Source::Memory => ReadingSource::Memory,
+        _ => ReadingSource::Unspecified,
+    };
+    let is_fresh = note.is_fresh(now);
+    pb::MemberReading {
+        participating: reading.participating.filter(|_| is_fresh),
+        serving: reading.serving.filter(|_| is_fresh),
+        problem: reading.problem.clone().filter(|_| is_fresh).unwrap_or_default(),
+        role: role.into(),
+        history: reading.history.as_ref().map(ToString::to_string).unwrap_or_default(),
+        position: reading.position,
+        source: source.into(),
+        measured: Some(note.measured.into()),
+        age: Some(now.since(note.measured).into()),
+        current: note.is_current(now),
+        highest_position: note.highest.map(|(position, _)| position),
+        highest_measured: note.highest.map(|(_, time)| time.into()),
+        ..pb::MemberReading::default()
+    }
+}
+
+fn two_writers(writers: &[String]) -> Option<pb::Alarm> {
+    (writers.len() > 1).then(|| pb::Alarm {
+        name: "two-writers".to_owned(),
+        message: format!(
+            "{} accept writes, each as the only writer; keep clients away and stop all but one",
+            writers.join(" and ")
+        ),
+        since: None,
+    })
+}
+
+fn alarms(shown: &pb::MemberReading) -> Vec<pb::Alarm> {
+    let pb::MemberReading { member, problem, .. } = shown;
+    let mut alarms = Vec::new();
+    if shown.retired {
+        return alarms;
+    }
+    let mut raise = |name: &str, message, since| {
+        alarms.push(pb::Alarm { name: name.to_owned(), message, since });
+    };
+    match (shown.participating, problem.as_str()) {
+        (Some(true), _) | (None, "") => {}
+        (Some(false), problem) => {
+            let why = if problem.is_empty() { "see its log" } else { problem };
+            raise("not-participating", format!("{member} does not participate: {why}"), None);
+        }
+        (None, _) => raise("unreadable", format!("{member} cannot be read: {problem}"), None),
+    }
+    if let Some((highest, time)) = shown.highest_position.zip(shown.highest_measured) {
+        let now = shown.position.map_or("an unknown position".to_owned(), |it| it.to_string());
+        let message = format!(
+            "{member} fell from position {highest} at {time} to {now}, and no decision explains \
+             it; check its data before any member copies from it"
+        );
+        raise("position-fell", message, Some(time));
+    }
+    if let Some(backups) = shown.backups.as_ref().filter(|it| !it.problem.is_empty()) {
+        let message = format!("the backups of {member} need attention: {}", backups.problem);
+        raise("backup", message, backups.problem_since);
+    }
+    alarms
+}

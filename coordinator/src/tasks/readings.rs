@@ -1,0 +1,175 @@
+//! The agents' newest readings and reports on backups, kept in this coordinator's memory.
+//!
+//! Nothing here enters the Raft log. The readings are saved to a local file when one can no longer be
+//! had from its agent, when there is no quorum, and at a shutdown.
+
+use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
+
+use quorate_attest::{
+    charter::{AgentLine, Charter},
+    id::KeyName,
+    log_time::LogTime,
+    reading::ReadingNote,
+    signed::Signed,
+};
+use quorate_proto::{blocking, pb::v1::BackupStatus};
+use tokio::{sync::watch, time::Instant};
+
+use crate::{replica::handle::Handle, storage::readings};
+
+/// A reading is saved after this time without a newer one. Agents renew theirs every 5 s.
+const SAVE_AFTER: Duration = Duration::from_secs(10);
+/// An agent has no store after this time without a report. One that starts sends none at first.
+const NO_STORE_AFTER: Duration = Duration::from_secs(60);
+
+#[derive(Debug)]
+struct HeldReading {
+    signed: Signed<ReadingNote>,
+    arrived: Instant,
+    /// The first reading's time since which role, history and serving have not changed.
+    role_since: LogTime,
+    is_saved: bool,
+}
+
+impl HeldReading {
+    fn new(signed: Signed<ReadingNote>, is_saved: bool) -> Self {
+        Self { role_since: signed.statement.observed, signed, arrived: Instant::now(), is_saved }
+    }
+
+    /// Returns whether it is by the key that the charter gives the agent now, not a replaced host's.
+    fn is_by(&self, line: &AgentLine) -> bool {
+        self.signed.statement.cluster == line.cluster
+            && self.signed.lines.iter().all(|signature| signature.key_id == line.key.id())
+    }
+}
+
+/// What a coordinator knows of one agent's backups.
+#[derive(Debug, Clone, Default)]
+pub(crate) enum Backups {
+    /// The agent has not said yet.
+    #[default]
+    Unknown,
+    /// The agent has no store, or is of a version that reports none.
+    NoStore,
+    /// Its last report.
+    Reported(BackupStatus),
+}
+
+#[derive(Debug, Default)]
+struct Memory {
+    readings: BTreeMap<KeyName, HeldReading>,
+    /// With the arrival of the last report, or else of the first check-in.
+    backups: BTreeMap<KeyName, (Backups, Instant)>,
+    has_save_failed: bool,
+}
+
+/// The readings and the reports on backups. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct HeldReadings {
+    memory: Arc<watch::Sender<Memory>>,
+    data_dir: Arc<Path>,
+}
+
+impl HeldReadings {
+    /// Starts with the saved readings that `charter` verifies.
+    pub(crate) fn load(data_dir: &Path, charter: &Charter) -> Self {
+        let saved = readings::read(data_dir).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the saved readings; live agents will send theirs");
+            Vec::new()
+        });
+        let genuine = saved.into_iter().filter(|signed| signed.verified_member(charter).is_some());
+        let held = genuine.map(|it| (it.statement.agent.clone(), HeldReading::new(it, true)));
+        let memory = Memory { readings: held.collect(), ..Memory::default() };
+        Self { memory: Arc::new(watch::Sender::new(memory)), data_dir: data_dir.into() }
+    }
+
+    /// Returns whether `note` is the reading that is held of `agent`, and so needs no verification.
+    pub(crate) fn holds(&self, agent: &KeyName, note: &[u8]) -> bool {
+        self.memory.borrow().readings.get(agent).is_some_and(|held| held.signed.to_bytes() == note)
+    }
+
+    /// Keeps a verified reading, unless a newer one is held. One that is dated after `horizon` is
+    /// ignored: it would count as current long after its agent is gone.
+    pub(crate) fn record(&self, signed: Signed<ReadingNote>, horizon: LogTime) {
+        let mut new = HeldReading::new(signed, false);
+        if new.signed.statement.observed > horizon {
+            return;
+        }
+        self.memory.send_modify(|memory| {
+            let note = &new.signed.statement;
+            let key = |held: &HeldReading| held.signed.lines.first().map(|line| line.key_id);
+            // A replaced host's reading gives way, and so does one from before a reset of the clocks.
+            let held = memory.readings.get(&note.agent);
+            let held =
+                held.filter(|it| key(it) == key(&new) && it.signed.statement.observed <= horizon);
+            if let Some(held) = held {
+                if held.signed.statement.observed > note.observed {
+                    return;
+                }
+                let (was, is) = (&held.signed.statement.reading, &note.reading);
+                if (was.role, was.serving, &was.history) == (is.role, is.serving, &is.history) {
+                    new.role_since = held.role_since;
+                }
+            }
+            memory.readings.insert(note.agent.clone(), new);
+        });
+    }
+
+    /// Records what a check-in said about backups.
+    pub(crate) fn record_backups(&self, agent: &KeyName, status: Option<BackupStatus>) {
+        let now = Instant::now();
+        self.memory.send_modify(|memory| {
+            let known = memory.backups.entry(agent.clone()).or_insert((Backups::Unknown, now));
+            match status {
+                Some(status) => *known = (Backups::Reported(status), now),
+                None if now - known.1 >= NO_STORE_AFTER => known.0 = Backups::NoStore,
+                None => {}
+            }
+        });
+    }
+
+    /// Returns the newest reading of an agent, and since when its member has had that role.
+    pub(crate) fn of(&self, line: &AgentLine) -> Option<(Signed<ReadingNote>, LogTime)> {
+        let memory = self.memory.borrow();
+        let held = memory.readings.get(line.key.name()).filter(|held| held.is_by(line))?;
+        Some((held.signed.clone(), held.role_since))
+    }
+
+    /// Returns what is known of an agent's backups.
+    pub(crate) fn backups(&self, agent: &KeyName) -> Backups {
+        self.memory.borrow().backups.get(agent).map(|(known, _)| known.clone()).unwrap_or_default()
+    }
+
+    /// Saves all readings if an unsaved one is no longer renewed, or if there is one and `is_urgent`.
+    pub(crate) async fn save(&self, handle: &Handle, is_urgent: bool) {
+        let is_due = |held: &HeldReading| {
+            !held.is_saved && (is_urgent || held.arrived.elapsed() >= SAVE_AFTER)
+        };
+        if !self.memory.borrow().readings.values().any(is_due) {
+            return;
+        }
+        let (mut all, in_force) = (Vec::new(), handle.in_force());
+        self.memory.send_modify(|Memory { readings, .. }| {
+            let is_listed = |agent: &KeyName| {
+                in_force.as_ref().is_none_or(|known| known.signers.has_name(agent.as_str()))
+            };
+            readings.retain(|agent, _| is_listed(agent));
+            all.extend(readings.values().map(|held| held.signed.clone()));
+        });
+        let data_dir = Arc::clone(&self.data_dir);
+        let saving = blocking::run(move || readings::save(&data_dir, &all).map(|()| all));
+        let Ok(saved) = saving.await else { return };
+        self.memory.send_modify(|memory| {
+            // The save is repeated at every look until it works, and is logged once.
+            if let (Err(error), false) = (&saved, memory.has_save_failed) {
+                tracing::warn!(%error, "cannot save the last known readings");
+            }
+            memory.has_save_failed = saved.is_err();
+            for signed in saved.iter().flatten() {
+                if let Some(held) = memory.readings.get_mut(&signed.statement.agent) {
+                    held.is_saved = held.signed.statement == signed.statement;
+                }
+            }
+        });
+    }
+}

@@ -1,0 +1,43 @@
+//! The words for a member's reading, shared by `status`, the board and the metrics.
+
+use crate::pb::v1::{ClusterReading, MemberReading, MemberRole, MemberStatus, ReadingSource};
+
+impl MemberRole {
+    /// Returns the role as a reading spells it; `None` if it is unknown.
+    #[must_use]
+    pub const fn word(self) -> Option<&'static str> {
+        match self {
+            Self::Unspecified => None,
+            Self::Writer => Some("writer"),
+            Self::Follower => Some("follower"),
+            Self::None => Some("none"),
+        }
+    }
+}
+
+impl MemberReading {
+    /// Returns the reading of `member` in `cluster`. Without one, as from a coordinator of an older
+    /// version, only the position of its status is known.
+    #[must_use]
+    pub fn of(member: &MemberStatus, cluster: Option<&ClusterReading>) -> Self {
+        let mut all = cluster.into_iter().flat_map(|cluster| &cluster.members);
+        all.find(|it| it.member == member.member).cloned().unwrap_or_else(|| Self {
+            member: member.member.clone(),
+            position: member.position,
+            measured: member.position_observed,
+            ..Self::default()
+        })
+    }
+
+    /// Returns the role, with a remark unless the running member has it now: `writer (on disk)`.
+    #[must_use]
+    pub fn role_text(&self) -> String {
+        match self.role().word() {
+            None => "unknown".to_owned(),
+            Some(role) if self.role() == MemberRole::None => role.to_owned(),
+            Some(role) if !self.current => format!("was {role}"),
+            Some(role) if self.source() == ReadingSource::Disk => format!("{role} (on disk)"),
+            Some(role) => role.to_owned(),
+        }
+    }
+}
