@@ -600,3 +600,72 @@ tests:
       - alertname: QuorateDrillOverdue
         eval_time: 70m
         exp_alerts: []
+  - name: 'GuardedClusterSplit fires'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_writers{job="quorate-coordinator", instance="a", cluster="kv"}', values: '2x70'}
+      - {series: 'quorate_cluster_writers{job="quorate-coordinator", instance="b", cluster="kv"}', values: '2x70'}
+    alert_rule_test:
+      - alertname: GuardedClusterSplit
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: quorate-coordinator, cluster: kv}
+            exp_annotations:
+              summary: 'kv has more than one writer'
+              runbook_url: docs/how-to/respond-to-alerts.md#guardedclustersplit
+  - name: 'GuardedClusterSplit is quiet: a short overlap'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_writers{job="quorate-coordinator", instance="a", cluster="kv"}', values: '1x10 2 1x59'}
+      - {series: 'quorate_cluster_writers{job="quorate-coordinator", instance="b", cluster="kv"}', values: '1x10 2 1x59'}
+      - {series: 'quorate_cluster_writers{job="quorate-coordinator", instance="c", cluster="kv"}', values: '1x10 2 1x59'}
+    alert_rule_test:
+      - alertname: GuardedClusterSplit
+        eval_time: 11m
+        exp_alerts: []
+  - name: 'GuardedMemberNotParticipating fires'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_member_participating{job="quorate-coordinator", instance="a", cluster="kv", member="n2"}', values: '0x70'}
+      - {series: 'quorate_member_participating{job="quorate-coordinator", instance="b", cluster="kv", member="n2"}', values: '0x70'}
+    alert_rule_test:
+      - alertname: GuardedMemberNotParticipating
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, member: n2}
+            exp_annotations:
+              summary: 'n2 of kv does not participate'
+              runbook_url: docs/how-to/respond-to-alerts.md#guardedmembernotparticipating
+  - name: 'GuardedMemberNotParticipating is quiet: a member catches up'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_member_participating{job="quorate-coordinator", instance="a", cluster="kv", member="n2"}', values: '0x3 1x67'}
+      - {series: 'quorate_member_participating{job="quorate-coordinator", instance="b", cluster="kv", member="n2"}', values: '0x3 1x67'}
+      - {series: 'quorate_member_participating{job="quorate-coordinator", instance="c", cluster="kv", member="n2"}', values: '0x3 1x67'}
+    alert_rule_test:
+      - alertname: GuardedMemberNotParticipating
+        eval_time: 6m
+        exp_alerts: []
+  - name: 'QuorateBackupFailing fires'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_backup_failing{job="quorate-coordinator", instance="a", cluster="kv", member="n2"}', values: '1x70'}
+      - {series: 'quorate_backup_failing{job="quorate-coordinator", instance="b", cluster="kv", member="n2"}', values: '1x70'}
+    alert_rule_test:
+      - alertname: QuorateBackupFailing
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, member: n2}
+            exp_annotations:
+              summary: 'The backups of n2 in kv are missing or failing'
+              runbook_url: docs/how-to/respond-to-alerts.md#quoratebackupfailing
+  - name: 'QuorateBackupFailing is quiet: the next attempt works, and one coordinator does not hear of it'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_backup_failing{job="quorate-coordinator", instance="a", cluster="kv", member="n2"}', values: '1x10 0x60'}
+      - {series: 'quorate_backup_failing{job="quorate-coordinator", instance="b", cluster="kv", member="n2"}', values: '1x10 0x60'}
+      - {series: 'quorate_backup_failing{job="quorate-coordinator", instance="c", cluster="kv", member="n2"}', values: '1x70'}
+    alert_rule_test:
+      - alertname: QuorateBackupFailing
+        eval_time: 70m
+        exp_alerts: []

@@ -219,3 +219,28 @@ groups:
         annotations:
           summary: 'A drill on {{ $labels.cluster }} is overdue or has failed'
           runbook_url: docs/how-to/respond-to-alerts.md#quoratedrilloverdue
+      - alert: GuardedClusterSplit
+        expr: max without (instance, pod) (quorate_cluster_writers) > 1
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: '{{ $labels.cluster }} has more than one writer'
+          runbook_url: docs/how-to/respond-to-alerts.md#guardedclustersplit
+      - alert: GuardedMemberNotParticipating
+        expr: max without (instance, pod) (quorate_member_participating) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ $labels.member }} of {{ $labels.cluster }} does not participate'
+          runbook_url: docs/how-to/respond-to-alerts.md#guardedmembernotparticipating
+      # A coordinator that the agent no longer reaches keeps its last report.
+      - alert: QuorateBackupFailing
+        expr: avg without (instance, pod) (quorate_backup_failing) >= 0.5
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'The backups of {{ $labels.member }} in {{ $labels.cluster }} are missing or failing'
+          runbook_url: docs/how-to/respond-to-alerts.md#quoratebackupfailing
