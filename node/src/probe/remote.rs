@@ -53,6 +53,11 @@ impl Remote {
         Self { server: self.server.with(access), ..self }
     }
 
+    /// Returns the server, if it speaks Redis's protocol.
+    pub(crate) fn redis(&self) -> Option<&Server> {
+        (self.protocol == Protocol::Redis).then_some(&self.server)
+    }
+
     /// Asks the member for its health.
     pub(super) async fn check(&self, deadline: Duration) -> Result<Examination, Failure> {
         let server = &self.server;

@@ -1,14 +1,23 @@
-//! Redis's profile. It has no adapter of its own, but the gate checks its start command.
+//! Redis's profile. It has no adapter of its own, but agents read it, and the gate checks its start
+//! command.
+
+mod info;
+mod reader;
+mod settings;
+mod snapshot;
 
 use std::path::Path;
 
 use crate::host::launch::{Launch, last_setting};
 use crate::profile::{Profile, StartCheck};
 
+const PROGRAM: &str = "redis-server";
+
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "redis".into(),
         port_probe: Some((6379, "redis://{address}".into())),
+        reader: Some(reader::build),
         start: Some(Box::new(Check)),
         ..Profile::default()
     }
@@ -19,11 +28,11 @@ struct Check;
 
 impl StartCheck for Check {
     fn is_started_by(&self, launch: &Launch) -> bool {
-        launch.arguments_of("redis-server").is_some()
+        launch.arguments_of(PROGRAM).is_some()
     }
 
     fn data_directory(&self, launch: &Launch) -> Option<String> {
-        let arguments = launch.arguments_of("redis-server")?;
+        let arguments = launch.arguments_of(PROGRAM)?;
         if let Some(pair) = arguments.windows(2).rfind(|pair| pair[0] == "--dir") {
             return Some(pair[1].clone());
         }

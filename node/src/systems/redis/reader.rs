@@ -1,0 +1,193 @@
+//! Reads a Redis member, running or stopped.
+//!
+//! A primary cannot tell by itself whether it is the cluster's only writer: its replicas may be down
+//! or outside the cluster, and a backup connects like one. So it is the *writer* once any member has
+//! been seen as a replica, and has no role if every other member has answered as something else.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::join_all;
+use quorate_attest::reading::{Reading, Role};
+use quorate_proto::blocking;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+
+use super::info::Info;
+use super::settings::Settings;
+use super::snapshot;
+use crate::action::{MemberReader, NO_DISK_READING};
+use crate::host::launch::Launch;
+use crate::probe::Probe;
+use crate::toolkit::service::Service;
+use crate::toolkit::table::Site;
+use crate::transport::{Access, Server};
+
+/// The time between two surveys by a primary without replicas.
+const SURVEY_EVERY: Duration = Duration::from_secs(10);
+/// The time that the other members have to answer.
+const SURVEY_WITHIN: Duration = Duration::from_secs(1);
+
+/// Returns the reader, if the agent's probe or its member's command is Redis's.
+pub(super) fn build(site: &Site<'_>, service: Option<Service>) -> Option<Arc<dyn MemberReader>> {
+    let own = site.probe.own.as_ref();
+    let launch = site.process.map(|process| Launch::new(&process.command, [], None));
+    let is_started = launch.is_some_and(|it| it.arguments_of(super::PROGRAM).is_some());
+    if !is_started && own.and_then(redis_server).is_none() {
+        return None;
+    }
+    let peers = site.probe.peers.iter().filter(|(member, _)| member != site.member);
+    Some(Arc::new(Reader {
+        own: own.and_then(server),
+        peers: peers.map(|(_, probe)| server(probe)).collect(),
+        service,
+        directory: site.gate.directory.clone(),
+        seen: Mutex::default(),
+    }))
+}
+
+fn redis_server(probe: &Probe) -> Option<Server> {
+    if let Probe::All(all) = probe {
+        return all.iter().find_map(redis_server);
+    }
+    let Probe::Remote(remote) = probe else { return None };
+    remote.redis().cloned()
+}
+
+fn server(probe: &Probe) -> Option<Server> {
+    let Probe::Tcp(authority) = probe else { return redis_server(probe) };
+    Server::new(&format!("http://{authority}"), &Access::default()).ok()
+}
+
+#[derive(Debug)]
+struct Reader {
+    own: Option<Server>,
+    /// `None` for a member whose probe has no address of Redis.
+    peers: Vec<Option<Server>>,
+    service: Option<Service>,
+    directory: Option<PathBuf>,
+    seen: Mutex<Seen>,
+}
+
+/// What this agent has seen since it started.
+#[derive(Debug, Default)]
+struct Seen {
+    /// Whether any member has been a replica.
+    replicates: bool,
+    /// Whether the own member was a replica when it last answered.
+    is_replica: bool,
+    /// The indices of the peers that have answered.
+    answered: BTreeSet<usize>,
+    surveyed: Option<Instant>,
+}
+
+impl Reader {
+    /// Returns the role that a primary has in this cluster. It asks the peers again if the last survey
+    /// is older than `age_max`.
+    async fn role_of_a_primary(&self, age_max: Duration, deadline: Duration) -> Option<Role> {
+        let mut seen = self.seen.lock().await;
+        if !seen.replicates && seen.surveyed.is_none_or(|at| at.elapsed() >= age_max) {
+            seen.surveyed = Some(Instant::now());
+            let within = deadline.min(SURVEY_WITHIN);
+            let mut asked = Vec::new();
+            for peer in &self.peers {
+                asked.push(async move { Info::ask(peer.as_ref()?, within).await.ok() });
+            }
+            for (index, info) in join_all(asked).await.into_iter().enumerate() {
+                let Some(info) = info else { continue };
+                seen.replicates |= info.is_replica();
+                seen.answered.insert(index);
+            }
+        }
+        if seen.replicates {
+            return Some(Role::Writer);
+        }
+        (seen.answered.len() == self.peers.len()).then_some(Role::NotApplicable)
+    }
+
+    async fn settings(&self) -> Result<(Settings, Launch), String> {
+        let launch = self.service.as_ref().ok_or(NO_DISK_READING)?.launch().await?;
+        launch.arguments_of(super::PROGRAM).ok_or(NO_DISK_READING)?;
+        let read = blocking::run(move || Ok((Settings::read(&launch)?, launch))).await;
+        read.map_err(|why| why.to_string())?
+    }
+
+    async fn role_by(&self, settings: &Settings) -> Option<Role> {
+        if settings.has_no_role() {
+            Some(Role::NotApplicable)
+        } else if settings.is_replica() {
+            Some(Role::Follower)
+        } else {
+            self.role_of_a_primary(Duration::ZERO, SURVEY_WITHIN).await
+        }
+    }
+
+    async fn read_stopped(&self, folder: Option<&Path>) -> Result<Reading, String> {
+        let (settings, launch) = self.settings().await?;
+        let own = || self.directory.clone().or_else(|| settings.directory(&launch));
+        let folder = folder.map(Path::to_owned).or_else(own);
+        let mut reading = Reading::default();
+        if let Some((folder, name)) = folder.zip(settings.snapshot()) {
+            let path = folder.join(name);
+            let failed = format!("cannot read {}", path.display());
+            let read = blocking::run(move || snapshot::read(&path)).await;
+            reading = read.map_err(|why| format!("{failed}: {why}"))?.map_err(|why| {
+                format!("{failed}: {why}; let the agent's user read Redis's data")
+            })?;
+        }
+        reading.role = self.role_by(&settings).await;
+        if !matches!(reading.role, Some(Role::Writer | Role::Follower)) {
+            (reading.history, reading.position) = (None, reading.position.filter(|it| *it == 0));
+        }
+        Ok(reading)
+    }
+}
+
+#[async_trait]
+impl MemberReader for Reader {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        let unset = "the probe has no address of Redis; set [probe] address to redis://HOST:PORT";
+        let began = Instant::now();
+        let info = Info::ask(self.own.as_ref().ok_or(unset)?, deadline).await?;
+        let mut seen = self.seen.lock().await;
+        seen.is_replica = info.is_replica();
+        seen.replicates |= info.is_replica();
+        drop(seen);
+        let role = if info.is_replica() {
+            Some(Role::Follower)
+        } else if info.is_primary() {
+            let age_max = if info.has_replicas() { Duration::ZERO } else { SURVEY_EVERY };
+            self.role_of_a_primary(age_max, deadline.saturating_sub(began.elapsed()) / 2).await
+        } else {
+            Some(Role::NotApplicable)
+        };
+        Ok(info.reading(role))
+    }
+
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+        self.read_stopped(None).await
+    }
+
+    async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
+        self.read_stopped(Some(folder)).await
+    }
+
+    /// Assumes the writer in doubt, because replicas that are down would follow it later.
+    async fn configured_role(&self) -> Option<Role> {
+        let role = match self.settings().await {
+            Ok((settings, _)) => self.role_by(&settings).await,
+            Err(_) => {
+                let is_replica = self.seen.lock().await.is_replica;
+                if is_replica {
+                    Some(Role::Follower)
+                } else {
+                    self.role_of_a_primary(Duration::ZERO, SURVEY_WITHIN).await
+                }
+            }
+        };
+        role.or(Some(Role::Writer))
+    }
+}

@@ -1,0 +1,106 @@
+//! The settings with which Redis starts: its configuration files, and then its arguments.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use quorate_proto::file;
+
+use crate::host::launch::Launch;
+
+/// The deepest nesting of `include`.
+const DEPTH_MAX: usize = 8;
+
+/// The last value of each directive.
+#[derive(Default)]
+pub(super) struct Settings(BTreeMap<String, String>);
+
+impl Settings {
+    pub(super) fn read(launch: &Launch) -> Result<Self, String> {
+        let arguments = launch.arguments_of(super::PROGRAM);
+        let arguments = arguments.ok_or("the start command does not name redis-server")?;
+        let mut settings = Self::default();
+        for words in arguments.chunk_by(|_, next| !next.starts_with("--")) {
+            let line = words.join(" ");
+            match line.strip_prefix("--") {
+                Some(line) => settings.apply(line, launch, 0)?,
+                None => settings.include(&launch.path(Path::new(&line)), launch, 0)?,
+            }
+        }
+        Ok(settings)
+    }
+
+    fn include(&mut self, path: &Path, launch: &Launch, depth: usize) -> Result<(), String> {
+        let failed = |why: &dyn ToString| {
+            let (path, why) = (path.display(), why.to_string());
+            format!("cannot read {path}: {why}; let the agent's user read Redis's configuration")
+        };
+        if depth > DEPTH_MAX {
+            return Err(failed(&"its includes form a circle"));
+        }
+        let bytes = file::read(path, file::TEXT_BYTES_MAX).map_err(|why| failed(&why))?;
+        String::from_utf8_lossy(&bytes).lines().try_for_each(|line| self.apply(line, launch, depth))
+    }
+
+    fn apply(&mut self, line: &str, launch: &Launch, depth: usize) -> Result<(), String> {
+        let line = line.trim();
+        let (name, value) = line.split_once([' ', '\t']).unwrap_or((line, ""));
+        let (name, value) = (name.to_ascii_lowercase(), value.trim().trim_matches(['"', '\'']));
+        if name != "include" {
+            self.0.insert(name.replace("slaveof", "replicaof"), value.to_owned());
+            return Ok(());
+        }
+        let path = launch.path(Path::new(value));
+        let paths = match glob::glob(&path.to_string_lossy()) {
+            Ok(found) if value.contains(['*', '?', '[']) => found.flatten().collect(),
+            Ok(_) | Err(_) => vec![path],
+        };
+        paths.iter().try_for_each(|path| self.include(path, launch, depth + 1))
+    }
+
+    fn is_on(&self, name: &str) -> bool {
+        self.0.get(name).is_some_and(|value| value.eq_ignore_ascii_case("yes"))
+    }
+
+    pub(super) fn is_replica(&self) -> bool {
+        self.0.get("replicaof").is_some_and(|of| !of.eq_ignore_ascii_case("no one"))
+    }
+
+    /// Returns whether it starts as a Sentinel or in a Redis Cluster, where its settings give no role.
+    pub(super) fn has_no_role(&self) -> bool {
+        self.is_on("cluster-enabled") || self.0.contains_key("sentinel")
+    }
+
+    /// Returns the data directory, unless that is the working directory or one in a container.
+    pub(super) fn directory(&self, launch: &Launch) -> Option<PathBuf> {
+        let named = self.0.get("dir").filter(|_| launch.container().is_none())?;
+        Some(launch.path(Path::new(named)))
+    }
+
+    /// Returns the name of the snapshot that a start loads; `None` if it loads an append-only file.
+    pub(super) fn snapshot(&self) -> Option<&str> {
+        (!self.is_on("appendonly")).then(|| self.0.get("dbfilename").map_or("dump.rdb", |it| it))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_directive_of_files_includes_and_arguments_decides() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| std::fs::write(root.path().join(name), text).unwrap();
+        write("a.conf", "# replicaof no one\nappendonly YES\ninclude \"more-*.conf\"\n");
+        write("more-1.conf", "SLAVEOF 127.0.0.1 6379\n");
+        write("circle.conf", "include circle.conf\n");
+        let read = |command: &str| {
+            Settings::read(&Launch::new(command.split(' '), [], Some(root.path().to_owned())))
+        };
+        let replica = read("redis-server a.conf").unwrap();
+        assert!(replica.is_replica() && replica.snapshot().is_none());
+        assert!(!read("redis-server a.conf --replicaof no one").unwrap().is_replica());
+        assert_eq!(read("redis-server --dbfilename x").unwrap().snapshot(), Some("x"));
+        assert!(read("redis-server a.conf --sentinel").unwrap().has_no_role());
+        assert!(read("redis-server circle.conf").is_err() && read("redis-server lost").is_err());
+    }
+}
