@@ -73,9 +73,10 @@ impl Adapter for TestRestore {
         let Some(member) = action.target.as_str().strip_prefix("member:") else {
             return Err(action.refuse_target("expected member:NAME"));
         };
-        let all = self.backups.list().await;
-        let all = all.map_err(PrepareRefused::no_witness)?;
-        let backup = all.iter().find(|it| it.manifest.member == member).or(all.first());
+        let all = self.backups.list().await.map_err(PrepareRefused::no_witness)?;
+        let latest = self.backups.latest().await.map_err(PrepareRefused::no_witness)?;
+        let backup = latest.iter().chain(&all).find(|it| it.manifest.member == member);
+        let backup = backup.or(latest.as_ref());
         let exists = backup
             .map(|it| it.digest.to_string())
             .ok_or_else(|| "there is no backup; take one with `quorate data backup`".to_owned());
@@ -111,7 +112,7 @@ impl Adapter for TestRestore {
             }
         };
         let before = prepared.witness.get(VERIFIED).value().and_then(|it| it.parse::<u64>().ok());
-        let (effect, verb) = if backup.verified_ms > before {
+        let (effect, verb) = if backup.verified_ms.is_some() && backup.verified_ms != before {
             (Effect::Effective, "has passed")
         } else {
             (Effect::Ineffective, "has not passed")

@@ -4,20 +4,24 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::id::Digest;
+use quorate_attest::reading::Reading;
 use quorate_attest::shell;
 
 use super::error::on_a_thread;
+use super::kept::check_empty_start;
 use super::repository::Repository;
 use super::request::Request;
 use super::swap::with_work_folder;
 use super::system::run;
-use super::{Backup, BackupError, Data, measure};
+use super::{Backup, BackupError, Data, links, measure};
 use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::place::resolved;
-use crate::probe::{Presence, Reading};
+use crate::probe::{self, Presence};
 
 /// The measurement that holds the position which the member must reach on its new data.
 pub(super) const EXPECTED: &str = "expected-position";
+/// The measurement that holds the history in which that position counts.
+pub(super) const EXPECTED_HISTORY: &str = "expected-history";
 /// The measurement that says whether the member ran before the action.
 pub(super) const RAN: &str = "running";
 /// The measurement that names the member from which a resync copies.
@@ -52,35 +56,33 @@ impl Data {
             found.preconditions.push(self.observe(&request, other, deadline).await);
             return Ok((Witness::default(), found));
         }
-        let (position, version) =
-            tokio::join!(self.system.position(deadline), self.system.version(deadline));
-        let runs = match &self.service {
-            Some(service) => service.running().await.map_err(PrepareRefused::no_witness)?.is_some(),
-            None => false,
-        };
-        let mut witness = with_work_folder(Witness::default())
-            .with("position", measure(position))
-            .with("version", measure(version))
-            .with(RAN, measure(Some(runs)));
+        let mut witness = self.witness(deadline).await?;
         let directory = self.directory.clone();
         let mut bytes =
             on_a_thread(move || Ok(directory.size())).await.map_err(PrepareRefused::no_witness)?;
         self.check_place(action)?;
+        let mut kept = Reading::default();
         match &request {
             Request::Restore { .. } | Request::RollBack { .. } => {
-                let (backup, kept) = self.voted_backup(action, &request).await?;
+                let (backup, position) = self.voted_backup(action, &request).await?;
                 let thorough = is_thorough.then_some(&mut found);
                 let conditions = self.repository()?.conditions(&backup, action, thorough).await;
                 found.preconditions.extend(conditions);
                 found.preconditions.extend(same_version(&backup, &witness, action));
-                (found.position, found.replaces_data) = (kept, true);
-                bytes = backup.manifest.data_bytes;
+                (found.position, found.replaces_data) = (position, true);
+                (kept, bytes) = (backup.reading(), backup.manifest.data_bytes);
+                kept.position = position;
                 witness = witness
                     .with("backup", measure(Some(backup.digest)))
                     .with("backup-created-ms", measure(Some(backup.manifest.created_ms)))
-                    .with(EXPECTED, measure(kept));
+                    .with(EXPECTED, measure(position))
+                    .with(EXPECTED_HISTORY, measure(kept.history.as_ref()));
             }
-            Request::Repair => witness = witness.with(EXPECTED, measure(position)),
+            Request::Repair => {
+                let later = "a repair may cut data off; the loss is measured on the repaired copy, \
+                             before the member starts on it";
+                found.warnings.push(later.to_owned());
+            }
             Request::Wipe => {
                 let source = self.source(None, &self.member, deadline).await;
                 witness = witness.with(SOURCE, measure(source.as_ref().ok()));
@@ -90,7 +92,8 @@ impl Data {
             Request::Resync { source, height } => {
                 let source = self.source(source.as_deref(), &self.member, deadline).await;
                 if let Ok(source) = &source {
-                    let height = self.source_position(source, *height, deadline).await;
+                    kept = self.reading_of(source).await.unwrap_or_default();
+                    let height = self.source_position(source, (*height, &kept), deadline).await;
                     witness = witness
                         .with(SOURCE, measure(Some(source)))
                         .with(EXPECTED, measure(height.as_ref().ok()));
@@ -119,6 +122,12 @@ impl Data {
                 bytes = 0;
             }
         }
+        if !matches!(request, Request::Replay { .. }) {
+            let (directory, action) = (self.directory.clone(), action.clone());
+            let links = on_a_thread(move || Ok(links::condition(&directory, &action))).await;
+            found.preconditions.extend(links.map_err(PrepareRefused::no_witness)?);
+            self.forecast(&request, kept, &mut found).await;
+        }
         // A wipe or a promotion only renames, so it works on a full volume.
         if bytes > 0 {
             let room = self.directory.room(bytes, &mut found);
@@ -128,6 +137,35 @@ impl Data {
         found.preconditions.push(Precondition::of("place", Ok(place)));
         found.estimate = Some(estimate(bytes));
         Ok((witness, found))
+    }
+
+    /// Measures the member as it is.
+    async fn witness(&self, deadline: Duration) -> Result<Witness, PrepareRefused> {
+        let (position, version) =
+            tokio::join!(self.system.position(deadline), self.system.version(deadline));
+        let runs = match &self.service {
+            Some(service) => service.running().await.map_err(PrepareRefused::no_witness)?.is_some(),
+            None => false,
+        };
+        Ok(with_work_folder(Witness::default())
+            .with("position", measure(position))
+            .with("version", measure(version))
+            .with(RAN, measure(Some(runs))))
+    }
+
+    /// Notes in `found` how the member would start on the data that `source` describes.
+    async fn forecast(&self, request: &Request, source: Reading, found: &mut Preflight) {
+        let role = self.forecast_role(request, source.role).await;
+        let mut kept = Reading::at(Some(0));
+        if self.is_emptied_by(request) {
+            let fact = check_empty_start(&self.member, role);
+            found.preconditions.push(Precondition::of("follows", fact));
+        } else {
+            (kept.history, kept.forks) = (source.history, source.forks);
+            kept.position = source.position;
+        }
+        kept.role = role;
+        found.kept = Some(kept);
     }
 
     pub(super) fn repository(&self) -> Result<&Repository, PrepareRefused> {
@@ -243,10 +281,10 @@ impl Data {
         let mut all = self.repository()?.list().await.map_err(PrepareRefused::no_witness)?;
         all.retain(|backup| self.leads_to(backup, height));
         let rank = |it: &&Backup| {
-            let is_own = it.manifest.member == self.member;
-            (it.verified_ms.is_some(), is_own, it.manifest.position, it.manifest.created_ms)
+            (it.verified_ms.is_some(), it.manifest.member == self.member, it.manifest.position)
         };
-        Ok(match all.iter().max_by_key(rank) {
+        // The last of equal ones wins, which is the newest in this order.
+        Ok(match all.iter().rev().max_by_key(rank) {
             Some(best) => format!("use --param backup={} ({})", best.digest, best.summary()),
             None if self.system.has("roll_forward") => format!(
                 "no backup is known to be at or below {height}; choose a height from `quorate data \
@@ -275,7 +313,7 @@ impl Data {
             }
         }
         let readings = futures::future::join_all(asked).await;
-        let working = readings.into_iter().find(|(_, reading)| *reading == Reading::Up);
+        let working = readings.into_iter().find(|(_, reading)| *reading == probe::Reading::Up);
         working.map(|(name, _)| name.to_owned()).ok_or_else(|| {
             format!(
                 "{} works, so {target} may hold the last copy; start one, or restore a backup",
@@ -288,11 +326,11 @@ impl Data {
     async fn source_position(
         &self,
         source: &str,
-        voted: Option<u64>,
+        (voted, reading): (Option<u64>, &Reading),
         deadline: Duration,
     ) -> Result<u64, String> {
         let Some(command) = self.system.commands.get("source_position") else {
-            return voted.ok_or_else(|| {
+            return voted.or(reading.position).ok_or_else(|| {
                 "the result could not be verified; add --param height=N with the source's position, \
                  or configure [adapter.data] source_position"
                     .to_owned()
@@ -334,7 +372,7 @@ impl Data {
             Request::Repair => {
                 let probe = self.probe.peers.iter().find(|(name, _)| name.as_str() == target);
                 let (held, fact) = match probe {
-                    Some((_, probe)) if probe.read(deadline / 2).await == Reading::Up => (
+                    Some((_, probe)) if probe.read(deadline / 2).await == probe::Reading::Up => (
                         ConditionResult::No,
                         "it answers, so only operators can approve its repair",
                     ),

@@ -5,17 +5,23 @@
 //! the new data, the old data is put back. The old data is never deleted.
 //!
 //! * [`Backups`] takes, verifies and expires backups, by way of `repository`, `manifest`, `archive`
-//!   and `retention`, in a `store` or in `s3`.
+//!   and `retention`, in a `store` or in `s3`. `deployment`, `catalog` and `fall` tell which backups
+//!   are its own and sound; `links` and `volume` check the folders.
 //! * `config`: the table. `request`: an action's parameters. `system`: the configured commands.
 //! * `examine`: witness and preconditions. `stage`: building the new data. `swap`: exchanging it.
-//!   `replace`: the whole action and its verification.
+//!   `kept`: whether the member may start on it. `replace`: the whole action and its verification.
 
 mod archive;
 mod backups;
+mod catalog;
 mod config;
+mod deployment;
 pub(crate) mod drill;
 mod error;
 mod examine;
+mod fall;
+mod kept;
+mod links;
 mod manifest;
 mod replace;
 mod repository;
@@ -28,16 +34,20 @@ mod swap;
 mod system;
 #[cfg(test)]
 mod tests;
+mod volume;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 
 pub use self::backups::{Backups, Verified};
+pub use self::catalog::Catalog;
 pub(crate) use self::config::{NAME, directory_beside, repository_beside};
+pub(crate) use self::deployment::LogFacts;
 pub use self::error::{BackupError, Progress};
 pub(crate) use self::examine::estimate;
 pub use self::manifest::{Backup, Manifest};
@@ -47,8 +57,8 @@ pub(crate) use self::swap::{Directory, Swap, remove_tree, with_work_folder};
 use self::system::System;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, PermitOffers,
-    Plan, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameters,
+    PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::probe::ProbeConfig;
 use crate::toolkit::service::Service;
@@ -106,7 +116,9 @@ impl Adapter for Data {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), ..Roles::default() }
+        let adds_to_readings = self.system.has("position") || self.system.has("role");
+        let reader = adds_to_readings.then_some::<&dyn MemberReader>(self);
+        Roles { cluster: Some(self), reader, ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -171,6 +183,17 @@ impl ClusterView for Data {
     async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
         let peers = self.probe.peers.iter().map(|(name, _)| name.to_string());
         self.system.versions(peers.chain([self.member.clone()]).collect(), deadline).await
+    }
+}
+
+#[async_trait]
+impl MemberReader for Data {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        self.system.read(deadline).await
+    }
+
+    async fn read_disk(&self, deadline: Duration) -> Result<Reading, String> {
+        self.system.read_disk(&self.directory.path, deadline).await
     }
 }
 

@@ -9,16 +9,18 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::preflight::ACCEPT_LOSS_PARAM;
+use quorate_attest::reading::{Reading, Role};
 use tokio::time::Instant;
 
 use super::error::on_a_thread;
-use super::examine::{EXPECTED, RAN};
+use super::examine::{EXPECTED, EXPECTED_HISTORY, RAN};
 use super::request::Request;
 use super::stage::Job;
 use super::swap::Swap;
 use super::{Data, measure};
 use crate::action::{Execution, Interruption, Order, Precondition, Prepared, Verdict, Witness};
-use crate::probe::Reading;
+use crate::probe;
 use crate::toolkit::service::Service;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -50,8 +52,8 @@ impl ServeError {
 impl Data {
     pub(super) async fn replace(&self, prepared: &Prepared, order: &Order) -> Execution {
         let end = Instant::now() + order.deadline / 4 + order.copy;
-        let request = match self.recheck(prepared).await {
-            Ok(request) => request,
+        let (request, kept) = match self.recheck(prepared).await {
+            Ok(checked) => checked,
             Err(why) => return Execution::refused(why),
         };
         let Some(swap) = self.directory.swap_of(&prepared.witness) else {
@@ -60,7 +62,7 @@ impl Data {
                 self.member
             ));
         };
-        let job = Job { request, prepared, order, swap, end };
+        let job = Job { request, prepared, order, swap, kept, end };
         if let Request::Replay { expected, .. } = &job.request {
             return self.replay(&job, self.replayed(expected)).await;
         }
@@ -69,6 +71,7 @@ impl Data {
         };
         // A repair copies the data, which must not change meanwhile.
         let is_repair = job.request == Request::Repair;
+        let least = if is_repair { self.least_repaired(&job) } else { expected(&prepared.witness) };
         if is_repair && let Err(why) = service.stop().await {
             return Execution::unknown(why);
         }
@@ -79,17 +82,32 @@ impl Data {
             }
             return Execution::refused(format!("{why}; nothing was changed"));
         }
-        match self.exchange(service, &job).await {
+        match self.exchange(service, &job, &least).await {
             Ok(done) => Execution::applied(done),
             Err(why) => self.put_back(service, &job, &why).await,
         }
     }
 
-    async fn recheck(&self, prepared: &Prepared) -> Result<Request, String> {
+    async fn recheck(&self, prepared: &Prepared) -> Result<(Request, Reading), String> {
         let examined = Box::pin(self.examine(&prepared.action, ASK, false)).await;
         let (_, found) = examined.map_err(|why| why.to_string())?;
         Precondition::require(&found.preconditions)?;
-        Request::of(&prepared.action).map_err(|why| why.to_string())
+        let request = Request::of(&prepared.action).map_err(|why| why.to_string())?;
+        Ok((request, found.kept.unwrap_or_default()))
+    }
+
+    /// Returns the position below which a repair is undone. Only a member without a role needs one: the
+    /// cut data of any other has been compared with the cluster's before it starts.
+    fn least_repaired(&self, job: &Job<'_>) -> Reading {
+        let has_role = matches!(job.kept.role, Some(Role::Writer | Role::Follower));
+        let is_accepted = job.prepared.action.param(ACCEPT_LOSS_PARAM).is_some();
+        if has_role || is_accepted {
+            return Reading::default();
+        }
+        let running = job.prepared.witness.get("position").value().and_then(|it| it.parse().ok());
+        let mut least = self.last_reading();
+        least.position = running.or(least.position);
+        least
     }
 
     /// Builds the new data. After a failure, a timeout or an abandon, nothing of it is left.
@@ -122,7 +140,12 @@ impl Data {
     }
 
     /// Stops the member, exchanges its data and starts it.
-    async fn exchange(&self, service: &Service, job: &Job<'_>) -> Result<String, String> {
+    async fn exchange(
+        &self,
+        service: &Service,
+        job: &Job<'_>,
+        least: &Reading,
+    ) -> Result<String, String> {
         let Job { prepared, order, .. } = job;
         self.progress.step("stopping the member");
         service.stop().await?;
@@ -136,7 +159,7 @@ impl Data {
         self.progress.step("starting the member");
         self.start(service, order).await?;
         let end = (Instant::now() + self.start_limit).min(job.end + order.deadline / 2);
-        let serving = self.await_serving(service, &prepared.witness, end);
+        let serving = self.await_serving(service, least, end);
         let Some(served) = order.unless_abandoned(serving).await else {
             return Ok(format!("abandoned during the start; {kept}"));
         };
@@ -214,18 +237,24 @@ impl Data {
         }
     }
 
-    /// Measures once whether the member serves at least the position that `witness` expects.
-    async fn serving(&self, service: &Service, witness: &Witness) -> Result<String, ServeError> {
+    /// Measures once whether the member serves at least the position of `least`.
+    async fn serving(&self, service: &Service, least: &Reading) -> Result<String, ServeError> {
         if !service.is_starting_or_running().await {
             return Err(ServeError::Stopped);
         }
         if let Some(probe) = &self.probe.own
-            && probe.read(ASK).await != Reading::Up
+            && probe.read(ASK).await != probe::Reading::Up
         {
             return Err(ServeError::Silent);
         }
-        let expected = witness.get(EXPECTED).value().and_then(|text| text.parse::<u64>().ok());
-        match (self.system.position(ASK).await, expected) {
+        let now = self.system.read(ASK).await.unwrap_or_default();
+        // A system may begin a new history at a start, and count from the beginning or not at all.
+        let has_no_count = now.position.is_none() && now.participating == Some(true);
+        let is_new = !now.is_related_to(least) && now.position != Some(0);
+        if (has_no_count || is_new) && !self.system.has("position") {
+            return Ok("the member serves; it has no position to compare".to_owned());
+        }
+        match (now.position, least.position) {
             (Some(now), Some(least)) if now >= least => {
                 Ok(format!("the member serves position {now}, expected {least}"))
             }
@@ -245,12 +274,12 @@ impl Data {
     async fn await_serving(
         &self,
         service: &Service,
-        witness: &Witness,
+        least: &Reading,
         end: Instant,
     ) -> Result<String, ServeError> {
         let mut since = None;
         loop {
-            match self.serving(service, witness).await {
+            match self.serving(service, least).await {
                 Ok(fact) if since.get_or_insert_with(Instant::now).elapsed() >= STABLE => {
                     return Ok(fact);
                 }
@@ -294,7 +323,7 @@ impl Data {
                 Err(error) => (Effect::Inconclusive, error.to_string()),
             };
         }
-        match self.await_serving(service, &prepared.witness, end).await {
+        match self.await_serving(service, &expected(&prepared.witness), end).await {
             Ok(fact) => (Effect::Effective, format!("{fact}; {kept}")),
             Err(ServeError::Behind(fact)) if matches!(request, Some(Request::Resync { .. })) => {
                 (Effect::Inconclusive, format!("it is catching up: {fact}"))
@@ -302,6 +331,13 @@ impl Data {
             Err(unwell) => ineffective(&format!("{}; {kept}", unwell.into_text())),
         }
     }
+}
+
+/// Returns the history and the position that `witness` expects of the new data.
+fn expected(witness: &Witness) -> Reading {
+    let mut least = Reading::at(witness.get(EXPECTED).value().and_then(|it| it.parse().ok()));
+    least.history = witness.get(EXPECTED_HISTORY).value().and_then(|it| it.parse().ok());
+    least
 }
 
 async fn discard(swap: Swap) {

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use quorate_attest::id::Digest;
+use quorate_attest::preflight::ACCEPT_LOSS_PARAM;
 use quorate_attest::remediation::Kind;
 
 use crate::action::{Action, Parameter, Parameters, PrepareRefused};
@@ -10,6 +11,8 @@ use crate::action::{Action, Parameter, Parameters, PrepareRefused};
 const BACKUP: &str = "the backup's digest, from `quorate data list`";
 const UNVERIFIED: &str = "`yes` accepts a backup without a recent test restore";
 const OTHER_VERSION: &str = "`yes` accepts a backup of another version of the member's program";
+const OTHER_DEPLOYMENT: &str = "`yes` accepts a backup of another deployment";
+const LINKS: &str = "`yes` accepts that plain files and folders take the place of links";
 const HOST: &str = "the member's host; the agent refuses on another one";
 const DIRECTORY: &str = "the member's data directory; the agent refuses for another one";
 
@@ -28,6 +31,8 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
         Parameter::required(Kind::Replay, "archive", "the absolute path of the event log"),
         Parameter::required(Kind::Replay, "archive-digest", "the SHA-256 of that file"),
         Parameter::required(Kind::Replay, "expected", "the state hash that the replay must reach"),
+        Parameter::optional(Kind::RepairData, ACCEPT_LOSS_PARAM, "the data that it may cut off"),
+        Parameter::optional(Kind::RepairData, "replace-links", LINKS),
         Parameter::required(Kind::RestoreBackup, "backup", BACKUP),
         Parameter::optional(Kind::RestoreBackup, "backup-digest", BACKUP),
         Parameter::optional(
@@ -37,18 +42,25 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
         ),
         Parameter::optional(Kind::RestoreBackup, "unverified", UNVERIFIED),
         Parameter::optional(Kind::RestoreBackup, "other-version", OTHER_VERSION),
+        Parameter::optional(Kind::RestoreBackup, "other-deployment", OTHER_DEPLOYMENT),
+        Parameter::optional(Kind::RestoreBackup, "replace-links", LINKS),
         Parameter::optional(Kind::WipeMember, "host", HOST),
         Parameter::optional(Kind::WipeMember, "directory", DIRECTORY),
+        Parameter::optional(Kind::WipeMember, "replace-links", LINKS),
         Parameter::optional(Kind::WipeMember, "listing-digest", "the digest of the names in it"),
         Parameter::optional(Kind::Resync, "host", HOST),
         Parameter::optional(Kind::Resync, "directory", DIRECTORY),
+        Parameter::optional(Kind::Resync, "replace-links", LINKS),
         Parameter::optional(Kind::Resync, "source", "the member to copy from"),
         Parameter::optional(Kind::Resync, "height", "the position that the member must reach"),
         Parameter::required(Kind::RollbackToHeight, "height", "the position to return to"),
         Parameter::required(Kind::RollbackToHeight, "backup", BACKUP),
         Parameter::optional(Kind::RollbackToHeight, "unverified", UNVERIFIED),
         Parameter::optional(Kind::RollbackToHeight, "other-version", OTHER_VERSION),
+        Parameter::optional(Kind::RollbackToHeight, "other-deployment", OTHER_DEPLOYMENT),
+        Parameter::optional(Kind::RollbackToHeight, "replace-links", LINKS),
         Parameter::required(Kind::PromoteReplay, "state-hash", "the hash of a finished replay"),
+        Parameter::optional(Kind::PromoteReplay, "replace-links", LINKS),
     ],
     hands_on: true,
 };

@@ -4,6 +4,7 @@ use std::io;
 use std::path::Path;
 
 use quorate_attest::id::Digest;
+use quorate_attest::reading::Reading;
 use tokio::time::Instant;
 
 use super::Data;
@@ -21,6 +22,8 @@ pub(super) struct Job<'a> {
     pub(super) prepared: &'a Prepared,
     pub(super) order: &'a Order,
     pub(super) swap: Swap,
+    /// The preflight's forecast of the new data.
+    pub(super) kept: Reading,
     /// The time by which the new data must be ready.
     pub(super) end: Instant,
 }
@@ -56,6 +59,10 @@ impl Data {
         if let Some(source) = job.prepared.witness.get(SOURCE).value() {
             command = command.env("QUORATE_SOURCE", source);
         }
+        if let Some(position) = self.system.commands.get("position").filter(|_| key == "repair") {
+            let words: Vec<_> = position.command.iter().map(|it| it.to_string_lossy()).collect();
+            command = command.env("QUORATE_POSITION_COMMAND", words.join("\n"));
+        }
         let (root, like) = (folder.to_owned(), self.directory.path.clone());
         job.step("hand over", move |_| give_tree(&root, &like)).await?;
         self.progress.step(format!("running the {key} command"));
@@ -74,10 +81,12 @@ impl Data {
 
     /// Leaves the checked and durable new data in the job's work folder.
     pub(super) async fn stage(&self, job: &Job<'_>) -> Result<(), String> {
-        let new = job.swap.new_data();
+        let (new, mut kept) = (job.swap.new_data(), job.kept.clone());
         if let Request::Promote { hash } = &job.request {
             let replayed = self.replayed(hash);
             self.compare(&replayed.new_data(), hash, job).await?;
+            // A refusal must come first, because it deletes the work folder.
+            self.check_staged(job, &replayed.new_data(), &kept).await?;
             job.step("take over", move |swap| swap.adopt(&replayed)).await?;
         }
         job.step("create", |swap| swap.begin("new")).await?;
@@ -92,13 +101,14 @@ impl Data {
                     copied.map_err(io::Error::other)
                 };
                 job.step("copy the data to", copy).await?;
-                self.command("repair", &new, job).await?;
+                let printed = self.command("repair", &new, job).await?.unwrap_or_default();
+                kept.position = printed.strip_prefix("position ").and_then(|it| it.parse().ok());
             }
             Request::Wipe => return Ok(()),
             Request::Resync { .. } => {
                 // Without a command the member starts empty and fetches the data by itself.
                 if self.command("resync", &new, job).await?.is_none() {
-                    return Ok(());
+                    return self.check_staged(job, &new, &kept).await;
                 }
             }
             Request::Replay { archive, digest, expected } => {
@@ -115,7 +125,11 @@ impl Data {
         }
         self.command("check", &new, job).await?;
         self.progress.step("writing the new data to disk");
-        job.step("sync", Swap::seal).await
+        job.step("sync", Swap::seal).await?;
+        if !matches!(job.request, Request::Replay { .. } | Request::Promote { .. }) {
+            self.check_staged(job, &new, &kept).await?;
+        }
+        Ok(())
     }
 
     /// Unpacks the voted backup, and rolls it forward to the voted height.

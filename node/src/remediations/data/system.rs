@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::ProposalId;
+use quorate_attest::reading::{Reading, Role};
 use tokio_util::sync::CancellationToken;
 
-use crate::action::Snapshots;
+use crate::action::{NO_DISK_READING, Snapshots};
 use crate::host::program::Program;
 use crate::toolkit::guarded::GuardedSystems;
 
@@ -36,10 +37,105 @@ impl System {
 
     /// Returns the running member's revision or height.
     pub(super) async fn position(&self, deadline: Duration) -> Option<u64> {
-        match self.commands.get("position") {
-            Some(command) => run("position", command, None, deadline).await.ok()?.parse().ok(),
-            None => self.guarded.position(deadline).await,
+        match self.commanded_position(deadline).await {
+            Some(position) => position.ok(),
+            None => self.read_system(deadline).await.ok()?.position,
         }
+    }
+
+    /// Reads the running member. The commands `position` and `role` override the system's answers.
+    pub(super) async fn read(&self, deadline: Duration) -> Result<Reading, String> {
+        let (own, position, role) = tokio::join!(
+            self.read_system(deadline),
+            self.commanded_position(deadline),
+            self.commanded_role(None, deadline)
+        );
+        let mut reading = match own {
+            Ok(reading) => reading,
+            Err(_) if matches!(position, Some(Ok(_))) || matches!(role, Some(Ok(_))) => {
+                Reading::default()
+            }
+            Err(why) => {
+                let of_command = position.and_then(Result::err).or(role.and_then(Result::err));
+                return Err(of_command.filter(|_| self.guarded.reader().is_none()).unwrap_or(why));
+            }
+        };
+        // An empty member has nothing that the command could count.
+        if let Some(position) = position.filter(|it| it.is_ok() || reading.position != Some(0)) {
+            set_position(&mut reading, position.as_ref().ok().copied());
+            reading.problem = reading.problem.or(position.err());
+        }
+        if let Some(role) = role {
+            reading.role = role.as_ref().ok().copied();
+            reading.problem = reading.problem.or(role.err());
+        }
+        Ok(reading)
+    }
+
+    /// Reads the stopped member, whose data is in `directory`.
+    pub(super) async fn read_disk(
+        &self,
+        directory: &Path,
+        deadline: Duration,
+    ) -> Result<Reading, String> {
+        let own = match self.guarded.reader() {
+            Some(reader) => reader.read_disk(deadline).await,
+            None => Err(NO_DISK_READING.to_owned()),
+        };
+        let mut reading = match self.commanded_role(Some(directory), deadline).await {
+            Some(role) => {
+                let mut reading = own.unwrap_or_default();
+                reading.role = Some(role?);
+                reading
+            }
+            None => own?,
+        };
+        // The command needs a running member, and only an empty disk is the same in every unit.
+        if self.has("position") && reading.position != Some(0) {
+            set_position(&mut reading, None);
+        }
+        Ok(reading)
+    }
+
+    /// Reads a copy of the data, in the system's own unit.
+    pub(super) async fn read_copy(&self, folder: &Path, deadline: Duration) -> Option<Reading> {
+        self.guarded.reader()?.read_copy(folder, deadline).await.ok()
+    }
+
+    /// Returns the role in which the member starts on any data, if its settings decide that.
+    pub(super) async fn configured_role(&self) -> Option<Role> {
+        self.guarded.reader().filter(|_| !self.has("role"))?.configured_role().await
+    }
+
+    async fn read_system(&self, deadline: Duration) -> Result<Reading, String> {
+        if let Some(reader) = self.guarded.reader() {
+            return reader.read_running(deadline).await;
+        }
+        let position = self.guarded.position(deadline).await;
+        position.map(|it| Reading::at(Some(it))).ok_or_else(|| {
+            "the member reports no position; start it, or set [adapter.data] position".to_owned()
+        })
+    }
+
+    async fn commanded_position(&self, deadline: Duration) -> Option<Result<u64, String>> {
+        let printed = run("position", self.commands.get("position")?, None, deadline).await;
+        Some(printed.and_then(|line| {
+            line.parse().map_err(|_| "the position command printed no number; check it".to_owned())
+        }))
+    }
+
+    /// Runs the command `role`: for the running member, or for the data in `folder`.
+    pub(super) async fn commanded_role(
+        &self,
+        folder: Option<&Path>,
+        deadline: Duration,
+    ) -> Option<Result<Role, String>> {
+        let command = match folder {
+            Some(folder) => self.on("role", folder)?,
+            None => self.commands.get("role")?.clone(),
+        };
+        let wrong = |_| "the role command must print writer, follower or none".to_owned();
+        Some(run("role", &command, None, deadline).await.and_then(|it| it.parse().map_err(wrong)))
     }
 
     pub(super) async fn version(&self, deadline: Duration) -> Option<String> {
@@ -59,6 +155,17 @@ impl System {
         });
         futures::future::join_all(asked).await.into_iter().collect()
     }
+}
+
+/// Gives a system's reading the position of a command, which may count in another unit.
+///
+/// The history and its forks stay only if both agree. `copies` never does: the commands of the other
+/// members may print less than those members have confirmed.
+fn set_position(reading: &mut Reading, position: Option<u64>) {
+    if position.is_none() || position != reading.position {
+        (reading.history, reading.forks) = (None, Vec::new());
+    }
+    (reading.position, reading.copies) = (position, None);
 }
 
 /// Runs the command `key`, and returns the last line of its output. Only exit code 0 is a success.
