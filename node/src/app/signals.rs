@@ -38,10 +38,10 @@ impl Running {
         }
         if let Some(backups) = backups {
             let (around, signer) = (around.clone(), Arc::clone(&shared.signer));
-            let reports = Reports::new(&config.data_dir);
+            let (adapters, reports) = (shared.adapters.clone(), Reports::new(&config.data_dir));
             self.until_stopped(
                 "drills",
-                DrillRunner { around, signer, backups, config: drills, reports }.run(),
+                DrillRunner { around, signer, adapters, backups, config: drills, reports }.run(),
             );
         }
         let (sensor, timeline) =

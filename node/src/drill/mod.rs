@@ -1,11 +1,12 @@
 //! Drills: an agent rehearses the vote on a restore, restores the latest backup into a scratch
-//! folder, verifies it, and signs a report.
+//! folder, verifies it, checks the preconditions of the real restore, and signs a report.
 //!
 //! A drill changes nothing in the guarded system or the log, so it takes neither slot nor budget. It
 //! stops when a decision takes the slot, and starts again afterwards. Requests and votes travel as
 //! facts; see [`quorate_attest::drill`].
 
 mod reports;
+mod restore;
 mod run;
 
 use std::sync::Arc;
@@ -18,6 +19,7 @@ use quorate_attest::shell;
 use quorate_proto::pb::v1::HostCheck;
 
 pub use self::reports::Reports;
+pub(crate) use self::restore::rehearse_restore;
 pub(crate) use self::run::DrillRunner;
 use crate::adapters::Adapters;
 use crate::config::Config;

@@ -13,7 +13,8 @@ use quorate_attest::preflight::printable;
 use quorate_proto::blocking;
 use tokio::time::Instant;
 
-use super::Reports;
+use super::{Reports, rehearse_restore};
+use crate::adapters::Adapters;
 use crate::config::DrillConfig;
 use crate::log::trust::View;
 use crate::remediations::data::{Backups, Progress};
@@ -32,6 +33,7 @@ const RETRY: Span = Span::from_secs(3_600);
 pub(crate) struct DrillRunner {
     pub(crate) around: Surroundings,
     pub(crate) signer: Arc<NoteSigner>,
+    pub(crate) adapters: Adapters,
     pub(crate) backups: Backups,
     pub(crate) config: DrillConfig,
     pub(crate) reports: Reports,
@@ -138,6 +140,11 @@ impl DrillRunner {
         let taken = LogTime::new(backup.manifest.created_ms).map_err(|why| why.to_string())?;
         report.backup =
             Some(Restored { digest: backup.digest, taken, bytes: backup.manifest.data_bytes });
+        if backup.known_age().is_none() {
+            let why = "the backup is dated in the future; check this host's clock, and take a new \
+                       one with `quorate data backup`";
+            return Err(why.to_owned());
+        }
         let (agent, started) = (report.agent.clone(), report.started);
         let rehearsal = Rehearsal { agent, backup: backup.digest, started };
         self.publish(standing, Some(&rehearsal));
@@ -147,7 +154,20 @@ impl DrillRunner {
         let verified = self.backups.verify(&backup, &progress).await;
         report.restore_time = span(began.elapsed());
         report.checked = sentence(&verified.map_err(|why| why.to_string())?.summary);
-        Ok(())
+        let own = (&self.around.cluster, &self.around.member);
+        let refused = |why| format!("a restore would be refused: {why}");
+        let preflight = rehearse_restore(&self.adapters, charter, own, &backup).await;
+        let obstacles = preflight.map_err(refused)?.obstacles();
+        for obstacle in &obstacles {
+            tracing::warn!(obstacle.name, obstacle.fact, "a restore would be refused");
+        }
+        // A report holds one sentence.
+        let Some((first, more)) = obstacles.split_first() else { return Ok(()) };
+        let more = match more.len() {
+            0 => String::new(),
+            count => format!(" (and {count} more in the agent's log)"),
+        };
+        Err(refused(format!("{}{more}: {}", first.name, first.fact)))
     }
 
     /// Collects approvals until all observers have voted, or the time is over. Also returns how long it

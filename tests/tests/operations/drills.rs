@@ -22,6 +22,12 @@ fn an_irreversible_kind_is_overdue_until_a_copy_has_executed_it() {
 }
 
 #[test]
+#[ignore = "needs etcd; about a minute"]
+fn a_drill_fails_if_the_restore_would_be_refused() {
+    manual::run_script(&["operations/data/drill_refused"], crate::data::OPTIONS, "10m");
+}
+
+#[test]
 fn the_frozen_report_verifies_under_its_charter_only() {
     let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures");
     let path = |name: &str| fixtures.join(name).display().to_string();
