@@ -7,6 +7,7 @@
 mod command;
 mod family;
 mod pid_file;
+mod postmaster;
 
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -231,7 +232,8 @@ impl Supervisor {
         rustix::process::kill_process(pid.ok_or_else(gone)?, signal).map_err(|e| refused(e.into()))
     }
 
-    /// Stops `running` with its group and its descendants: SIGTERM, the grace, SIGKILL.
+    /// Stops `running` with its group and its descendants: SIGTERM, the grace, SIGKILL. A database's
+    /// postmaster first gets SIGINT alone, and the grace to end its children.
     pub async fn stop(&self, running: Running) -> Result<(), SupervisorError> {
         self.stop_within(running, Duration::MAX).await
     }
@@ -271,8 +273,13 @@ impl Supervisor {
             return Ok(());
         }
         let mut family = self.family(root);
+        let mut grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
+        if signals.contains(&Signal::TERM) {
+            let (begin, wakes) = (Instant::now(), signals.contains(&Signal::CONT));
+            family.interrupt(postmaster::is_postmaster, wakes, grace).await.map_err(denied)?;
+            grace = grace.saturating_sub(begin.elapsed());
+        }
         signals.iter().try_for_each(|signal| family.signal(*signal)).map_err(denied)?;
-        let grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
         if family.oldest().is_none() || family.ends_within(grace).await {
             return Ok(());
         }

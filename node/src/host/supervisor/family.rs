@@ -74,6 +74,29 @@ impl<'a> Family<'a> {
         result
     }
 
+    /// Sends SIGINT to the oldest process that `leads`, if any, and waits up to `grace` for its end.
+    /// With `wakes`, all paused processes resume.
+    pub(super) async fn interrupt(
+        &mut self,
+        leads: fn(Running) -> bool,
+        wakes: bool,
+        grace: Duration,
+    ) -> Result<(), SignalFailure> {
+        let leaders = self.known.iter().copied().filter(|running| leads(*running));
+        let Some(leader) = leaders.min_by_key(|it| (it.start, it.pid)) else { return Ok(()) };
+        Self { marker: self.marker, groups: BTreeSet::new(), known: vec![leader] }
+            .signal(Signal::INT)?;
+        if wakes {
+            self.signal(Signal::CONT)?;
+        }
+        let begin = Instant::now();
+        while leader.is_alive() && begin.elapsed() < grace {
+            tokio::time::sleep(POLL).await;
+        }
+        self.refresh();
+        Ok(())
+    }
+
     /// Waits up to `grace` until no process is left. Returns whether that is so.
     pub(super) async fn ends_within(&mut self, grace: Duration) -> bool {
         let begin = Instant::now();

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
+use quorate_attest::reading::Reading;
 use serde::Deserialize;
 
 use super::replication::{Group, Replication, Status};
 use super::route::{Route, RouteTable};
-use crate::action::{Execution, Order};
+use crate::action::{Execution, MemberReader, Order};
 use crate::host::program::Program;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
@@ -35,6 +36,7 @@ struct CommandsTable {
 
 #[derive(Debug)]
 struct Commands {
+    own: MemberId,
     status: Program,
     promote: Program,
     follow: Option<Program>,
@@ -50,6 +52,7 @@ pub(super) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
         name.parse::<MemberId>().map_err(|why| table.refuse("members", name, why.to_string()))
     };
     let driver = Commands {
+        own: site.member.clone(),
         status: command("status", &read.status)?,
         promote: command("promote", &read.promote)?,
         follow: read.follow.as_deref().map(|words| command("follow", words)).transpose()?,
@@ -68,6 +71,13 @@ impl Commands {
     fn demotion(&self) -> Result<&Program, String> {
         let missing = "set `demote` in [adapter.failover] to a command that makes it a standby";
         self.demote.as_ref().ok_or_else(|| missing.to_owned())
+    }
+}
+
+#[async_trait]
+impl MemberReader for Commands {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        Ok(self.status(&self.own, deadline).await?.reading)
     }
 }
 

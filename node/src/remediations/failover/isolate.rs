@@ -195,7 +195,7 @@ impl Isolate {
         let Return::Demoted(group, primary) = self.way_back().await? else {
             return Ok(format!("{own} runs again"));
         };
-        if group.driver.status(own, ASK).await?.is_primary {
+        if group.driver.status(own, ASK).await?.is_primary() {
             self.service()?.kill().await?;
             return Err(format!("{own} started as a primary and was killed; check `demote`"));
         }

@@ -8,9 +8,11 @@
 
 mod beside;
 mod commands;
+mod detect;
 mod device;
 mod fence;
 mod isolate;
+mod loss;
 mod promote;
 pub(crate) mod replication;
 pub(crate) mod revoke_key;
@@ -65,6 +67,6 @@ pub(crate) fn promoter(
         let why = "it has no probe; add a [[peer]] for it, or [probe] address for this agent's own";
         return Err(table.refuse("members", member.as_str(), why));
     }
-    let (is_at_rest, seen_primary) = (false.into(), None.into());
-    Ok(Arc::new(promote::Promote { fence, group, is_at_rest, seen_primary }))
+    let (is_at_rest, watch) = (false.into(), detect::Watch::default().into());
+    Ok(Arc::new(promote::Promote { fence, group, is_at_rest, watch }))
 }

@@ -5,19 +5,22 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::MemberId;
+use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, Loss, PreflightFailure};
+use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use tokio::sync::Mutex;
 
+use super::detect::Watch;
 use super::fence::{Fence, POLL};
+use super::loss;
 use super::replication::Group;
 use super::survey::Survey;
 use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
-use crate::action::role::{Detector, Roles};
+use crate::action::role::Roles;
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Measure, Observation, Order, Parameter,
+    Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameter,
     Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::log::trust::Succession;
@@ -25,12 +28,14 @@ use crate::toolkit::wait::Wait;
 
 const GATE: &str = "`closed`: a fenced member stays stopped until an unisolate-member";
 const TO: &str = "the standby to promote; by default the most advanced one";
+const LOSS: &str = "the acknowledged data that may be lost; by default none that is known";
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
     kinds: &[Kind::Failover, Kind::ActivateRegion],
     known: &[
         Parameter::required(Kind::Failover, GATE_PARAM, GATE),
         Parameter::optional(Kind::Failover, TO_PARAM, TO),
+        Parameter::optional(Kind::Failover, ACCEPT_LOSS_PARAM, LOSS),
         Parameter::required(Kind::ActivateRegion, GATE_PARAM, GATE),
         Parameter::required(Kind::ActivateRegion, LOST_PARAM, "the members to fence, as n1,n2"),
         Parameter::optional(Kind::ActivateRegion, TO_PARAM, TO),
@@ -38,12 +43,14 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
     hands_on: false,
 };
 
-/// The signal of a playbook that fails over without an operator.
-const PRIMARY_LOST: &str = "primary-lost";
 /// The witness's greatest position among the standbys.
 const POSITION: &str = "position";
-/// The time limit of one probe. A playbook requires that they keep failing.
+/// The time limit of the probe in a preparation.
 const PROBE: Duration = Duration::from_secs(1);
+/// How long a primary must have sent nothing to any standby, to count as lost.
+pub(super) const SILENCE: Duration = Duration::from_secs(3);
+/// The precondition that the primary does not answer.
+const PRIMARY_DOWN: &str = "primary-down";
 /// The time limit of a status request outside a preparation.
 const ASK: Duration = Duration::from_secs(10);
 /// How long the new primary and its standbys may take to settle.
@@ -55,8 +62,7 @@ pub(super) struct Promote {
     pub(super) group: Group,
     /// Whether this process knows that the last execution left no promotion under way.
     pub(super) is_at_rest: AtomicBool,
-    /// The member that answered as the primary while another one was fenced.
-    pub(super) seen_primary: Mutex<Option<MemberId>>,
+    pub(super) watch: Mutex<Watch>,
 }
 
 impl Promote {
@@ -71,7 +77,7 @@ impl Promote {
         }
     }
 
-    async fn survey(&self, lost: &[MemberId], deadline: Duration) -> Survey {
+    pub(super) async fn survey(&self, lost: &[MemberId], deadline: Duration) -> Survey {
         Survey::take((&self.group, &self.fence), lost, deadline).await
     }
 
@@ -123,20 +129,6 @@ impl Promote {
         None
     }
 
-    /// Returns those of `unfenced` that may be the primary. A fenced member may have been it, so then
-    /// only one that has answered as the primary since counts.
-    async fn possible_primaries(&self, unfenced: Vec<MemberId>) -> Vec<MemberId> {
-        let mut seen = self.seen_primary.lock().await;
-        if unfenced.len() == self.group.members.len() {
-            *seen = None;
-            return unfenced;
-        }
-        if seen.as_ref().is_none_or(|member| !unfenced.contains(member)) {
-            *seen = self.survey(&[], PROBE * 2).await.primary().ok().flatten().cloned();
-        }
-        seen.iter().cloned().collect()
-    }
-
     fn has_fences(&self, lost: &[MemberId]) -> Result<String, String> {
         // The target's own agent votes too, and has no use for its own device.
         let others = lost.iter().filter(|it| **it != self.fence.own && !self.fence.is_fenced(it));
@@ -146,48 +138,134 @@ impl Promote {
         Ok("each lost member is fenced or has a device".to_owned())
     }
 
+    /// Checks that no standby still hears from a primary that a `failover` is about to power off.
+    fn is_cut_off(
+        &self,
+        action: &Action,
+        lost: &[MemberId],
+        survey: &Survey,
+    ) -> Result<(), String> {
+        let is_fenced = lost.iter().all(|member| self.fence.is_fenced(member));
+        // Standbys may already follow the primary of an earlier attempt.
+        if action.kind != Kind::Failover || is_fenced || survey.primary() != Ok(None) {
+            return Ok(());
+        }
+        survey.is_silent(SILENCE)
+    }
+
+    /// Checks that the promotion of `next` loses no more than `action` accepts.
+    async fn check_loss(
+        &self,
+        action: &Action,
+        lost: &[MemberId],
+        next: (&Survey, &MemberId),
+    ) -> Result<(), Execution> {
+        let loss = loss::measure((&self.group, &self.fence), lost, next).await;
+        let accepted = loss::accepted(action);
+        // The preflight of an irreversible kind has judged what is unknown, before the hosts went off.
+        let is_judged = action.kind == Kind::ActivateRegion;
+        if accepted.covers(Loss { has_unknown: loss.has_unknown && !is_judged, ..loss }) {
+            return Ok(());
+        }
+        let why = format!(
+            "nothing was promoted: {}; propose it again with --accept-loss {loss}",
+            PreflightFailure::Loss { loss, accepted }
+        );
+        if lost.iter().all(|member| self.fence.is_fenced(member)) {
+            let back = "or bring the primary back with an unisolate-member";
+            return Err(Execution::refused(format!("{why}, {back}")));
+        }
+        Err(Execution::failed(why))
+    }
+
+    /// Makes the other standbys and the clients follow `next`, and says what was done.
+    async fn regroup(
+        &self,
+        survey: &Survey,
+        next: &MemberId,
+        order: &Order,
+    ) -> Result<String, String> {
+        let (driver, mut standbys) = (&self.group.driver, survey.standbys());
+        standbys.retain(|standby| *standby != next);
+        // One standby's failure must keep neither the others nor the clients from the new primary.
+        let (mut done, mut errors) = (vec![format!("promoted {next}")], Vec::new());
+        for standby in &standbys {
+            errors.extend(driver.follow(standby, next, order).await.err());
+        }
+        if let Some(route) = &self.group.route {
+            errors.extend(route.switch(next, order).await.err());
+        }
+        match driver.unblock(next, &standbys, order).await {
+            Ok(steps) => done.extend(steps),
+            Err(why) => errors.push(why),
+        }
+        let done = done.join("; ");
+        if errors.is_empty() {
+            return Ok(done);
+        }
+        Err(format!("{done}, but {}; propose it again to complete it", errors.join("; ")))
+    }
+
+    /// Measures the preconditions, and returns them with the survey that they rest on.
+    async fn examine(
+        &self,
+        action: &Action,
+        deadline: Duration,
+    ) -> Result<(Vec<Precondition>, Survey), PrepareRefused> {
+        let lost = self.lost(action)?;
+        // A lost region may still answer here; the operators have decided to give it up.
+        let probed = if action.kind == Kind::Failover { lost.as_slice() } else { &[] };
+        let (survey, works) =
+            tokio::join!(self.survey(&lost, deadline * 9 / 10), self.any_works(probed));
+        let is_down = match works {
+            Some(member) => {
+                Err(format!("{member} works; for a planned switchover, isolate it first"))
+            }
+            None => Ok("it is fenced, fails its probe, or is given up".to_owned()),
+        };
+        let is_silent = self.is_cut_off(action, &lost, &survey);
+        let next = self.successor(action, &lost, &survey);
+        let preconditions = vec![
+            self.fence.gates_hold(&lost),
+            Precondition::of(PRIMARY_DOWN, is_down),
+            Precondition::of(
+                "wal-stopped",
+                is_silent.map(|()| "no standby hears from it, or it is given up".to_owned()),
+            ),
+            Precondition::of("fence", self.has_fences(&lost)),
+            Precondition::of("successor", next.map(|next| format!("{next} is next"))),
+        ];
+        Ok((preconditions, survey))
+    }
+
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
         self.is_at_rest.store(true, SeqCst);
         let lost = self.lost(action).map_err(Execution::refused)?;
-        self.promotable(action, &lost, &self.survey(&lost, ASK).await)
-            .map_err(Execution::refused)?;
+        let survey = self.survey(&lost, ASK).await;
+        self.promotable(action, &lost, &survey).map_err(Execution::refused)?;
+        self.is_cut_off(action, &lost, &survey).map_err(Execution::refused)?;
         self.fence.cut(&lost, order).await?;
         // Positions are final only now that the primary is off.
         let survey = self.survey(&lost, ASK).await;
         let next = self.promotable(action, &lost, &survey).map_err(Execution::failed)?;
-        let (driver, standbys) = (&self.group.driver, survey.standbys());
-        if standbys.contains(&&next) {
+        if survey.standbys().contains(&&next) {
+            self.check_loss(action, &lost, (&survey, &next)).await?;
             self.is_at_rest.store(false, SeqCst);
-            let promotion = driver.promote(&next, order).await;
+            let promotion = self.group.driver.promote(&next, order).await;
             self.is_at_rest.store(promotion.answer == Answer::Failed, SeqCst);
             if promotion.answer != Answer::Applied {
                 return Err(promotion);
             }
         }
-        // One standby's failure must keep neither the others nor the clients from the new primary.
-        let mut errors = Vec::new();
-        for standby in standbys {
-            if *standby != next {
-                errors.extend(driver.follow(standby, &next, order).await.err());
-            }
-        }
-        if let Some(route) = &self.group.route {
-            errors.extend(route.switch(&next, order).await.err());
-        }
-        if errors.is_empty() {
-            return Ok(format!("promoted {next}"));
-        }
-        let errors = errors.join("; ");
-        Err(Execution::failed(format!(
-            "promoted {next}, but {errors}; propose it again to complete it"
-        )))
+        self.regroup(&survey, &next, order).await.map_err(Execution::failed)
     }
 
     /// Checks that exactly one member is the primary, has the witness's data, and serves.
     async fn is_settled(&self, survey: &Survey, before: &Witness) -> Result<String, String> {
         survey.is_complete()?;
         let primary = survey.primary()?.ok_or("no member is the primary")?;
-        let position = survey.status(primary).map_or(0, |status| status.position);
+        let position = survey.status(primary).and_then(|status| status.reading.position);
+        let position = position.ok_or_else(|| format!("the position of {primary} is unknown"))?;
         let least: u64 = before.get(POSITION).value().and_then(|it| it.parse().ok()).unwrap_or(0);
         if position.saturating_add(self.group.max_lag) < least {
             return Err(format!("{primary} is at {position}, behind the witness's {least}"));
@@ -216,7 +294,9 @@ impl Adapter for Promote {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { detector: Some(self), ..Roles::default() }
+        let is_member = self.group.members.contains(&self.fence.own);
+        let reader: &dyn MemberReader = &*self.group.driver;
+        Roles { detector: Some(self), reader: is_member.then_some(reader), ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -237,24 +317,7 @@ impl Adapter for Promote {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        let lost = self.lost(action)?;
-        // A lost region may still answer here; the operators have decided to give it up.
-        let probed = if action.kind == Kind::Failover { lost.as_slice() } else { &[] };
-        let (survey, works) =
-            tokio::join!(self.survey(&lost, deadline * 9 / 10), self.any_works(probed));
-        let is_down = match works {
-            Some(member) => {
-                Err(format!("{member} works; for a planned switchover, isolate it first"))
-            }
-            None => Ok("it is fenced, fails its probe, or is given up".to_owned()),
-        };
-        let next = self.successor(action, &lost, &survey);
-        let preconditions = vec![
-            self.fence.gates_hold(&lost),
-            Precondition::of("primary-down", is_down),
-            Precondition::of("fence", self.has_fences(&lost)),
-            Precondition::of("successor", next.map(|next| format!("{next} is next"))),
-        ];
+        let (preconditions, survey) = self.examine(action, deadline).await?;
         let furthest =
             survey.furthest().map_or(Measure::Absent, |it| Measure::Value(it.to_string()));
         let witness = survey.witness().with(POSITION, furthest);
@@ -264,16 +327,35 @@ impl Adapter for Promote {
     async fn preflight(
         &self,
         action: &Action,
-        plan: &Plan,
+        _plan: &Plan,
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
-        let Prepared { mut preconditions, witness, .. } =
-            self.prepare(action, plan, deadline).await?;
-        for member in self.lost(action)? {
-            preconditions.push(Precondition::of("device", self.fence.can_fence(&member).await));
+        let lost = self.lost(action)?;
+        // The executor computes the loss from the readings that it fetches after this.
+        let _awaited = loss::final_readings((&self.group, &self.fence), &lost).await;
+        let (mut preconditions, survey) = self.examine(action, deadline).await?;
+        let works = preconditions.iter().any(|it| it.name == PRIMARY_DOWN && !it.holds());
+        for member in &lost {
+            preconditions.push(Precondition::of("device", self.fence.can_fence(member).await));
         }
-        let position = witness.get(POSITION).value().and_then(|it| it.parse().ok());
-        Ok(Preflight { position, ..Preflight::new(preconditions) })
+        let mut preflight = Preflight::new(preconditions);
+        (preflight.position, preflight.members) = (survey.furthest(), survey.readings());
+        let Ok(next) = self.successor(action, &lost, &survey) else { return Ok(preflight) };
+        let standbys = survey.standbys();
+        if standbys.contains(&&next) {
+            let primary = lost.first().filter(|_| works);
+            preflight.warnings =
+                self.group.driver.warnings(primary, (&next, &standbys), deadline).await;
+        }
+        // While the primary is down, no standby replicates.
+        for (member, reading) in preflight.members.iter().filter(|_| works) {
+            preflight.warnings.extend(reading.problem.iter().map(|why| format!("{member}: {why}")));
+        }
+        preflight.kept = preflight.members.get(&next).cloned();
+        // It starts to write only after the fence, so it is no second writer.
+        preflight.kept.iter_mut().for_each(|kept| kept.role = Some(Role::Follower));
+        preflight.keeper = Some(next);
+        Ok(preflight)
     }
 
     fn device_time(&self, action: &Action) -> Duration {
@@ -326,42 +408,5 @@ impl Adapter for Promote {
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
         Execution::refused("switching back is another failover")
-    }
-}
-
-#[async_trait]
-impl Detector for Promote {
-    /// Finds the primary by elimination: one member fails its probe, and all others are standbys.
-    async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
-        if kind != Kind::Failover {
-            return Vec::new();
-        }
-        let (mut members, mut probes) = (Vec::new(), Vec::new());
-        for member in &self.group.members {
-            if !self.fence.is_fenced(member) {
-                members.push(member.clone());
-                probes.push(self.fence.works(member, PROBE));
-            }
-        }
-        let (works, possible) =
-            tokio::join!(join_all(probes), self.possible_primaries(members.clone()));
-        let mut works = works.into_iter();
-        members.retain(|_| works.next() == Some(false));
-        let [lost] = members.as_slice() else { return Vec::new() };
-        if !possible.contains(lost) {
-            return Vec::new();
-        }
-        let survey = self.survey(&members, deadline.saturating_sub(PROBE * 3 / 2)).await;
-        let is_leaderless = survey.is_complete().is_ok()
-            && survey.primary() == Ok(None)
-            && !survey.standbys().is_empty();
-        let target = format!("member:{lost}").parse().ok().filter(|_| is_leaderless);
-        let finding = |target| Finding {
-            signal: PRIMARY_LOST.to_owned(),
-            target,
-            params: Vec::new(),
-            evidence: Vec::new(),
-        };
-        target.map(finding).into_iter().collect()
     }
 }

@@ -7,42 +7,58 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
+use quorate_attest::reading::{Reading, Role};
 
 use super::route::Route;
-use crate::action::{Execution, Order};
+use crate::action::{Execution, MemberReader, Order};
 
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+/// A member's answer to a survey.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Status {
-    /// Whether it accepts writes or signs.
-    pub(crate) is_primary: bool,
-    /// Its log position or height; more is further ahead.
-    pub(crate) position: u64,
+    /// A writer accepts writes or signs. A greater position is further ahead.
+    pub(crate) reading: Reading,
+    /// How much of its log a standby has applied.
+    pub(crate) applied: Option<u64>,
+    /// Whether it applies its log with a delay on purpose.
+    pub(crate) is_delayed: bool,
+    /// The time since a standby last heard from its primary, if it is connected.
+    pub(crate) silence: Option<Duration>,
 }
 
 impl Status {
     /// Parses `primary POSITION` or `standby POSITION`.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
+        let invalid = "its status is neither `primary NUMBER` nor `standby NUMBER`";
         let words: Vec<&str> = text.split_whitespace().collect();
-        let parsed = match words.as_slice() {
-            [role @ ("primary" | "standby"), position] => position
-                .parse()
-                .ok()
-                .map(|position| Self { is_primary: *role == "primary", position }),
-            _ => None,
+        let [role @ ("primary" | "standby"), position] = words.as_slice() else {
+            return Err(invalid.to_owned());
         };
-        parsed.ok_or_else(|| "its status is neither `primary NUMBER` nor `standby NUMBER`".into())
+        let mut reading = Reading::at(Some(position.parse().map_err(|_| invalid)?));
+        (reading.role, reading.serving) = match *role {
+            "primary" => (Some(Role::Writer), None),
+            _ => (Some(Role::Follower), Some(false)),
+        };
+        Ok(Self { reading, ..Self::default() })
+    }
+
+    pub(crate) fn is_primary(&self) -> bool {
+        self.reading.role == Some(Role::Writer)
     }
 }
 
 impl fmt::Display for Status {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(out, "{} {}", if self.is_primary { "primary" } else { "standby" }, self.position)
+        let role = if self.is_primary() { "primary" } else { "standby" };
+        match self.reading.position {
+            Some(position) => write!(out, "{role} {position}"),
+            None => write!(out, "{role} unknown"),
+        }
     }
 }
 
 /// A driver for one system. Every operation may be repeated. Errors are messages for operators.
 #[async_trait]
-pub(crate) trait Replication: Send + Sync + fmt::Debug {
+pub(crate) trait Replication: MemberReader {
     /// Returns the name of its table.
     fn name(&self) -> &'static str;
 
@@ -51,7 +67,23 @@ pub(crate) trait Replication: Send + Sync + fmt::Debug {
         false
     }
 
+    /// Returns whether an agent reads its member's position from the disk once that has stopped.
+    fn reads_disks(&self) -> bool {
+        false
+    }
+
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String>;
+
+    /// Returns what operators should know before a standby is promoted, given the primary if it
+    /// answers, and the next one among all standbys.
+    async fn warnings(
+        &self,
+        _primary: Option<&MemberId>,
+        _next_and_standbys: (&MemberId, &[&MemberId]),
+        _deadline: Duration,
+    ) -> Vec<String> {
+        Vec::new()
+    }
 
     /// Promotes `member`. The answer is *failed* only if the promotion cannot happen later.
     async fn promote(&self, member: &MemberId, order: &Order) -> Execution;
@@ -63,6 +95,16 @@ pub(crate) trait Replication: Send + Sync + fmt::Debug {
         primary: &MemberId,
         order: &Order,
     ) -> Result<(), String>;
+
+    /// Keeps the writes of a new `primary` from waiting for `standbys`, and says what that took.
+    async fn unblock(
+        &self,
+        _primary: &MemberId,
+        _standbys: &[&MemberId],
+        _order: &Order,
+    ) -> Result<Vec<String>, String> {
+        Ok(Vec::new())
+    }
 
     /// Checks, beyond their roles, that `primary` serves and that `standbys` replicate from it.
     async fn serves(

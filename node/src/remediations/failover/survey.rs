@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_attest::id::MemberId;
+use quorate_attest::preflight::Loss;
+use quorate_attest::reading::Reading;
 
 use super::fence::Fence;
 use super::replication::{Group, Status};
@@ -34,21 +36,28 @@ impl Survey {
         Self(asked.into_iter().cloned().zip(answers).collect())
     }
 
-    fn answers(&self) -> impl Iterator<Item = (&MemberId, Status)> {
-        self.0.iter().filter_map(|(member, status)| Some((member, *status.as_ref().ok()?)))
+    fn answers(&self) -> impl Iterator<Item = (&MemberId, &Status)> {
+        self.0.iter().filter_map(|(member, status)| Some((member, status.as_ref().ok()?)))
     }
 
-    pub(super) fn status(&self, member: &MemberId) -> Option<Status> {
-        self.0.get(member)?.as_ref().ok().copied()
+    pub(super) fn status(&self, member: &MemberId) -> Option<&Status> {
+        self.0.get(member)?.as_ref().ok()
+    }
+
+    pub(super) fn readings(&self) -> BTreeMap<MemberId, Reading> {
+        self.answers().map(|(member, status)| (member.clone(), status.reading.clone())).collect()
     }
 
     pub(super) fn standbys(&self) -> Vec<&MemberId> {
-        self.answers().filter(|(_, status)| !status.is_primary).map(|(member, _)| member).collect()
+        self.answers()
+            .filter(|(_, status)| !status.is_primary())
+            .map(|(member, _)| member)
+            .collect()
     }
 
     /// Returns the member that answers as the primary; an error if several do.
     pub(super) fn primary(&self) -> Result<Option<&MemberId>, String> {
-        let mut primaries = self.answers().filter(|(_, status)| status.is_primary);
+        let mut primaries = self.answers().filter(|(_, status)| status.is_primary());
         match (primaries.next(), primaries.next()) {
             (Some((one, _)), Some((other, _))) => {
                 Err(format!("{one} and {other} are both primaries; isolate one of them"))
@@ -68,24 +77,45 @@ impl Survey {
         }
     }
 
-    pub(super) fn furthest(&self) -> Option<u64> {
-        self.answers().map(|(_, status)| status.position).max()
+    /// Checks that no standby has heard from a primary for `time`.
+    pub(super) fn is_silent(&self, time: Duration) -> Result<(), String> {
+        match self.answers().find(|(_, status)| status.silence.is_some_and(|it| it < time)) {
+            Some((member, _)) => Err(format!(
+                "{member} still receives the primary's log; to replace a primary that works, \
+                 isolate it first"
+            )),
+            None => Ok(()),
+        }
     }
 
-    /// Returns the most advanced standby, or `wanted` if that is at most `max_lag` behind it.
+    pub(super) fn furthest(&self) -> Option<u64> {
+        self.answers().filter_map(|(_, status)| status.reading.position).max()
+    }
+
+    /// Returns the most advanced standby, or `wanted` if that is at most `max_lag` behind it. Among
+    /// equals it prefers one without a delay, and then the one that has applied the most.
     pub(super) fn successor(
         &self,
         wanted: Option<&str>,
         max_lag: u64,
     ) -> Result<&MemberId, String> {
-        let standbys = || self.answers().filter(|(_, status)| !status.is_primary);
-        let best = standbys().max_by_key(|(_, status)| status.position);
+        let standbys = || self.answers().filter(|(_, status)| !status.is_primary());
+        let best =
+            standbys().max_by_key(|(_, it)| (it.reading.position, !it.is_delayed, it.applied));
         let (best, furthest) = best.ok_or("no standby is left")?;
+        // A standby whose position is unknown, or on another branch, may hold the newest data.
+        let lead = |status: &Status| status.reading.ahead_of(&furthest.reading);
+        if let Some((other, _)) = standbys().find(|(_, status)| lead(status) != Loss::NONE) {
+            return Err(format!(
+                "{other} may hold data that {best} lacks, because a position is unknown or their \
+                 histories differ; repair it, or give one up with an isolate-member"
+            ));
+        }
         let Some(wanted) = wanted else { return Ok(best) };
         let found = standbys().find(|(member, _)| member.as_str() == wanted);
         let (member, status) =
             found.ok_or_else(|| format!("{wanted} is not a standby that answers"))?;
-        match furthest.position - status.position {
+        match furthest.reading.ahead_of(&status.reading).known {
             lag if lag > max_lag => Err(format!("{wanted} is {lag} behind {best}; promote {best}")),
             _ => Ok(member),
         }
@@ -119,6 +149,23 @@ mod tests {
         assert!(three.successor(Some("n1"), 0).unwrap_err().contains("1 behind n3"));
         assert_eq!(three.successor(Some("n1"), 1).unwrap().as_str(), "n1");
         assert!(survey(&["primary 1"]).successor(None, 0).is_err());
+    }
+
+    fn second(survey: &mut Survey) -> &mut Status {
+        survey.0.values_mut().nth(1).unwrap().as_mut().unwrap()
+    }
+
+    #[test]
+    fn a_delayed_standby_loses_a_tie_and_an_unknown_position_is_never_passed_over() {
+        let mut two = survey(&["standby 10", "standby 10"]);
+        second(&mut two).is_delayed = true;
+        assert_eq!(two.successor(None, 0).unwrap().as_str(), "n1");
+        second(&mut two).reading.position = Some(11);
+        assert_eq!(two.successor(None, 0).unwrap().as_str(), "n2");
+        second(&mut two).reading.position = None;
+        for wanted in [None, Some("n1"), Some("n2")] {
+            assert!(two.successor(wanted, 99).unwrap_err().contains("n2 may hold data"));
+        }
     }
 
     #[test]

@@ -6,6 +6,7 @@ use std::path::Path;
 
 use quorate_attest::shell;
 
+use super::synchronous::SynchronousSet;
 use crate::profile::{Auth, FlagError, Flags, HostPort, Include, Start, SystemMember};
 use crate::profile::{Template, quoted, shipped};
 
@@ -140,7 +141,9 @@ fn setup(own: &SystemMember, all: &[SystemMember]) -> String {
         own.name
     );
     // With a single standby, waiting for it would let either member's loss stop all writes.
-    let synchronous = if others.len() > 1 { "ANY 1 (*)" } else { "" };
+    // Standbys copy this setting, so it names the primary too. `*` would let an archiver confirm commits.
+    let set = SynchronousSet::any_of(all.iter().map(|one| &one.name));
+    let synchronous = if others.len() > 1 { set.to_string() } else { String::new() };
     format!(
         r#"#!/bin/sh
 # Creates this member's data directory, which must not exist or be empty. Run it as the agent's user:

@@ -2,11 +2,16 @@
 
 use std::ffi::OsString;
 use std::path::Path;
+use std::sync::Arc;
 
+use super::disk::DirectoryReader;
 use super::init;
+use crate::action::MemberReader;
 use crate::host::launch::{Launch, last_setting};
 use crate::profile::{Profile, StartCheck};
 use crate::remediations::failover;
+use crate::toolkit::service::Service;
+use crate::toolkit::table::Site;
 
 pub(crate) fn profile() -> Profile {
     Profile {
@@ -18,8 +23,23 @@ pub(crate) fn profile() -> Profile {
         port_probe: Some((init::PORT, "postgres://{address}".into())),
         start: Some(Box::new(Check)),
         replication: Some(super::group),
+        reader: Some(reader),
         ..Profile::default()
     }
+}
+
+/// Returns a reader of the data directory, if the member's start command or probe is PostgreSQL's.
+fn reader(site: &Site<'_>, _: Option<Service>) -> Option<Arc<dyn MemberReader>> {
+    let probe = site.probe.own.clone()?;
+    let started = site.process.and_then(|process| {
+        let added = process.environment.iter().map(|(name, it)| (name.into(), it.into()));
+        let environment = std::env::vars_os().chain(added);
+        let launch = Launch::new(&process.command, environment, process.directory.clone());
+        Some(launch.path(Path::new(&Check.data_directory(&launch)?)))
+    });
+    let is_postgres = started.is_some() || probe.to_string().starts_with("postgres://");
+    let data_dir = site.gate.directory.clone().filter(|_| is_postgres).or(started)?;
+    Some(Arc::new(DirectoryReader { data_dir, probe }))
 }
 
 #[derive(Debug)]

@@ -1,0 +1,131 @@
+//! Runs PostgreSQL's programs with the configured login.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_attest::id::MemberId;
+use zeroize::Zeroizing;
+
+use crate::action::Order;
+use crate::host::program::{Program, locate};
+use crate::transport::secret;
+
+/// The standby's password file, in its data directory. The server logs every new `primary_conninfo`,
+/// so that must not hold the password.
+pub(super) const PASSFILE: &str = "quorate.pgpass";
+
+#[derive(Debug)]
+pub(super) struct Client {
+    /// Each member's connection string, without the password.
+    pub(super) connections: BTreeMap<MemberId, String>,
+    /// Empty for programs on the `PATH`.
+    pub(super) bin_dir: PathBuf,
+    pub(super) password_file: Option<PathBuf>,
+    pub(super) directory: PathBuf,
+}
+
+/// Quotes a value for a connection string or a configuration file.
+pub(super) fn quoted(value: &str) -> String {
+    format!("'{}'", value.replace('\\', "\\\\").replace('\'', "\\'"))
+}
+
+/// Quotes a value as an SQL string, whatever `standard_conforming_strings` is.
+pub(super) fn literal(value: &str) -> String {
+    format!("E'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+impl Client {
+    pub(super) fn members(&self) -> Vec<MemberId> {
+        self.connections.keys().cloned().collect()
+    }
+
+    pub(super) fn connection(&self, member: &MemberId) -> Result<&str, String> {
+        let found = self.connections.get(member).map(String::as_str);
+        found.ok_or_else(|| format!("[adapter.postgres] members has no {member}"))
+    }
+
+    fn password(&self) -> Result<Option<Zeroizing<String>>, String> {
+        let read = |path: &Path| {
+            secret::read(path).map_err(|why| format!("cannot use {}: {why}", path.display()))
+        };
+        self.password_file.as_deref().map(read).transpose()
+    }
+
+    /// Returns the line of [`PASSFILE`], if the login has a password.
+    pub(super) fn passfile_line(&self) -> Result<Option<Zeroizing<String>>, String> {
+        let escape = |password: &str| password.replace('\\', "\\\\").replace(':', "\\:");
+        Ok(self.password()?.map(|it| format!("*:*:*:*:{}", escape(&it)).into()))
+    }
+
+    /// Returns the `primary_conninfo` with which `standby` follows `primary`.
+    pub(super) fn upstream(
+        &self,
+        standby: &MemberId,
+        primary: &MemberId,
+    ) -> Result<String, String> {
+        let passfile = self.password_file.as_ref().map(|_| format!(" passfile={PASSFILE}"));
+        let (connection, passfile) = (self.connection(primary)?, passfile.unwrap_or_default());
+        Ok(format!("{connection} application_name={standby}{passfile}"))
+    }
+
+    pub(super) fn program(&self, name: &str, arguments: &[&str]) -> Result<Program, String> {
+        let mut words = vec![self.bin_dir.join(name).to_string_lossy().into_owned()];
+        words.extend(arguments.iter().map(|word| (*word).to_owned()));
+        let command = Program::in_directory(&words, &self.directory).ok_or("no program")?;
+        Ok(match self.password()? {
+            Some(password) => {
+                let secrets = vec![password.as_str().to_owned()];
+                Program { secrets, ..command.env("PGPASSWORD", password.as_str()) }
+            }
+            None => command,
+        })
+    }
+
+    /// Returns the server's program, which is beside `pg_rewind` even if only that is on the `PATH`.
+    pub(super) fn server_program(&self) -> PathBuf {
+        let rewind = locate(&self.bin_dir.join("pg_rewind"), &self.directory, None);
+        let beside = rewind.and_then(|it| Some(it.canonicalize().ok()?.with_file_name("postgres")));
+        beside.filter(|it| it.is_file()).unwrap_or_else(|| self.bin_dir.join("postgres"))
+    }
+
+    /// Returns a `psql` that reads its statements from standard input, and ends at the first error.
+    pub(super) fn psql(&self, member: &MemberId) -> Result<Program, String> {
+        // Terse errors never quote a statement, which may hold the password.
+        let settings = ["-vON_ERROR_STOP=1", "-vVERBOSITY=terse"];
+        let arguments = [&["-XAtqw", "-d", self.connection(member)?], settings.as_slice()].concat();
+        Ok(self.program("psql", &arguments)?.env("PGAPPNAME", "quorate"))
+    }
+
+    pub(super) async fn query(
+        &self,
+        member: &MemberId,
+        sql: &str,
+        limit: Duration,
+    ) -> Result<String, String> {
+        let psql = self.psql(member)?.with_input(sql);
+        psql.succeeds(limit).await.map_err(|why| format!("{member}: {why}"))
+    }
+
+    pub(super) async fn change(
+        &self,
+        member: &MemberId,
+        sql: &str,
+        order: &Order,
+    ) -> Result<String, String> {
+        let psql = self.psql(member)?.with_input(sql);
+        psql.succeeds_for(order).await.map_err(|why| format!("{member}: {why}"))
+    }
+
+    /// Changes a setting durably, and reloads the configuration.
+    pub(super) async fn set(
+        &self,
+        member: &MemberId,
+        (name, value): (&str, &str),
+        order: &Order,
+    ) -> Result<(), String> {
+        let sql =
+            format!("ALTER SYSTEM SET {name} = {};\nSELECT pg_reload_conf();", literal(value));
+        self.change(member, &sql, order).await.map(drop)
+    }
+}

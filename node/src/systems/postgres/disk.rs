@@ -1,0 +1,112 @@
+//! Readings of a data directory, which need no login and none of PostgreSQL's programs.
+
+use std::fs;
+use std::io::{self, Read as _, Seek as _, SeekFrom};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::reading::{Reading, Role};
+
+use super::wal::{self, WalFiles};
+use crate::action::MemberReader;
+use crate::probe::{Presence, Probe};
+
+pub(super) const STANDBY_SIGNAL: &str = "standby.signal";
+
+/// Runs file operations outside the runtime's threads. An error names `path`.
+pub(super) async fn at<T: Send + 'static>(
+    path: &Path,
+    work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
+) -> Result<T, String> {
+    let owned = path.to_owned();
+    let done = quorate_proto::blocking::run(move || work(&owned)).await;
+    let done = done.map_err(|why| why.to_string())?;
+    done.map_err(|why| format!("cannot use {}: {why}", path.display()))
+}
+
+/// Lists a folder; a missing one is empty.
+pub(super) fn names(folder: &Path) -> io::Result<Vec<std::ffi::OsString>> {
+    match fs::read_dir(folder) {
+        Ok(entries) => entries.map(|entry| Ok(entry?.file_name())).collect(),
+        Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(Vec::new()),
+        Err(why) => Err(why),
+    }
+}
+
+struct Folder(PathBuf);
+
+#[async_trait]
+impl WalFiles for Folder {
+    async fn names(&mut self) -> Result<Vec<String>, String> {
+        let names = at(&self.0, names).await?;
+        Ok(names.into_iter().filter_map(|name| name.into_string().ok()).collect())
+    }
+
+    async fn read(&mut self, name: &str, offset: u64, length: u64) -> Result<Vec<u8>, String> {
+        at(&self.0.join(name), move |path| {
+            let mut file = match fs::File::open(path) {
+                Err(why) if why.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),
+                opened => opened?,
+            };
+            file.seek(SeekFrom::Start(offset))?;
+            quorate_proto::file::read_from(file.take(length), length)
+        })
+        .await
+    }
+}
+
+/// Reads the role, history and position with which a data directory or a base backup would start.
+pub(super) async fn read(data_dir: &Path) -> Result<Reading, String> {
+    let entries = at(data_dir, names).await?;
+    if entries.iter().all(|name| name == "lost+found" || name.as_encoded_bytes().starts_with(b"."))
+    {
+        return Ok(Reading::at(Some(0)));
+    }
+    let mut reading = Reading::default();
+    let is_standby = entries.iter().any(|name| name == STANDBY_SIGNAL);
+    reading.role = Some(if is_standby { Role::Follower } else { Role::Writer });
+    let mut files = Folder(data_dir.join("pg_wal"));
+    match wal::end(&mut files).await {
+        Ok(end) => {
+            reading.position = Some(end.position);
+            reading.history = wal::history(end.system, end.timeline);
+            reading.forks = wal::forks(&mut files, end.system, end.timeline).await?;
+        }
+        Err(why) => reading.problem = Some(format!("{}: {why}", data_dir.display())),
+    }
+    Ok(reading)
+}
+
+/// The reader of an agent without `[adapter.postgres]`, which has no login.
+#[derive(Debug)]
+pub(super) struct DirectoryReader {
+    pub(super) data_dir: PathBuf,
+    pub(super) probe: Probe,
+}
+
+#[async_trait]
+impl MemberReader for DirectoryReader {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        if self.probe.presence(deadline).await != Presence::Somebody {
+            return Err("the server accepts no connection; read its log".to_owned());
+        }
+        let mut reading = read(&self.data_dir).await?;
+        if reading.role.is_none() {
+            return Err(format!(
+                "a server runs, but {} is empty; set [gate] directory to its data directory",
+                self.data_dir.display()
+            ));
+        }
+        reading.serving = (reading.role == Some(Role::Follower)).then_some(false);
+        Ok(reading)
+    }
+
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+        read(&self.data_dir).await
+    }
+
+    async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
+        read(folder).await
+    }
+}

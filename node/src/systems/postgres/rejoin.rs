@@ -1,0 +1,152 @@
+//! Turns this agent's stopped member into a standby.
+
+use std::ffi::OsString;
+use std::fs;
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use quorate_attest::id::MemberId;
+use quorate_attest::reading::Role;
+use quorate_proto::file;
+
+use super::client::{PASSFILE, quoted};
+use super::disk::{self, STANDBY_SIGNAL, at};
+use super::host_files::HostFiles;
+use super::{ASK, Postgres, wal};
+use crate::action::Order;
+use crate::host::program::Program;
+use crate::remediations::failover::replication::Replication as _;
+
+/// The offset of the cluster's state in `pg_control`, and its two values after an orderly shutdown.
+const STATE_OFFSET: u64 = 16;
+const SHUT_DOWN: [u64; 2] = [1, 2];
+
+impl Postgres {
+    pub(super) async fn rejoin(&self, primary: &MemberId, order: &Order) -> Result<(), String> {
+        let upstream = self.client.upstream(&self.own, primary)?;
+        let host_files = HostFiles::new(&self.data_dir, self.agent.data_dir()?);
+        host_files.finish_earlier(order).await?;
+        let (own, leading) = (disk::read(&self.data_dir).await?, self.status(primary, ASK).await?);
+        // A standby can follow unless it holds WAL from beyond the fork.
+        if own.role != Some(Role::Follower) || own.ahead_of(&leading.reading).known > 0 {
+            self.rewind(primary, &host_files, order).await.map_err(|why| {
+                let data_dir = self.data_dir.display();
+                format!("{why}; repair that, or replace {data_dir} with `pg_basebackup -R`, and propose it again")
+            })?;
+        }
+        self.name_members(primary, order).await?;
+        let line = self.client.passfile_line()?;
+        at(&self.data_dir, move |data_dir| {
+            write_standby(data_dir, &upstream, line.as_ref().map(|it| it.as_str()))
+        })
+        .await
+    }
+
+    async fn rewind(
+        &self,
+        primary: &MemberId,
+        host_files: &HostFiles<'_>,
+        order: &Order,
+    ) -> Result<(), String> {
+        self.recover(order).await?;
+        // Until its first checkpoint, a promoted server's control file shows the old timeline.
+        self.client.change(primary, "CHECKPOINT;", order).await?;
+        let (data_dir, source) =
+            (self.data_dir.to_string_lossy(), self.client.connection(primary)?);
+        let rewind =
+            self.client.program("pg_rewind", &["-D", &data_dir, "--source-server", source])?;
+        host_files.set_aside(order).await?;
+        let rewound = rewind.succeeds_for(order).await;
+        host_files.put_back(order).await?;
+        rewound.map(drop)
+    }
+
+    /// Completes crash recovery. `pg_rewind` would, but before version 15 it finds no configuration
+    /// outside the data directory, and its checkpoint may remove WAL that the rewind needs.
+    async fn recover(&self, order: &Order) -> Result<(), String> {
+        let control = self.data_dir.join("global/pg_control");
+        let control = at(&control, |path| file::read(path, file::TEXT_BYTES_MAX)).await?;
+        // Single-user mode refuses a standby. The closed gate keeps it from starting as a primary.
+        at(&self.data_dir.join(STANDBY_SIGNAL), |path| match fs::remove_file(path) {
+            Err(why) if why.kind() == io::ErrorKind::NotFound => Ok(()),
+            removed => removed,
+        })
+        .await?;
+        if SHUT_DOWN.contains(&wal::number::<4>(&control, STATE_OFFSET)) {
+            return Ok(());
+        }
+        let mut config = OsString::from("--config-file=");
+        config.push(self.config_file().await?);
+        let server = Program::new([self.client.server_program()])
+            .args(["--single", "--wal-keep-size=1TB", "-D"])
+            .args([self.data_dir.as_os_str(), &config, "template1".as_ref()]);
+        let server = Program { directory: Some(self.client.directory.clone()), ..server };
+        server.succeeds_for(order).await.map(drop)
+    }
+
+    /// Returns the configured `postgresql.conf`, or else that of the server's last start.
+    async fn config_file(&self) -> Result<PathBuf, String> {
+        let read = |path: &Path| file::read_text(path, file::TEXT_BYTES_MAX);
+        let options = at(&self.data_dir.join("postmaster.opts"), read).await.unwrap_or_default();
+        let last = config_of(&options).map(|path| self.client.directory.join(path));
+        let candidates = self.config_file.clone().into_iter().chain(last);
+        let mut candidates = candidates.chain([self.data_dir.join("postgresql.conf")]);
+        let found =
+            candidates.find(|path| path.is_file()).and_then(|it| std::path::absolute(it).ok());
+        let missing =
+            "postgresql.conf was not found, and `config_file` in [adapter.postgres] names none";
+        found.ok_or_else(|| missing.to_owned())
+    }
+}
+
+/// Returns the configuration file that the text of `postmaster.opts` names.
+fn config_of(options: &str) -> Option<PathBuf> {
+    let words: Vec<&str> = options.split('"').skip(1).step_by(2).collect();
+    let named = words.iter().rev().find_map(|word| {
+        let (name, value) = word.split_once('=')?;
+        (name.ends_with("config_file") || name.ends_with("config-file")).then(|| value.into())
+    });
+    let folder = words.iter().enumerate().rev().find_map(|(index, word)| {
+        let joined = word.strip_prefix("-D")?;
+        if joined.is_empty() { words.get(index + 1).copied() } else { Some(joined) }
+    });
+    named.or_else(|| Some(Path::new(folder?).join("postgresql.conf")))
+}
+
+/// Durably configures the stopped member as a standby.
+fn write_standby(data_dir: &Path, upstream: &str, passfile_line: Option<&str>) -> io::Result<()> {
+    let mut private = fs::OpenOptions::new();
+    private.create(true).mode(0o600);
+    if let Some(line) = passfile_line {
+        let mut passfile =
+            private.clone().write(true).truncate(true).open(data_dir.join(PASSFILE))?;
+        passfile.set_permissions(std::os::unix::fs::PermissionsExt::from_mode(0o600))?;
+        writeln!(passfile, "{line}")?;
+        passfile.sync_all()?;
+    }
+    let mut settings = private.append(true).open(data_dir.join("postgresql.auto.conf"))?;
+    // The new primary has no slot for this member.
+    let lines = format!("\nprimary_conninfo = {}\nprimary_slot_name = ''\n", quoted(upstream));
+    settings.write_all(lines.as_bytes())?;
+    settings.sync_all()?;
+    fs::File::create(data_dir.join(STANDBY_SIGNAL))?.sync_all()?;
+    file::sync_directory(data_dir)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_last_start_names_the_configuration_file() {
+        for (options, expected) in [
+            (r#"postgres "-D" "/data" "-c" "config_file=/etc/a b.conf""#, Some("/etc/a b.conf")),
+            (r#"postgres "--config-file=/etc/pg.conf" "-D" "/data""#, Some("/etc/pg.conf")),
+            (r#"postgres "-D/etc/pg""#, Some("/etc/pg/postgresql.conf")),
+            ("postgres", None),
+        ] {
+            assert_eq!(config_of(options), expected.map(PathBuf::from), "{options}");
+        }
+    }
+}

@@ -1,0 +1,164 @@
+//! Readings of a running server.
+
+use quorate_attest::id::MemberId;
+use quorate_attest::reading::{Fork, Reading, Role};
+use serde::Deserialize;
+
+use super::session::Session;
+use super::synchronous::SynchronousSet;
+use super::wal::{self, WalEnd};
+use crate::remediations::failover::replication::Status;
+
+const STATE: &str = "SELECT json_build_object(
+    'system', (SELECT system_identifier FROM pg_control_system()),
+    'flushed', CASE WHEN NOT pg_is_in_recovery() THEN pg_current_wal_flush_lsn() - '0/0' END,
+    'received', pg_last_wal_receive_lsn() - '0/0',
+    'replayed', pg_last_wal_replay_lsn() - '0/0',
+    'timeline', CASE WHEN pg_is_in_recovery() THEN received_tli
+        ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END,
+    'silence_ms', (abs(extract(epoch FROM clock_timestamp() - last_msg_receipt_time)) * 1000)::bigint,
+    'delay', current_setting('recovery_min_apply_delay'),
+    'standby_names', current_setting('synchronous_standby_names'),
+    'commit', current_setting('synchronous_commit'),
+    'is_read_only', current_setting('default_transaction_read_only')::bool,
+    'confirming', (SELECT count(*) FROM pg_stat_replication
+        WHERE state = 'streaming' AND sync_state IN ('sync', 'quorum')))
+    FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver ON status = 'streaming'";
+/// The silence after which a standby's WAL may end inside a record for good.
+const STALLED_MS: u64 = 1_000;
+
+/// The answer to [`STATE`].
+#[derive(Debug, Deserialize)]
+pub(super) struct State {
+    system: i64,
+    /// Set on a primary.
+    flushed: Option<u64>,
+    /// Unset after a start, until the standby has replayed all the WAL that it has.
+    received: Option<u64>,
+    replayed: Option<u64>,
+    /// Unset on a standby that does not stream.
+    timeline: Option<u32>,
+    /// The time since the last message from its upstream server; unset if it does not stream.
+    silence_ms: Option<u64>,
+    pub(super) delay: String,
+    standby_names: String,
+    commit: String,
+    is_read_only: bool,
+    /// The synchronous standbys that are connected.
+    confirming: usize,
+}
+
+impl State {
+    pub(super) fn is_delayed(&self) -> bool {
+        self.delay != "0"
+    }
+
+    pub(super) fn synchronous_set(&self) -> Option<SynchronousSet> {
+        SynchronousSet::parse(&self.standby_names)
+    }
+
+    /// Returns the number of standbys for which a commit waits, if this server is the primary.
+    pub(super) fn awaited(&self) -> usize {
+        let waits = !matches!(self.commit.as_str(), "off" | "local");
+        self.synchronous_set().filter(|_| waits).map_or(0, |set| set.count)
+    }
+
+    fn as_primary(&self, members: &[MemberId], reading: &mut Reading) {
+        reading.role = Some(Role::Writer);
+        reading.problem = if self.is_read_only {
+            Some("default_transaction_read_only is on; turn it off".to_owned())
+        } else {
+            (self.confirming < self.awaited()).then(|| {
+                format!(
+                    "commits wait for {} of synchronous_standby_names, and {} stream; start or \
+                     repair a standby",
+                    self.awaited(),
+                    self.confirming
+                )
+            })
+        };
+        reading.serving = Some(reading.problem.is_none());
+        reading.participating = reading.serving;
+        let is_durable = matches!(self.commit.as_str(), "on" | "remote_apply");
+        let set = self.synchronous_set().filter(|it| is_durable && it.stranger(members).is_none());
+        reading.copies = set.and_then(|set| u32::try_from(set.count).ok()?.checked_add(1));
+    }
+
+    fn as_standby(&self, reading: &mut Reading) {
+        (reading.role, reading.serving) = (Some(Role::Follower), Some(false));
+        reading.participating = Some(self.silence_ms.is_some());
+        let is_replaying = reading.position > self.replayed;
+        reading.problem = self.silence_ms.is_none().then(|| {
+            let cause = if is_replaying && self.is_delayed() {
+                "it connects only after its delayed replay; wait, or reset recovery_min_apply_delay"
+            } else if is_replaying {
+                "it connects only after it has replayed the WAL that it has; wait"
+            } else {
+                "check that the primary runs, and read this server's log"
+            };
+            format!("this standby does not stream from a primary: {cause}")
+        });
+    }
+}
+
+/// A connection to one server, with the results that need not be read again each second.
+#[derive(Debug)]
+pub(super) struct Server {
+    session: Session,
+    /// The end of the WAL, with the received and replayed positions at which it was found.
+    end: Option<([Option<u64>; 2], WalEnd)>,
+    forks: Option<(u32, Vec<Fork>)>,
+}
+
+impl Server {
+    pub(super) const fn new(session: Session) -> Self {
+        Self { session, end: None, forks: None }
+    }
+
+    pub(super) async fn state(&mut self) -> Result<State, String> {
+        self.session.ask(STATE).await
+    }
+
+    pub(super) async fn status(&mut self, members: &[MemberId]) -> Result<Status, String> {
+        let state = self.state().await?;
+        let (position, timeline) = match state.flushed {
+            Some(flushed) => (Some(flushed), state.timeline),
+            None => self.held(&state).await?,
+        };
+        let (mut reading, system) = (Reading::at(position), state.system.cast_unsigned());
+        if let Some(timeline) = timeline {
+            if self.forks.as_ref().is_none_or(|(known, _)| *known != timeline) {
+                let forks = wal::forks(&mut self.session, system, timeline).await?;
+                self.forks = Some((timeline, forks));
+            }
+            reading.history = wal::history(system, timeline);
+            reading.forks = self.forks.iter().flat_map(|(_, forks)| forks.clone()).collect();
+        }
+        match state.flushed {
+            Some(_) => state.as_primary(members, &mut reading),
+            None => state.as_standby(&mut reading),
+        }
+        Ok(Status {
+            reading,
+            applied: state.replayed,
+            is_delayed: state.is_delayed(),
+            silence: state.silence_ms.map(std::time::Duration::from_millis),
+        })
+    }
+
+    /// Returns the position and the timeline up to which a standby would replay if it were promoted.
+    async fn held(&mut self, state: &State) -> Result<(Option<u64>, Option<u32>), String> {
+        let known = [state.received, state.replayed];
+        let is_current = |ms| ms < STALLED_MS || state.received <= state.replayed;
+        if state.silence_ms.is_some_and(is_current) {
+            return Ok((state.received.max(state.replayed), state.timeline));
+        }
+        let end = match self.end.filter(|(then, _)| *then == known) {
+            Some((_, end)) => end,
+            None => wal::end(&mut self.session).await?,
+        };
+        self.end = Some((known, end));
+        // WAL that is restored from an archive is replayed without being kept.
+        Ok((state.replayed.max(Some(end.position)), Some(end.timeline)))
+    }
+}
