@@ -1,5 +1,6 @@
 //! The checks that every daemon makes of its own host for `quorate doctor`.
 
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::io::Write as _;
 use std::path::Path;
@@ -14,7 +15,7 @@ use crate::file;
 use crate::pb::v1::{HostCheck, HostCheckResult, Inspection};
 use crate::tls::{self, CertificateInfo, TlsMaterial};
 
-/// The most checks of one inspection. Those that passed are dropped first.
+/// The most checks of one inspection. The least severe are replaced by one that has their worst result.
 pub const CHECKS_MAX: usize = 32;
 /// The longest fact or fix, in bytes.
 const TEXT_BYTES_MAX: usize = 600;
@@ -75,10 +76,18 @@ impl Inspection {
     #[must_use]
     pub fn bounded(mut self) -> Self {
         if self.checks.len() > CHECKS_MAX {
-            self.checks.sort_by_key(|check| check.result() == HostCheckResult::Passed);
-            let fact = format!("{} further checks did not fit", self.checks.len() + 1 - CHECKS_MAX);
-            self.checks.truncate(CHECKS_MAX - 1);
-            self.checks.push(HostCheck::unknown("inspection", fact, "fix the others first"));
+            self.checks.sort_by_key(|check| match check.result() {
+                HostCheckResult::Failed => 0,
+                HostCheckResult::Unspecified => 1,
+                HostCheckResult::Warning => 2,
+                HostCheckResult::Passed => 3,
+            });
+            let rest = self.checks.split_off(CHECKS_MAX - 1);
+            let names: BTreeSet<&str> = rest.iter().map(|check| check.name.as_str()).collect();
+            let names = Vec::from_iter(names).join(", ");
+            let fact = format!("{} further checks did not fit: {names}", rest.len());
+            let worst = rest.first().map_or(HostCheckResult::Passed, HostCheck::result);
+            self.checks.push(HostCheck::new(worst, "inspection", fact, "fix the others first"));
         }
         let cut = |text: &mut String, max| {
             if !text.is_empty() {
@@ -221,6 +230,18 @@ fn validity(name: &str, certificate: Option<&CertificateInfo>, fix: &str) -> Hos
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_overfull_inspection_keeps_its_worst_result() {
+        let (passed, warning) = (HostCheck::passed("a", "x"), HostCheck::warning("b", "x", "y"));
+        let failed = HostCheck::failed("c", "x", "y");
+        for (many, last) in [(&passed, &passed), (&warning, &failed), (&failed, &failed)] {
+            let checks = [vec![many.clone(); 40], vec![last.clone()]].concat();
+            let checks = Inspection { checks, ..Inspection::default() }.bounded().checks;
+            assert_eq!((checks.len(), &checks[0]), (CHECKS_MAX, last));
+            assert_eq!(checks[CHECKS_MAX - 1].result(), many.result());
+        }
+    }
 
     #[test]
     fn a_slow_disk_is_a_warning() {

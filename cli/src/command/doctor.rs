@@ -1,6 +1,7 @@
 //! `quorate doctor`: the readiness check.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::Args;
 use quorate_ops::doctor::{self, Request, Verdict};
@@ -9,6 +10,9 @@ use quorate_ops::files::{AGENT_CONFIG, COORDINATOR_CONFIG};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::view::doctor::DoctorPage;
+
+/// The time after which the command says what it waits for.
+const QUIET_FOR: Duration = Duration::from_secs(10);
 
 /// Arguments of `doctor`.
 #[derive(Debug, Args)]
@@ -53,7 +57,17 @@ pub(crate) async fn run(args: DoctorArgs, env: &Env) -> CommandResult {
         request.coordinator_config = installed(COORDINATOR_CONFIG);
         request.agent_config = installed(AGENT_CONFIG);
     }
-    let report = Box::pin(doctor::examine(&request)).await?;
+    let mut examining = Box::pin(doctor::examine(&request));
+    let report = match tokio::time::timeout(QUIET_FOR, &mut examining).await {
+        Ok(report) => report?,
+        Err(_still_running) => {
+            env.printer.explain(format!(
+                "waiting up to {} s for the daemons; preflights get as long as in a real recovery",
+                doctor::INSPECTION_MAX.as_secs()
+            ));
+            examining.await?
+        }
+    };
     let exit = match report.verdict {
         Verdict::NotReady if report.quorum == Some(false) => Exit::NoQuorum,
         Verdict::NotReady => Exit::Negative,

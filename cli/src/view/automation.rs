@@ -57,7 +57,8 @@ impl View for ListBudgetsResponse {
                 let next = at(paper, budget.next_allowed.as_ref());
                 let now = if next.is_empty() { "now".to_owned() } else { next };
                 let breaker = match (budget.attempts_max, budget.breaker_open) {
-                    (0, _) => String::new(),
+                    (0, false) => String::new(),
+                    (0, true) => paper.tone(Tone::Bad, "OPEN"),
                     (max, true) => paper.tone(Tone::Bad, format!("OPEN {}/{max}", budget.attempts)),
                     (max, false) => format!("{}/{max}", budget.attempts),
                 };

@@ -17,11 +17,14 @@ pub(crate) struct DoctorPage {
 
 impl View for DoctorPage {
     fn draw(&self, paper: &mut Paper) {
-        let Report { verdict, findings, tolerance, recovery, .. } = &self.report;
+        let Report { verdict, findings, notes, tolerance, recovery, .. } = &self.report;
         for finding in
             findings.iter().filter(|it| self.shows_passed || it.result != Outcome::Passed)
         {
             draw_finding(paper, finding);
+        }
+        for note in notes.iter().filter(|_| !self.shows_passed) {
+            paper.line(format_args!("note         {note}"));
         }
         if !tolerance.is_empty() {
             paper.heading("Tolerated losses");

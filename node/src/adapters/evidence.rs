@@ -51,6 +51,14 @@ impl EvidenceCheck {
         Ok(Self { verifier, offences: data_dir.join(OFFENCES_FILE) })
     }
 
+    /// Returns the operator's program that verifies evidence, if one does.
+    pub(super) const fn program(&self) -> Option<&Program> {
+        match &self.verifier {
+            Verifier::Hook(program) => Some(program),
+            Verifier::Neo(_) | Verifier::CometBft(_) => None,
+        }
+    }
+
     /// Returns the offence of `target` that the evidence with `digest` proves. `content` is its bytes,
     /// if a coordinator has them. It has no effect.
     pub async fn verify(

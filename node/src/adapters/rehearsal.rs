@@ -1,27 +1,29 @@
-//! Checks, while the cluster is healthy, that this agent could restart its member and make it the
-//! survivor of a declaration. Nothing in the guarded system changes.
+//! Checks, while the cluster is healthy, that this agent could restart its member, make it the survivor
+//! of a declaration and execute a failover (*true-forecast*). It runs the real preflights with their real
+//! limits. Nothing in the guarded system changes.
+
+mod failover;
+mod reading;
 
 use std::time::Duration;
 
+use futures::future::OptionFuture;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection};
 
 use super::{Adapters, carrier_of};
-use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRefused, plan_of};
+use crate::action::{
+    Action, ConditionResult, Precondition, Preflight, PrepareRefused, measure_preflight, plan_of,
+};
 use crate::host::launch::Launch;
 use crate::systems;
+use crate::toolkit::programs::file_problem;
 use crate::toolkit::remains::Remains;
 use crate::toolkit::service::{Manager, Service};
 use crate::toolkit::table::Site;
 
-/// The deadline of each of the adapter's calls.
-const CALL: Duration = Duration::from_secs(5);
-/// The time that one preflight gets in all.
-const PREFLIGHT_MAX: Duration = Duration::from_secs(20);
-/// The preconditions that hold only once the cluster has lost its quorum.
-const ONLY_IN_AN_OUTAGE: [&str; 4] = ["silent", "no-leader", "no-quorum", "longest"];
 const MANAGERS: &str =
     "configure [member_process] or [adapter.systemd] unit, and restart the agent";
 
@@ -36,14 +38,22 @@ pub(crate) struct Rehearsal<'a> {
 }
 
 impl Rehearsal<'_> {
-    /// Adds the checks `gate`, `restart`, `declare-dead` and `adapter`.
+    /// Adds the checks `gate`, `restart`, `declare-dead`, `failover`, `reading`, `disk-reading` and `adapter`.
     pub(crate) async fn run(&self, inspection: &mut Inspection) {
         inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
         inspection.checks.push(self.gate(inspection.declares).await);
-        inspection.checks.extend(self.restart().await);
-        if inspection.declares {
-            let (checks, estimate) = self.declaration().await;
-            inspection.checks.extend(checks);
+        inspection.checks.extend(self.start_programs().await);
+        let declaration =
+            OptionFuture::from(inspection.declares.then(|| Box::pin(self.declaration())));
+        let (restart, failover, readings, declaration) = tokio::join!(
+            Box::pin(self.restart()),
+            Box::pin(self.failover()),
+            Box::pin(self.readings()),
+            declaration
+        );
+        inspection.checks.extend([restart, failover, readings].concat());
+        if let Some((checks, estimate)) = declaration {
+            inspection.checks.extend(checks.into_iter().chain(self.once_open()));
             inspection.declaration_estimate = estimate.map(Into::into);
         } else if carrier_of(self.system.as_str(), Kind::DeclareDead).is_some() {
             inspection.checks.push(HostCheck::failed(
@@ -52,6 +62,18 @@ impl Rehearsal<'_> {
                 format!("complete [adapter.{}], and restart the agent", self.system),
             ));
         }
+    }
+
+    /// Foresees the rule `once-open`.
+    fn once_open(&self) -> Option<HostCheck> {
+        let (view, cluster) = (self.adapters.agent().view(), self.site.cluster);
+        (self.charter.fails_closed(cluster) && view.history()?.was_open(cluster)).then(|| {
+            HostCheck::warning(
+                "charter",
+                "an earlier charter let the gates fail open, so a declaration needs an override",
+                "have two operators sign it with `quorate override sign --rule once-open` then",
+            )
+        })
     }
 
     fn service(&self) -> Option<Service> {
@@ -103,6 +125,21 @@ impl Rehearsal<'_> {
                 HostCheck::new(result, "gate", fact, fix)
             }
         }
+    }
+
+    /// Checks the programs of a start by this agent: the first, and the one behind the gate. A unit's
+    /// are not checked, because systemd runs them as another user and perhaps below another root.
+    async fn start_programs(&self) -> Option<HostCheck> {
+        let service = self.service().filter(|it| matches!(it.manager, Manager::Process(_)))?;
+        let command = service.command().await.ok()?;
+        let problem =
+            [Some(command.clone()), command.behind_gate()].iter().flatten().find_map(|it| {
+                let program = it.program()?;
+                let missing = || Some(format!("{} is missing", program.display()));
+                it.find(program).map_or_else(missing, |file| file_problem(&file))
+            })?;
+        let fact = format!("{}: {problem}", service.command_setting());
+        Some(HostCheck::failed("programs", fact, "install it, or correct the setting"))
     }
 
     async fn restart(&self) -> Vec<HostCheck> {
@@ -169,16 +206,13 @@ impl Rehearsal<'_> {
         let refused = |why: PrepareRefused| why.to_string();
         let adapter = self.adapters.named_by(self.system, kind).map_err(refused)?;
         let plan = plan_of(self.system, &action);
-        match tokio::time::timeout(PREFLIGHT_MAX, adapter.preflight(&action, &plan, CALL)).await {
-            Ok(measured) => measured.map_err(refused),
-            Err(_) => Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs())),
-        }
+        measure_preflight(&*adapter, &action, &plan, self.site.probe.timeout).await.map_err(refused)
     }
 }
 
 /// Converts a preflight to one check for each problem and warning, and one that passes if it has
 /// no problem.
-fn checks(
+pub(crate) fn checks(
     name: &str,
     measured: &Result<Preflight, String>,
     unmet: HostCheckResult,
@@ -194,24 +228,12 @@ fn checks(
             )];
         }
     };
-    let problem = |condition: &Precondition| {
-        let stem = condition.name.split(':').next().unwrap_or_default();
-        let is_expected = ONLY_IN_AN_OUTAGE.contains(&stem) || stem.starts_with("silent-");
-        let result = match condition.held {
-            ConditionResult::No if !is_expected => unmet,
-            ConditionResult::Unknown if stem != "longest" => HostCheckResult::Unspecified,
-            ConditionResult::Yes | ConditionResult::No | ConditionResult::Unknown => return None,
-        };
-        Some(HostCheck::new(result, name, format!("{}: {}", condition.name, condition.fact), FIX))
+    let problem = |condition: Precondition| {
+        let is_measured = condition.held == ConditionResult::No;
+        let result = if is_measured { unmet } else { HostCheckResult::Unspecified };
+        HostCheck::new(result, name, format!("{}: {}", condition.name, condition.fact), FIX)
     };
-    let mut checks: Vec<HostCheck> = preflight.preconditions.iter().filter_map(problem).collect();
-    if let Some((free, needed)) = preflight.free_bytes.zip(preflight.needed_bytes)
-        && free < needed
-        && checks.is_empty()
-    {
-        let fact = format!("{free} bytes are free and {needed} are needed");
-        checks.push(HostCheck::new(unmet, name, fact, "free space or grow the volume"));
-    }
+    let mut checks: Vec<HostCheck> = preflight.obstacles().into_iter().map(problem).collect();
     if checks.is_empty() {
         checks.push(HostCheck::passed(name, "the adapter's preflight passes"));
     }

@@ -4,23 +4,23 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_proto::inspection::{self, causes};
-use quorate_proto::pb::v1::{HostCheck, Inspection, SubmitInspectionRequest};
+use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection, SubmitInspectionRequest};
 use quorate_proto::tls::TlsMaterial;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::parts::shelf;
 use super::shared::AgentHandles;
-use super::{Agent, Running};
-use crate::action::Permits;
+use super::{Agent, Running, hindrances};
+use crate::action::{PREFLIGHT_MAX, Permits};
 use crate::adapters::Adapters;
-use crate::adapters::rehearsal::Rehearsal;
+use crate::adapters::rehearsal::{self, Rehearsal};
 use crate::config::Config;
 use crate::log::link::Link;
 use crate::toolkit::table::Site;
 
-/// The shortest pause between two inspections. A slow one pauses as long as it ran.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The shortest and the longest pause between two inspections. A slow one pauses as long as it ran.
+const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(15));
 /// The time in which the other coordinators repeat a request, so that one inspection serves all.
 const GATHER: Duration = Duration::from_millis(200);
 
@@ -72,7 +72,7 @@ impl Running {
                     });
                 }
                 calls.join_all().await;
-                tokio::time::sleep(took.max(PAUSE_MIN)).await;
+                tokio::time::sleep(took.clamp(PAUSE.0, PAUSE.1)).await;
             }
         };
         self.spawn("inspection", async move {
@@ -109,12 +109,32 @@ async fn inspect(
         (config.member_process.as_ref(), config.verify, &Permits::default());
     let site = Site { cluster, member, file, probe, process, verify, gate, permits };
     let systemd = config.adapter.get("systemd");
-    Rehearsal { site, systemd, adapters, charter, system }.run(&mut inspection).await;
+    let rehearsal = Rehearsal { site, systemd, adapters, charter, system };
+    let ((), restore, hindrances) = tokio::join!(
+        Box::pin(rehearsal.run(&mut inspection)),
+        Box::pin(restore(config, charter, adapters)),
+        Box::pin(hindrances::checks(config, charter, adapters))
+    );
+    inspection.checks.extend(restore.into_iter().chain(hindrances));
     if let Ok(shelf) = shelf(config.playbooks.as_deref(), Some(system), adapters) {
         let signals = Box::pin(crate::signal::inspect(config, charter, adapters, &shelf));
         inspection.checks.extend(signals.await);
     }
     inspection
+}
+
+/// Rehearses the restore of the newest backup. Without one, the check `member-backups` says so.
+async fn restore(config: &Config, charter: &Charter, adapters: &Adapters) -> Vec<HostCheck> {
+    let rehearsing = async {
+        let backup = adapters.backups()?.latest().await.ok()??;
+        let place = (&config.cluster, &config.member);
+        Some(crate::drill::rehearse_restore(adapters, charter, place, &backup).await)
+    };
+    let late = |_| Some(Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs())));
+    let measured = tokio::time::timeout(PREFLIGHT_MAX, rehearsing).await.unwrap_or_else(late);
+    measured
+        .map(|it| rehearsal::checks("restore", &it, HostCheckResult::Failed))
+        .unwrap_or_default()
 }
 
 /// Makes the checks that read files. This call blocks.
@@ -137,6 +157,7 @@ fn files(
         inspection::disk(&config.data_dir),
     ];
     checks.extend(crate::drill::inspect(config, adapters));
+    checks.extend(hindrances::programs(config, adapters));
     let files = &config.tls;
     checks.extend(inspection::certificates(tls, [&files.certificate, &files.key, &files.ca]));
     let system = charter.cluster(&config.cluster).map(|line| &line.adapter);

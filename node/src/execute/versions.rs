@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::id::ClusterId;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::{mutant, preflight};
 
@@ -20,7 +21,7 @@ const ASK: Duration = Duration::from_secs(3);
 
 /// The version that each member runs; `None` for one that does not tell it.
 #[derive(Debug, Default)]
-pub(super) struct Versions(BTreeMap<String, Option<String>>);
+pub(crate) struct Versions(BTreeMap<String, Option<String>>);
 
 impl Versions {
     /// Asks all members, if `proposal` is one that needs a preflight.
@@ -32,9 +33,23 @@ impl Versions {
         if !preflight::is_required(charter, proposal) {
             return Self::default();
         }
+        Self::of_cluster(adapters, charter, &proposal.cluster).await
+    }
+
+    /// Returns the fact with which an irreversible action would be refused now, for `doctor`.
+    pub(crate) async fn differences(
+        adapters: &Adapters,
+        charter: &Charter,
+        cluster: &ClusterId,
+    ) -> Option<String> {
+        let (found, count) = Self::of_cluster(adapters, charter, cluster).await.describe();
+        (count > 1).then(|| format!("the members run different versions: {found}"))
+    }
+
+    async fn of_cluster(adapters: &Adapters, charter: &Charter, cluster: &ClusterId) -> Self {
         let mut versions = adapters.versions(ASK).await;
         versions.retain(|name, _| {
-            name.parse().is_ok_and(|member| charter.member(&proposal.cluster, &member).is_some())
+            name.parse().is_ok_and(|member| charter.member(cluster, &member).is_some())
         });
         for version in versions.values_mut() {
             version.take_if(|version| version.is_empty());
@@ -53,18 +68,13 @@ impl Versions {
         versions.chain(witness.iter().map(|(name, it)| (name.to_owned(), it.clone()))).collect()
     }
 
-    /// Adds the condition that the members which answer run one version. A silent member does not
-    /// count, because most irreversible actions are about one.
-    pub(super) fn check(&self, action: &Action, conditions: &mut Vec<Precondition>) {
+    /// Returns the versions with their members, and the number of versions.
+    fn describe(&self) -> (String, usize) {
         let mut members: BTreeMap<&str, BTreeSet<&str>> = BTreeMap::new();
         for (member, version) in &self.0 {
             if let Some(version) = version {
                 members.entry(version).or_default().insert(member);
             }
-        }
-        // An action for which its adapter measures no precondition must stay refused.
-        if members.is_empty() || conditions.is_empty() {
-            return;
         }
         let group = |(version, names): (&&str, &BTreeSet<&str>)| match names.first() {
             Some(first) if names.len() > 1 => {
@@ -72,8 +82,18 @@ impl Versions {
             }
             first => format!("{version} on {}", first.copied().unwrap_or_default()),
         };
-        let found = members.iter().map(group).collect::<Vec<_>>().join(", ");
-        let result = if members.len() == 1 || mutant::is("acts-during-upgrade") {
+        (members.iter().map(group).collect::<Vec<_>>().join(", "), members.len())
+    }
+
+    /// Adds the condition that the members which answer run one version. A silent member does not
+    /// count, because most irreversible actions are about one.
+    pub(super) fn check(&self, action: &Action, conditions: &mut Vec<Precondition>) {
+        let (found, count) = self.describe();
+        // An action for which its adapter measures no precondition must stay refused.
+        if count == 0 || conditions.is_empty() {
+            return;
+        }
+        let result = if count == 1 || mutant::is("acts-during-upgrade") {
             Ok(found)
         } else if action.param(OVERRIDE) == Some("yes") {
             Ok(format!("the proposal accepts different versions: {found}"))

@@ -45,6 +45,7 @@ impl Program {
     ) -> Result<Self, AdapterConfigError> {
         let command = Self::in_directory(words, &site.path(Path::new(".")));
         let command = command.ok_or_else(|| table.refuse(key, "[]", "it names no program"))?;
+        table.note_program(key, &command);
         Ok(command.env("QUORATE_CLUSTER", site.cluster).env("QUORATE_MEMBER", site.member))
     }
 

@@ -6,6 +6,7 @@ pub(crate) mod copies;
 pub(crate) mod forensic;
 pub(crate) mod guarded;
 pub(crate) mod named;
+pub(crate) mod programs;
 pub(crate) mod remains;
 pub(crate) mod service;
 pub(crate) mod startup;

@@ -15,6 +15,7 @@ use thiserror::Error;
 
 use super::guarded::GuardedSystems;
 use crate::action::{PermitOffers, Permits};
+use crate::host::program::Program;
 use crate::host::{GateConfig, ProcessConfig};
 use crate::probe::ProbeConfig;
 use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
@@ -82,6 +83,15 @@ pub(crate) struct AgentSettings {
     pub(crate) data_dir: PathBuf,
     /// The time limit of an action's effect.
     pub(crate) execute: Duration,
+    /// The file of the pinned charter.
+    pub(crate) charter: Option<PathBuf>,
+}
+
+impl AgentSettings {
+    /// Returns the defaults of an agent that has no configuration file.
+    pub(crate) const fn at(data_dir: PathBuf) -> Self {
+        Self { data_dir, execute: Duration::from_secs(60), charter: None }
+    }
 }
 
 impl Table {
@@ -110,6 +120,11 @@ impl Table {
     /// Returns the guarded system's adapters. It is complete only in a capability's table.
     pub(crate) fn guarded(&self) -> GuardedSystems {
         self.guarded.clone()
+    }
+
+    /// Records that `key` names `program`, for `doctor`. [`Program::configured`] does so by itself.
+    pub(crate) fn note_program(&self, key: &str, program: &Program) {
+        self.guarded.programs.note(format!("[adapter.{}] {key}", self.name), program);
     }
 
     /// Reads the table.

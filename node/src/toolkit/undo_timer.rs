@@ -24,6 +24,7 @@ use tokio::process::{ChildStdin, Command};
 use tokio::time::Instant;
 
 use super::command::StoredCommand;
+use super::programs::start_problem;
 use crate::action::{Execution, Interruption, Order};
 use crate::host::clock::Clock;
 use crate::host::orphan::kill_orphans;
@@ -39,6 +40,8 @@ const START: Duration = Duration::from_secs(10);
 const COMMAND: Duration = Duration::from_secs(60);
 /// The pause after a failed undo doubles from the first of these to the second.
 const RETRY: [Duration; 2] = [Duration::from_secs(1), Duration::from_secs(30)];
+/// An undo that is not done this long after its time is overdue.
+const OVERDUE: Duration = Duration::from_secs(10);
 /// The timer's message that it runs, and the agent's that the change has ended.
 const SIGNAL: &[u8; 1] = b"\n";
 
@@ -243,14 +246,40 @@ pub(crate) fn is_used(data_dir: &Path) -> bool {
     data_dir.join(FOLDER).exists()
 }
 
+fn stored_undos(data_dir: &Path) -> impl Iterator<Item = UndoFile> + use<> {
+    let entries = std::fs::read_dir(data_dir.join(FOLDER)).into_iter().flatten().flatten();
+    let paths = entries.map(|entry| entry.path());
+    paths.filter(|it| it.extension().is_some_and(|it| it == "json")).map(UndoFile)
+}
+
+/// Describes each stored undo that is overdue, or will not run when it is due.
+pub(crate) async fn problems(data_dir: &Path) -> Vec<String> {
+    let _no_timer_is_starting = ARMING.lock().await;
+    let now = Clock::system().now().get();
+    let problem = |file: UndoFile| {
+        let undo = match file.read() {
+            Ok(undo) => undo?,
+            Err(why) => return Some(why),
+        };
+        let late = Duration::from_secs(now.saturating_sub(undo.due_ms.unwrap_or(now)) / 1_000);
+        let overdue = (late > OVERDUE)
+            .then(|| format!("it is overdue by {}", humantime::format_duration(late)));
+        let untimed =
+            (undo.due_ms.is_some() && !file.has_timer()).then(|| "it has no timer".into());
+        let programs = [&undo.command].into_iter().chain(&undo.check).map(Program::from);
+        let unstartable = programs.filter_map(|program| start_problem(&program)).take(1);
+        let causes: Vec<String> = overdue.into_iter().chain(untimed).chain(unstartable).collect();
+        let path = file.0.display();
+        (!causes.is_empty()).then(|| format!("the change of {path} stays: {}", causes.join("; ")))
+    };
+    stored_undos(data_dir).filter_map(problem).collect()
+}
+
 /// Starts a timer for each stored undo whose timer was killed, for example by a reboot. Returns the
 /// problems.
 pub(crate) async fn restart_timers(data_dir: &Path) -> Vec<String> {
     let _no_timer_is_starting = ARMING.lock().await;
-    let entries = std::fs::read_dir(data_dir.join(FOLDER)).into_iter().flatten().flatten();
-    let paths = entries.map(|entry| entry.path());
-    let files = paths.filter(|it| it.extension().is_some_and(|it| it == "json")).map(UndoFile);
-    let untimed: Vec<UndoFile> = files.filter(|file| !file.has_timer()).collect();
+    let untimed: Vec<UndoFile> = stored_undos(data_dir).filter(|file| !file.has_timer()).collect();
     let mut problems = Vec::new();
     for file in untimed {
         match file.read() {

@@ -18,7 +18,7 @@ pub use fleet::scale_global_budget;
 pub use keys::{revoke_key, rotate_key};
 pub use review::{Change, Review};
 pub use risk::{Risk, RiskKind, risks};
-pub(crate) use risk::{operators_to_declare, pinned_playbooks};
+pub(crate) use risk::{min_healthy, operators_to_declare, pinned_playbooks, storm_percent};
 pub use settings::{Setting, set, settings};
 
 use crate::failure::{Failure, chain};

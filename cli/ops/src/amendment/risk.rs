@@ -138,17 +138,26 @@ fn declaration(charter: &Charter, cluster: &ClusterId) -> Option<Risk> {
     })
 }
 
+/// Returns the number of healthy members that the rule `min-healthy` keeps, of `members`.
+pub(crate) fn min_healthy(charter: &Charter, cluster: &ClusterId, members: usize) -> Option<usize> {
+    let word = charter.rule(cluster, "min-healthy")?.as_str();
+    match word.strip_suffix('%') {
+        Some(share) => Some(share.parse::<usize>().ok()?.saturating_mul(members).div_ceil(100)),
+        None => word.parse().ok(),
+    }
+}
+
+/// Returns the share of unhealthy members above which the rule `storm` stops automation.
+pub(crate) fn storm_percent(charter: &Charter, cluster: &ClusterId) -> Option<usize> {
+    charter.rule(cluster, "storm")?.as_str().split('/').next()?.parse().ok()
+}
+
 /// Finds rules whose values refuse a whole kind of action.
 fn restrictions(charter: &Charter, cluster: &ClusterId) -> Vec<Risk> {
     let members = charter.members(cluster).count();
     let word = |rule| charter.rule(cluster, rule).map_or("", |word| word.as_str());
     let number = |rule, at| word(rule).split('/').nth(at)?.parse::<usize>().ok();
-    let floor = match word("min-healthy").strip_suffix('%') {
-        Some(share) => {
-            share.parse::<usize>().ok().map(|it| it.saturating_mul(members).div_ceil(100))
-        }
-        None => number("min-healthy", 0),
-    };
+    let floor = min_healthy(charter, cluster, members);
     // A cluster of one or two has no member to spare under any setting.
     let has_spare = members > 2;
     [
@@ -158,7 +167,9 @@ fn restrictions(charter: &Charter, cluster: &ClusterId) -> Vec<Risk> {
             format!("set min-healthy below {members}"),
         ),
         (
-            has_spare && number("storm", 0).is_some_and(|it| it.saturating_mul(members) < 100),
+            has_spare
+                && storm_percent(charter, cluster)
+                    .is_some_and(|it| it.saturating_mul(members) < 100),
             "one failed member counts as a storm, so automation never restarts it",
             format!("set storm.percent to at least {}%", 100_usize.div_ceil(members.max(1))),
         ),

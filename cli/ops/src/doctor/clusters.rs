@@ -8,6 +8,7 @@ use quorate_proto::pb::v1::{
     AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
 };
 
+use super::readings;
 use super::report::{Findings, Outcome};
 use super::survey::{INSPECTION_MAX, Survey, members};
 use crate::names::last;
@@ -36,6 +37,7 @@ pub(super) async fn check(
     };
     for cluster in &status.clusters {
         health(survey, status, charter, cluster, findings).await;
+        readings::check(survey, cluster, findings);
         obstacles(cluster, findings);
         // A member that is out of its cluster cannot take part in a recovery.
         for member in cluster.members.iter().filter(|it| is_in_service(it) && !it.agent.is_empty())
@@ -62,18 +64,33 @@ async fn settlement(survey: &Survey, status: &GetStatusResponse, findings: &mut 
     }
 }
 
-fn is_in_service(member: &MemberStatus) -> bool {
+pub(super) fn is_in_service(member: &MemberStatus) -> bool {
     member.tombstoned_by.is_empty() && !member.removed
 }
 
-/// Returns the size of a cluster, its quorum, and the number of members that are up, if the state
-/// of enough of them is known.
-pub(super) fn count(charter: &Charter, cluster: &ClusterStatus) -> (usize, usize, Option<usize>) {
+/// Returns whether `member` counts for the floors: it is up, and no reading says that it is idle.
+pub(super) fn participates(
+    survey: &Survey,
+    cluster: &ClusterStatus,
+    member: &MemberStatus,
+) -> bool {
+    let is_idle =
+        survey.readings.get(&cluster.name).is_some_and(|it| readings::is_idle(it, member));
+    member.health() == MemberState::Up && !is_idle
+}
+
+/// Returns the size of a cluster, its quorum, and the number of members that participate, if the
+/// state of enough of them is known.
+pub(super) fn count(
+    survey: &Survey,
+    charter: &Charter,
+    cluster: &ClusterStatus,
+) -> (usize, usize, Option<usize>) {
     let serving = || cluster.members.iter().filter(|member| is_in_service(member));
     let size = serving().count();
     let kind = cluster.name.parse().ok().map(|name| charter.quorum_kind(&name));
     let needed = kind.map_or(size, |kind| kind.of(size));
-    let up = serving().filter(|member| member.health() == MemberState::Up).count();
+    let up = serving().filter(|member| participates(survey, cluster, member)).count();
     let unknown = serving().filter(|member| member.health() == MemberState::Unspecified).count();
     (size, needed, (unknown == 0 || up >= needed).then_some(up))
 }
@@ -85,11 +102,11 @@ async fn health(
     cluster: &ClusterStatus,
     findings: &mut Findings,
 ) {
-    let (size, needed, up) = count(charter, cluster);
+    let (size, needed, up) = count(survey, charter, cluster);
     let missing = cluster.members.iter().filter(|it| !it.removed && it.health() != MemberState::Up);
     let missing: Vec<&str> = missing.map(|member| member.member.as_str()).collect();
     let (result, consequence) = match up {
-        _ if missing.is_empty() => {
+        _ if missing.is_empty() && up.is_none_or(|up| up >= needed) => {
             return findings.pass("members", &cluster.name, format!("all {size} members are up"));
         }
         None => (Outcome::Unknown, "it is unknown whether the cluster has a quorum"),
@@ -105,9 +122,13 @@ async fn health(
             let why = step.why.replace('\n', " ");
             format!("{why} `{}`; `quorate status` has all steps", step.command)
         }
+        None if missing.is_empty() => "repair those that `participation` names".to_owned(),
         None => "start these members and their agents; `quorate status` has the details".to_owned(),
     };
-    let message = format!("not seen up: {}; {consequence}", missing.join(", "));
+    let message = match missing.is_empty() {
+        true => format!("too few members participate; {consequence}"),
+        false => format!("not seen up: {}; {consequence}", missing.join(", ")),
+    };
     findings.add(result, "members", &cluster.name, message, fix);
 }
 
@@ -201,15 +222,23 @@ fn blocks(budget: &Budget) -> Option<(String, String)> {
         let (cluster, target) = budget.key.split_once("/target/").unwrap_or(("NAME", "TARGET"));
         let reset = shell::quorate("budget reset").argument(target).option("--cluster", cluster);
         let message =
-            format!("{} attempts have failed, so no further one is made", budget.attempts);
+            "its attempts have reached the retry cap, so no further one is made".to_owned();
         return Some((
             message,
             format!("find the cause, then run `{}`", reset.option("--reason", "TEXT")),
         ));
     }
+    // A fencing token does not name its cluster.
+    let cluster = budget.key.split_once('/').map(|(name, _)| name).filter(|name| *name != "*");
+    let decision = match cluster.zip(budget.last_used_by.split_once('.')) {
+        Some((cluster, (_, number))) => format!("{cluster}/{number}"),
+        None => budget.last_used_by.clone(),
+    };
+    let ack = shell::quorate("decision ack").argument(decision);
+    let ack = format!("wait, or end it with `{}`", ack.option("--comment", "TEXT"));
     match (budget.next_allowed, budget.cooldown_until) {
         (Some(next), _) => Some((format!("it is used up until {next}"), LIFT.to_owned())),
-        (None, Some(end)) => Some((format!("its cooldown lasts until {end}"), LIFT.to_owned())),
+        (None, Some(end)) => Some((format!("its cooldown lasts until {end}"), ack)),
         (None, None) => None,
     }
 }

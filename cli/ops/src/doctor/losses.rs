@@ -68,7 +68,7 @@ pub(super) fn tolerance(
         let size = charter.members(&line.name).count();
         let status = survey.status().and_then(|it| it.clusters.iter().find(|it| it.name == name));
         let unseen = (size, charter.quorum_kind(&line.name).of(size), None);
-        let counts = status.map_or(unseen, |status| clusters::count(charter, status));
+        let counts = status.map_or(unseen, |status| clusters::count(survey, charter, status));
         all.push(in_cluster(entry("members", counts, "keep its own quorum")));
         let declare = amendment::operators_to_declare(charter, &line.name);
         if let Some(needed) = declare.filter(|_| declares(survey, charter, line)) {

@@ -3,11 +3,13 @@
 //! It changes nothing and needs no quorum. Each coordinator is asked on its own, for its status and
 //! for the inspections that the daemons make of their hosts.
 
+mod automation;
 mod clocks;
 mod clusters;
 mod coordinators;
 mod local;
 mod losses;
+mod readings;
 mod report;
 mod survey;
 
@@ -19,6 +21,7 @@ use quorate_node::playbook::Playbook;
 use self::local::Local;
 use self::report::Findings;
 pub use self::report::{CHECKS, Finding, Outcome, RecoveryEstimate, Report, Tolerance, Verdict};
+pub use self::survey::INSPECTION_MAX;
 use self::survey::Survey;
 use crate::failure::Failure;
 use crate::files::{self, playbook};
@@ -83,6 +86,7 @@ pub async fn examine(request: &Request) -> Result<Report, Failure> {
         coordinators::check(&survey, charter, &mut findings);
         clocks::check(&survey, charter, &mut findings);
         clusters::check(&survey, charter, &inspected, &mut findings).await;
+        automation::check(&survey, charter, &playbooks, &mut findings);
         losses::risks(charter, &playbooks, &mut findings);
         report.tolerance = losses::tolerance(&survey, charter, &mut findings);
         report.recovery = losses::recovery(&survey, charter, &playbooks, &mut findings);

@@ -11,6 +11,8 @@ pub const CHECKS: &[&str] = &[
     "agent",
     "alarm",
     "authority",
+    "automation",
+    "bar",
     "budget",
     "certificate",
     "certification",
@@ -19,26 +21,40 @@ pub const CHECKS: &[&str] = &[
     "coordinator",
     "declare-dead",
     "disk",
+    "disk-reading",
+    "drill",
+    "failover",
     "files",
+    "floor",
     "former-hosts",
     "fsync",
     "gate",
+    "history",
     "hosts",
     "inspection",
     "key",
     "log",
     "losses",
+    "member-backups",
     "members",
+    "participation",
     "pause",
     "playbooks",
+    "position",
+    "programs",
     "quorum",
+    "reading",
     "recovery-time",
     "restart",
+    "restore",
     "settlement",
+    "signals",
     "sinks",
     "slot",
     "steps",
     "survivor",
+    "undo",
+    "upgrade",
     "version",
 ];
 
@@ -140,6 +156,8 @@ pub struct Report {
     pub quorum: Option<bool>,
     /// All findings, worst first.
     pub findings: Vec<Finding>,
+    /// The limits of this forecast that are no fault. Each is also a finding that passed.
+    pub notes: Vec<String>,
     /// The losses that the deployment tolerates.
     pub tolerance: Vec<Tolerance>,
     /// The recovery time of each cluster that can be declared dead.
@@ -148,6 +166,7 @@ pub struct Report {
 
 pub(super) struct Findings {
     all: Vec<Finding>,
+    notes: Vec<String>,
     ignore: Vec<String>,
 }
 
@@ -158,7 +177,7 @@ impl Findings {
             return Err(Failure::usage(format!("--ignore: there is no check {name:?}"))
                 .help(format!("the checks are {}", CHECKS.join(", "))));
         }
-        Ok(Self { all: Vec::new(), ignore: ignore.to_vec() })
+        Ok(Self { all: Vec::new(), notes: Vec::new(), ignore: ignore.to_vec() })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -189,6 +208,12 @@ impl Findings {
         self.add(Outcome::Passed, check, subject, message, "");
     }
 
+    /// Adds a finding that is always shown, but does not count for the verdict.
+    pub(super) fn note(&mut self, check: &str, subject: &str, message: String) {
+        self.notes.push(format!("{check}:{subject}  {message}"));
+        self.pass(check, subject, message);
+    }
+
     /// Adds a daemon's checks of its host.
     pub(super) fn host(&mut self, subject: &str, checks: &[HostCheck]) {
         for check in checks {
@@ -214,6 +239,6 @@ impl Findings {
             Some(Outcome::Warning) => Verdict::Degraded,
             Some(Outcome::Passed) => Verdict::Ready,
         };
-        Report { verdict, findings: self.all, ..report }
+        Report { verdict, findings: self.all, notes: self.notes, ..report }
     }
 }

@@ -1,28 +1,35 @@
 //! Asks every coordinator, on its own, for what it knows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
+use quorate_attest::reading::ClusterReadings;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::{CallError, Client, Route};
 use quorate_proto::pb::v1::{
-    AgentInspection, AgentState, Budget, Consistency, GetCharterRequest, GetStatusRequest,
-    GetStatusResponse, HostReport, InspectRequest, InspectSinksResponse, Inspection,
-    ListBudgetsRequest, MemberStatus, View,
+    AgentInspection, AgentState, AutomationBar, Budget, Consistency, GetCharterRequest,
+    GetStatusRequest, GetStatusResponse, HostReport, InspectRequest, InspectSinksResponse,
+    Inspection, ListBudgetsRequest, ListReadingsRequest, MemberStatus, View,
 };
 use quorate_proto::wkt::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::clusters::is_in_service;
 use crate::clock::{ms_of, now_ms};
 use crate::session::Session;
 
 /// The interval between two requests for the agents' inspections.
 const POLL: Duration = Duration::from_millis(250);
-/// The longest wait for a live agent's inspection, whose preflights may take 20 s each.
-pub(super) const INSPECTION_MAX: Duration = Duration::from_secs(45);
+/// The longest wait for a live agent's inspection: two preflights of 120 s in a row, its other checks,
+/// and its pause after an earlier inspection.
+pub const INSPECTION_MAX: Duration = Duration::from_secs(300);
+/// The number of those requests after which the agents' liveness is read again.
+const POLLS_PER_STATUS: u32 = 8;
+/// The time in which every agent renews its reading, so that a change of the writer is complete.
+const RENEWAL: Duration = Duration::from_secs(6);
 
 /// A coordinator's clock minus this host's, in milliseconds.
 #[derive(Debug, Clone, Copy)]
@@ -55,6 +62,10 @@ pub(super) struct Survey {
     /// The newest charter that a coordinator has.
     pub(super) charter: Option<Charter>,
     pub(super) budgets: Option<Vec<Budget>>,
+    /// The bars by cluster, or the reason for having none; `None` if the coordinators are too old to list them.
+    pub(super) bars: Option<Result<BTreeMap<String, Vec<AutomationBar>>, String>>,
+    /// The readings of the members in service, by cluster. Released coordinators list none.
+    pub(super) readings: BTreeMap<String, ClusterReadings>,
 }
 
 impl Survey {
@@ -94,6 +105,16 @@ impl Survey {
             survey.charter = signed.map(|signed| signed.statement);
             let request = ListBudgetsRequest { cluster: String::new(), consistency };
             survey.budgets = client.list_budgets(request).await.ok().map(|it| it.budgets);
+            survey.bars = match client.cluster_readings().await {
+                Ok(all) => Some(Ok(all.into_iter().map(|it| (it.cluster, it.bars)).collect())),
+                Err(CallError::NotServed { .. }) => None,
+                Err(error) => Some(Err(cause(&error))),
+            };
+            survey.readings = survey.list_readings(&client).await;
+            if survey.readings.values().any(|it| it.writers().len() > 1) {
+                tokio::time::sleep(RENEWAL).await;
+                survey.readings = survey.list_readings(&client).await;
+            }
         }
         Self { session: Some(session), ..survey }
     }
@@ -108,6 +129,39 @@ impl Survey {
             calls.spawn(async move { (id, Box::pin(ask(&client, id)).await) });
         }
         self.coordinators.extend(calls.join_all().await);
+    }
+
+    /// Returns each member's newest reading that any coordinator holds.
+    async fn list_readings(&self, client: &Client) -> BTreeMap<String, ClusterReadings> {
+        let mut all = BTreeMap::new();
+        let Some((status, charter)) = self.status().zip(self.charter.as_ref()) else { return all };
+        let mut offsets: Vec<i64> =
+            self.answered().filter_map(|(_, it)| Some(it.clock?.ms)).collect();
+        offsets.sort_unstable();
+        let offset = offsets.get(offsets.len() / 2).copied().unwrap_or(0);
+        for cluster in &status.clusters {
+            let mut calls = JoinSet::new();
+            for (id, _) in self.answered() {
+                let (client, cluster) = (client.clone(), cluster.name.clone());
+                let request = ListReadingsRequest { cluster };
+                calls.spawn(async move { client.list_readings(Route::Only(id), request).await });
+            }
+            let lists: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
+            let Some(name) = cluster.name.parse().ok().filter(|_| !lists.is_empty()) else {
+                continue;
+            };
+            let notes = lists.iter().flat_map(|it| &it.readings);
+            let notes: Vec<_> = notes.filter_map(|it| Signed::parse(it).ok()).collect();
+            let positions = lists.iter().flat_map(|it| &it.positions);
+            let positions: Vec<_> = positions.filter_map(|it| Signed::parse(it).ok()).collect();
+            let now = LogTime::new(now_ms().saturating_add_signed(offset)).unwrap_or(LogTime::MAX);
+            let mut readings = ClusterReadings::verified((charter, &name), &notes, &positions, now);
+            readings.retain(|member| {
+                cluster.members.iter().any(|it| it.member == member.as_str() && is_in_service(it))
+            });
+            all.insert(cluster.name.clone(), readings);
+        }
+        all
     }
 
     pub(super) fn answered(&self) -> impl Iterator<Item = (u64, &Answers)> {
@@ -136,11 +190,15 @@ pub(super) fn millis(time: Timestamp) -> Option<i64> {
     i64::try_from(LogTime::try_from(time).ok()?.get()).ok()
 }
 
+fn live_agents(status: &GetStatusResponse) -> BTreeSet<String> {
+    let live = members(status).filter(|member| member.agent_state() == AgentState::Live);
+    live.map(|member| member.agent.clone()).collect()
+}
+
 async fn ask(client: &Client, id: u64) -> Result<Answers, String> {
     let began = Instant::now();
     let status = client.status_of(id, false).await.map_err(|error| cause(&error))?;
-    let live = members(&status).filter(|member| member.agent_state() == AgentState::Live);
-    let live: Vec<String> = live.map(|member| member.agent.clone()).collect();
+    let mut live = live_agents(&status);
     let inspection = Err("it sent none".to_owned());
     let mut answers = Answers {
         status,
@@ -173,6 +231,14 @@ async fn ask(client: &Client, id: u64) -> Result<Answers, String> {
             answers.inspection = Ok(own);
         }
         answers.agents.extend(response.agents.into_iter().map(|it| (it.agent.clone(), it)));
+        // An agent that was lost just before this run must not be awaited for minutes.
+        if (round + 1) % POLLS_PER_STATUS == 0
+            && let Ok(status) = client.status_of(id, false).await
+            && !live.is_subset(&live_agents(&status))
+        {
+            live = &live & &live_agents(&status);
+            answers.status = status;
+        }
         // The first round includes the coordinator's own inspection, so it measures the clock badly.
         let is_complete = round > 0 && live.iter().all(|agent| answers.agents.contains_key(agent));
         if is_complete || began.elapsed() >= INSPECTION_MAX {

@@ -298,7 +298,18 @@ fn budgets(machine: &Machine, cluster: Option<&ClusterId>, now: LogTime) -> Vec<
         }
         budget
     };
-    ledger.budgets(cluster, now).into_iter().map(shown).collect()
+    let mut all: Vec<pb::Budget> = ledger.budgets(cluster, now).into_iter().map(shown).collect();
+    let names = ledger.history().charter().cluster.iter().map(|line| &line.name);
+    for name in names.filter(|name| cluster.is_none_or(|wanted| wanted == *name)) {
+        for (target, _) in ledger.breakers(name, now).into_iter().filter(|(_, is_open)| *is_open) {
+            let key = format!("{name}/target/{target}");
+            match all.iter_mut().find(|budget| budget.key == key) {
+                Some(budget) => budget.breaker_open = true,
+                None => all.push(pb::Budget { key, breaker_open: true, ..pb::Budget::default() }),
+            }
+        }
+    }
+    all
 }
 
 impl Context {

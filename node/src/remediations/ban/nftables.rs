@@ -63,6 +63,7 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let (program, stdout) =
         (Program::new(command).env("LC_ALL", "C"), Stdout::Answer { limit: usize::MAX });
     let program = Program { stdout, shares_group: true, ..program };
+    table.note_program("command", &program);
     let name = name.unwrap_or_else(|| "quorate".to_owned());
     let is_plain = name.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'_');
     if !is_plain || !name.starts_with("quorate") || name.len() > 64 {

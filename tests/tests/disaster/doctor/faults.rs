@@ -17,12 +17,12 @@ use serde_json::Value;
 use super::assert_has;
 
 /// Long enough for a loaded machine.
-const WITHIN: Duration = Duration::from_secs(180);
+pub(super) const WITHIN: Duration = Duration::from_secs(180);
 
 /// An expected finding: `CHECK:SUBJECT`, its result, and words of its message or fix.
-type ExpectedFinding<'a> = (&'a str, &'a str, &'a str);
+pub(super) type ExpectedFinding<'a> = (&'a str, &'a str, &'a str);
 
-fn doctor(deployment: &Deployment, more: &[&str]) -> Output {
+pub(super) fn doctor(deployment: &Deployment, more: &[&str]) -> Output {
     deployment.quorate("o1", &[&["doctor", "-o", "json", "--timeout", "4s"], more].concat())
 }
 
@@ -45,7 +45,11 @@ fn has(report: &Value, (name, result, words): &ExpectedFinding<'_>) -> bool {
 }
 
 /// Repeats `run` until it exits with `code` and reports all of `expected`.
-async fn reports(run: impl Fn() -> Output, code: i32, expected: &[ExpectedFinding<'_>]) -> Value {
+pub(super) async fn reports(
+    run: impl Fn() -> Output,
+    code: i32,
+    expected: &[ExpectedFinding<'_>],
+) -> Value {
     let mut last = String::new();
     let found = wait::until_or(WITHIN, async || {
         let output = tokio::task::block_in_place(&run);
@@ -68,7 +72,7 @@ fn can_lose(report: &Value, of: &str) -> Value {
     all.iter().find(|it| it["of"] == of).expect(of)["canLose"].clone()
 }
 
-fn chmod(path: &Path, mode: u32) {
+pub(super) fn chmod(path: &Path, mode: u32) {
     fs::set_permissions(path, Permissions::from_mode(mode)).expect("a mode");
 }
 
@@ -166,6 +170,11 @@ async fn a_pause_a_spent_budget_and_a_blocking_charter_are_found() {
     succeeds(&deployment, &[&restart[..], &["--approve", "--confirm"]].concat());
     let spent = format!("budget:{cluster}/target/member:n1");
     reports(run, 3, &[(&spent, "warning", "used up until")]).await;
+    succeeds(
+        &deployment,
+        &["charter", "set", "retry-cap.per-kind=1", &key("o1"), &key("o2"), &confirm],
+    );
+    reports(run, 3, &[(&spent, "warning", "quorate budget reset member:n1")]).await;
     succeeds(&deployment, &["automation", "pause", "--reason", "test", "--for", "1h"]);
     reports(
         run,

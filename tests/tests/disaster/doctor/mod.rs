@@ -1,7 +1,9 @@
 //! Named charter settings and `quorate doctor`, with their how-tos.
 
 mod charter;
+mod failover;
 mod faults;
+mod rehearsals;
 
 use quorate_tests::manual::assert_has;
 use quorate_tests::{manual, ports};

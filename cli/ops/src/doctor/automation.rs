@@ -1,0 +1,119 @@
+//! The checks of the rules and votes that would hold the next automatic recovery back.
+
+use std::collections::BTreeSet;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::quorum::Electorate;
+use quorate_attest::remediation::Kind;
+use quorate_node::playbook::Playbook;
+use quorate_proto::pb::v1::{AutomationBar, ClusterStatus, MemberState, MemberStatus};
+
+use super::clusters::{is_in_service, participates};
+use super::report::{Findings, Outcome};
+use super::survey::Survey;
+use crate::amendment;
+
+pub(super) fn check(
+    survey: &Survey,
+    charter: &Charter,
+    playbooks: &[Playbook],
+    findings: &mut Findings,
+) {
+    let pinned = amendment::pinned_playbooks(charter, playbooks);
+    for line in &charter.cluster {
+        let own = pinned.iter().filter(|playbook| playbook.is_for(&line.adapter));
+        if own.flat_map(|it| &it.steps).any(|it| it.automatic && it.kind == Kind::Failover) {
+            votes(charter, &line.name, findings);
+        }
+        let mut clusters = survey.status().into_iter().flat_map(|status| &status.clusters);
+        if let Some(cluster) = clusters.find(|it| it.name == line.name.as_str()) {
+            bars(survey, &cluster.name, findings);
+            floors(survey, (charter, &line.name), cluster, findings);
+        }
+    }
+}
+
+/// Reports what the rule `no-reopening` keeps automation from proposing after the next failure.
+fn bars(survey: &Survey, cluster: &str, findings: &mut Findings) {
+    let all = match &survey.bars {
+        Some(Ok(all)) => all.get(cluster).into_iter().flatten(),
+        Some(Err(why)) => {
+            let message = format!("the coordinators did not list the bars: {why}");
+            return findings.add(Outcome::Unknown, "bar", cluster, message, "run this again");
+        }
+        None => {
+            let message = "the coordinators' release lists no bars, so a vetoed, rejected or \
+                           withdrawn proposal may bar automation until `quorate decision ack`";
+            return findings.note("bar", cluster, message.to_owned());
+        }
+    };
+    let standing: Vec<_> = all.filter(|bar| !bar.has_recovered).collect();
+    if standing.is_empty() {
+        findings.pass("bar", cluster, "no proposal that was turned down bars the next one");
+    }
+    for AutomationBar { kind, target, command, .. } in standing {
+        let message =
+            format!("automation may not propose {kind} {target}, because that was turned down");
+        findings.add(Outcome::Warning, "bar", cluster, message, format!("run `{command}`"));
+    }
+}
+
+/// Finds the members whose failover the other members' agents cannot approve by themselves.
+fn votes(charter: &Charter, cluster: &ClusterId, findings: &mut Findings) {
+    let none = BTreeSet::new();
+    let is_approved = |lost: &MemberId| {
+        let others = charter.observers(cluster).filter(|line| line.member != *lost);
+        let voters = others.map(|line| line.key.name().clone()).collect();
+        Electorate::of(charter, cluster, Kind::Failover, Some(lost), &BTreeSet::new())
+            .is_some_and(|electorate| electorate.tally(&voters, &none, &none).is_won())
+    };
+    let members = charter.members(cluster).map(|line| &line.member);
+    let short: Vec<&str> = members.filter(|it| !is_approved(it)).map(MemberId::as_str).collect();
+    if !short.is_empty() {
+        let message = format!(
+            "a failover from {} waits for an operator, because the other agents have too few votes",
+            short.join(" or ")
+        );
+        let fix = "add a member in another failure domain, or lower cluster.share, .min-approvals \
+                   or .min-operators (`quorate charter set`)";
+        findings.add(Outcome::Warning, "automation", cluster.as_str(), message, fix);
+    }
+}
+
+/// Names the rules that refuse because members are down or idle. Those that refuse in a whole cluster
+/// are among the charter's risks.
+fn floors(
+    survey: &Survey,
+    (charter, name): (&Charter, &ClusterId),
+    cluster: &ClusterStatus,
+    findings: &mut Findings,
+) {
+    let members: Vec<&MemberStatus> =
+        cluster.members.iter().filter(|it| is_in_service(it)).collect();
+    let is_out = |it: &&MemberStatus| {
+        it.health() != MemberState::Unspecified && !participates(survey, cluster, it)
+    };
+    let out: Vec<&MemberStatus> = members.iter().copied().filter(is_out).collect();
+    let (size, left) = (members.len(), (members.len() - out.len()).saturating_sub(1));
+    let down = out.iter().filter(|it| it.health() != MemberState::Up).count();
+    let is_storm = |percent| down > 0 && (down + 1) * 100 > size.saturating_mul(percent);
+    let floor = |rule| format!("{rule} refuses a restart or switchover of a working member");
+    let refusals = [
+        (left < charter.quorum_kind(name).of(size)).then(|| floor("quorum-floor")),
+        amendment::min_healthy(charter, name, size)
+            .filter(|it| left < *it)
+            .map(|_| floor("min-healthy")),
+        amendment::storm_percent(charter, name)
+            .filter(|percent| is_storm(*percent))
+            .map(|_| "storm stops automation if another member fails".to_owned()),
+    ];
+    let refusals: Vec<String> = refusals.into_iter().flatten().collect();
+    if out.is_empty() || refusals.is_empty() {
+        return;
+    }
+    let out = out.iter().map(|it| it.member.as_str()).collect::<Vec<_>>().join(", ");
+    let message = format!("without {out}, the rule {}", refusals.join(", and "));
+    let fix = format!("repair {out}, or lift a rule for one proposal with `quorate override sign`");
+    findings.add(Outcome::Warning, "floor", name.as_str(), message, fix);
+}

@@ -1,0 +1,172 @@
+//! The checks of the members' readings: who participates, who writes, and whether data fell.
+
+use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
+use quorate_proto::pb::v1::{ClusterStatus, MemberState, MemberStatus};
+
+use super::clusters::is_in_service;
+use super::report::{Findings, Outcome};
+use super::survey::Survey;
+use crate::names::last;
+
+const UNCHECKED: &str = "so floors use the probe, and outcomes are not checked against the cluster";
+
+pub(super) fn check(survey: &Survey, cluster: &ClusterStatus, findings: &mut Findings) {
+    let Some(readings) = survey.readings.get(&cluster.name) else {
+        let message = format!("no coordinator lists readings, {UNCHECKED}");
+        return findings.note("reading", &cluster.name, message);
+    };
+    let mut unread = Vec::new();
+    for member in cluster.members.iter().filter(|it| is_in_service(it)) {
+        let subject = format!("agent/{}", last(&member.agent));
+        match note_of(readings, member).filter(|note| is_a_reading(note)) {
+            Some(note) => {
+                participation(readings, member, &subject, findings);
+                fall(readings, (member, note), &subject, findings);
+            }
+            None => unread.push(member.member.as_str()),
+        }
+    }
+    if !unread.is_empty() {
+        let message = format!("there is no reading of {}, {UNCHECKED}", unread.join(", "));
+        findings.note("reading", &cluster.name, message);
+    }
+    histories(readings, &cluster.name, findings);
+}
+
+fn note_of<'a>(readings: &'a ClusterReadings, member: &MemberStatus) -> Option<&'a ReadingNote> {
+    readings.of(&member.member.parse().ok()?)
+}
+
+/// Returns whether a note says more than a position.
+const fn is_a_reading(note: &ReadingNote) -> bool {
+    note.reading.participating.is_some() || note.reading.role.is_some()
+}
+
+/// Returns whether `member` answers its probe, but its agent says that it does not do its part.
+pub(super) fn is_idle(readings: &ClusterReadings, member: &MemberStatus) -> bool {
+    let says_so = |note: &ReadingNote| {
+        note.is_fresh(readings.now()) && note.reading.participating == Some(false)
+    };
+    member.health() == MemberState::Up && note_of(readings, member).is_some_and(says_so)
+}
+
+fn participation(
+    readings: &ClusterReadings,
+    member: &MemberStatus,
+    subject: &str,
+    findings: &mut Findings,
+) {
+    let (name, Some(note)) = (&member.member, note_of(readings, member)) else { return };
+    if is_idle(readings, member) {
+        let why = note.reading.problem.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
+        let message = format!("{name} answers, but does not participate{why}");
+        let fix = "remove the cause, which the member's log names; `quorate status` shows its lag";
+        findings.add(Outcome::Warning, "participation", subject, message, fix);
+    } else if note.is_current(readings.now()) && note.reading.participating == Some(true) {
+        findings.pass("participation", subject, format!("{name} participates"));
+    }
+}
+
+/// Reports a fall in position that no decision explains. It fails if no member still has the data.
+fn fall(
+    readings: &ClusterReadings,
+    (member, note): (&MemberStatus, &ReadingNote),
+    subject: &str,
+    findings: &mut Findings,
+) {
+    let Some((highest, time)) = note.highest else { return };
+    let now = note.reading.position.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
+    let message = format!(
+        "{} was at position {highest} at {} and is at {now}, which no decision explains",
+        member.member,
+        time.utc()
+    );
+    let has_it = |other: &ReadingNote| {
+        other.highest.is_none() && other.reading.position.is_some_and(|it| it >= highest)
+    };
+    let (result, fix) = match readings.current().find(|(_, other)| has_it(other)) {
+        Some((other, _)) => (Outcome::Warning, format!("let it catch up with {other}")),
+        None => (
+            Outcome::Failed,
+            "no member has that data; find a backup with `quorate data list` on a member's host, \
+             and propose a `restore-backup`"
+                .to_owned(),
+        ),
+    };
+    findings.add(result, "position", subject, message, fix);
+}
+
+/// Reports a split cluster: several writers, or running members whose data has no common history.
+fn histories(readings: &ClusterReadings, cluster: &str, findings: &mut Findings) {
+    let Some((best, leading)) = readings.leading() else { return };
+    let writers: Vec<&str> = readings.writers().into_iter().map(|it| it.as_str()).collect();
+    let is_foreign = |note: &ReadingNote| {
+        note.source == Source::Running
+            && note.reading.position != Some(0)
+            && !note.reading.is_related_to(&leading.reading)
+    };
+    let foreign = readings.current().filter(|(_, note)| is_foreign(note));
+    let foreign: Vec<&str> = foreign.map(|(member, _)| member.as_str()).collect();
+    let message = if writers.len() > 1 {
+        format!("{} each accept writes as the only one", writers.join(" and "))
+    } else if !foreign.is_empty() {
+        format!("the data of {} has no history in common with {best}", foreign.join(", "))
+    } else {
+        if is_a_reading(leading) {
+            findings.pass("history", cluster, "the running members share one history and writer");
+        }
+        return;
+    };
+    let fix = "compare them in `quorate status`, and stop the wrong one with `quorate agent hold` \
+               on its host; save its data, then rebuild it from the others";
+    findings.add(Outcome::Failed, "history", cluster, message, fix);
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::log_time::LogTime;
+    use quorate_attest::reading::{Reading, Role};
+
+    use super::super::Report;
+    use super::*;
+
+    /// Returns the problems of members with these roles, histories, positions and earlier positions.
+    fn problems(members: &[(Role, &str, u64, Option<u64>)]) -> Vec<(String, Outcome)> {
+        let (now, name) = (LogTime::new(1_000).unwrap(), |at: usize| format!("n{at}"));
+        let names = (0..members.len()).map(|at| name(at).parse().unwrap());
+        let mut readings = ClusterReadings::new(names, now);
+        let mut cluster = ClusterStatus { name: "db".to_owned(), ..ClusterStatus::default() };
+        for (at, (role, history, position, highest)) in members.iter().enumerate() {
+            let mut reading = Reading::at(Some(*position));
+            (reading.role, reading.history) = (Some(*role), history.parse().ok());
+            let agent = format!("example.org/a/agent/n{at}").parse().unwrap();
+            let names = ("example.org/a/log/1".parse().unwrap(), "db".parse().unwrap(), agent);
+            let mut note = ReadingNote::new(names, now, reading);
+            note.highest = highest.map(|it| (it, now));
+            readings.insert(&name(at).parse().unwrap(), note);
+            cluster.members.push(MemberStatus { member: name(at), ..MemberStatus::default() });
+        }
+        let survey = Survey { readings: [("db".to_owned(), readings)].into(), ..Survey::default() };
+        let mut findings = Findings::ignoring(&[]).unwrap();
+        check(&survey, &cluster, &mut findings);
+        let all = findings.conclude(Report::default()).findings.into_iter();
+        all.filter(|it| it.result != Outcome::Passed).map(|it| (it.check, it.result)).collect()
+    }
+
+    #[test]
+    fn a_split_cluster_and_an_unexplained_fall_are_found() {
+        let split = Some(("history", Outcome::Failed));
+        for (second, expected) in [
+            ((Role::Follower, "a", 7, None), None),
+            ((Role::Follower, "b", 0, None), None),
+            ((Role::Writer, "a", 9, None), split),
+            ((Role::Follower, "b", 7, None), split),
+            ((Role::Follower, "a", 2, Some(9)), Some(("position", Outcome::Warning))),
+            ((Role::Follower, "a", 2, Some(10)), Some(("position", Outcome::Failed))),
+        ] {
+            let expected =
+                Vec::from_iter(expected.map(|(check, result)| (check.to_owned(), result)));
+            assert_eq!(problems(&[(Role::Writer, "a", 9, None), second]), expected, "{second:?}");
+        }
+    }
+}

@@ -1,0 +1,45 @@
+//! Reads this agent's member as a recovery would: while it runs, and from its disk.
+
+use quorate_proto::pb::v1::HostCheck;
+
+use super::Rehearsal;
+use crate::action::{DISK_IN_USE, MemberReader, NO_DISK_READING, PREFLIGHT_MAX};
+use crate::probe;
+
+const FIX: &str = "correct this on the member's host; until then a recovery cannot state its loss";
+
+impl Rehearsal<'_> {
+    pub(super) async fn readings(&self) -> Vec<HostCheck> {
+        let Some(reader) = self.adapters.reader() else { return Vec::new() };
+        let (running, disk) = tokio::join!(self.read_running(reader), read_disk(reader));
+        running.into_iter().chain(disk).collect()
+    }
+
+    /// Returns nothing for a member that is down, which the check `members` reports.
+    async fn read_running(&self, reader: &dyn MemberReader) -> Option<HostCheck> {
+        let deadline = self.site.probe.timeout;
+        let read = tokio::time::timeout(deadline * 2, reader.read_running(deadline)).await;
+        let Err(why) = read.unwrap_or_else(|_| Err("it did not answer in time".to_owned())) else {
+            return Some(HostCheck::passed("reading", "the running member can be read"));
+        };
+        let is_up = match &self.site.probe.own {
+            Some(probe) => probe.read(deadline).await == probe::Reading::Up,
+            None => true,
+        };
+        let fact = format!("cannot read {}: {why}", self.site.member);
+        is_up.then(|| HostCheck::warning("reading", fact, FIX))
+    }
+}
+
+async fn read_disk(reader: &dyn MemberReader) -> Option<HostCheck> {
+    const NAME: &str = "disk-reading";
+    let late = |_| Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs()));
+    let read = tokio::time::timeout(PREFLIGHT_MAX, reader.read_disk(PREFLIGHT_MAX)).await;
+    match read.unwrap_or_else(late) {
+        Ok(_) => Some(HostCheck::passed(NAME, "the member can be read from its disk")),
+        Err(why) if why.starts_with(NO_DISK_READING) || why.starts_with(DISK_IN_USE) => None,
+        Err(why) => {
+            Some(HostCheck::warning(NAME, format!("cannot read the member's disk: {why}"), FIX))
+        }
+    }
+}
