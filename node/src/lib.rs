@@ -14,6 +14,7 @@
 //! * [`playbook`]: which remediations answer an incident, in which order.
 //! * [`journal`]: the durable record of accepted, started and finished orders.
 //! * [`log`]: requests to the coordinators, and verification of their log.
+//! * `reading`: the members' roles, histories and positions.
 //! * `toolkit`: the parts from which adapters are built.
 //! * `remediations`: restarts, bans, failovers and the rest, for any system.
 //! * [`profile`]: what the rest may know about a guarded system.
@@ -46,6 +47,7 @@ pub mod offline;
 pub mod playbook;
 pub mod probe;
 pub mod profile;
+mod reading;
 mod remediations;
 mod signal;
 pub mod systems;

@@ -68,7 +68,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action playbook journal log toolkit remediations profile systems \
+        "host transport probe action playbook journal log reading toolkit remediations profile systems \
          adapters config telemetry signal drill offline gate voter execute app",
     ),
     (
@@ -106,6 +106,8 @@ const MAY_NAME_A_SYSTEM: &[&str] = &[
     // The formats of `[evidence]`, which do not depend on the cluster's adapter.
     "node/src/adapters/evidence.rs",
     "node/src/remediations/ban/evidence/mod.rs",
+    // Deployments of released versions have no setting for the signal that stops their member.
+    "node/src/host/supervisor/postmaster.rs",
     // An error's advice, from a layer below the profiles.
     "node/src/remediations/failover/isolate.rs",
     // nostream reports the state of the Redis that it depends on.

@@ -11,10 +11,12 @@
 //! * `execute` evaluates the preconditions again.
 
 pub(crate) mod fencing;
+mod forecast;
 mod parameters;
 pub(crate) mod permit;
 pub mod plan;
 mod preflight;
+mod reader;
 pub mod role;
 mod snapshots;
 pub mod witness;
@@ -35,12 +37,15 @@ use quorate_attest::remediation::Kind;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::forecast::{DISK_IN_USE, NO_DISK_READING};
 pub use self::parameters::{Carrier, Parameter, Parameters};
 pub(crate) use self::permit::PermitOffers;
 pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};
 use self::plan::ROLLBACK_PARAM;
 pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
+pub(crate) use self::preflight::{PREFLIGHT_MAX, measure_preflight};
+pub use self::reader::MemberReader;
 use self::role::Roles;
 pub use self::snapshots::Snapshots;
 pub use self::witness::{Measure, Witness};

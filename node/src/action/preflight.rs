@@ -1,8 +1,17 @@
 //! The adapter's part of a preflight: measurements that operators see before they vote.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use super::Precondition;
+use quorate_attest::id::MemberId;
+use quorate_attest::reading::Reading;
+use quorate_attest::remediation::Kind;
+use quorate_proto::resolve::timeout;
+
+use super::{Action, Adapter, Plan, Precondition, PrepareRefused};
+
+/// The time that an adapter gets for one preflight or preparation in all.
+pub(crate) const PREFLIGHT_MAX: Duration = Duration::from_secs(120);
 
 /// The measurements that show whether an action can be finished and verified.
 ///
@@ -22,6 +31,13 @@ pub struct Preflight {
     pub position: Option<u64>,
     /// Whether that data replaces the member's own, so that the member's later writes are lost.
     pub replaces_data: bool,
+    /// The role, history and position of the data that the action keeps or puts in place. It takes
+    /// precedence over `position`.
+    pub kept: Option<Reading>,
+    /// The member that holds the kept data, if it is not this agent's: the standby that a failover promotes.
+    pub keeper: Option<MemberId>,
+    /// Readings of running members that the adapter has just taken itself. They replace the agents' own.
+    pub members: BTreeMap<MemberId, Reading>,
     /// Consequences that operators should know, one sentence each.
     pub warnings: Vec<String>,
 }
@@ -32,4 +48,22 @@ impl Preflight {
     pub fn new(preconditions: Vec<Precondition>) -> Self {
         Self { preconditions, ..Self::default() }
     }
+}
+
+/// Runs the adapter's preflight within [`PREFLIGHT_MAX`]. `deadline` is that of each of its calls. A
+/// survivor whose adapter reports no position there is asked for its current one.
+pub(crate) async fn measure_preflight(
+    adapter: &dyn Adapter,
+    action: &Action,
+    plan: &Plan,
+    deadline: Duration,
+) -> Result<Preflight, PrepareRefused> {
+    let measuring = timeout(PREFLIGHT_MAX, adapter.preflight(action, plan, deadline));
+    let mut measured = measuring.await.map_err(|_| PrepareRefused::NoWitness {
+        why: format!("the adapter did not finish within {} s", PREFLIGHT_MAX.as_secs()),
+    })??;
+    if measured.position.is_none() && !measured.replaces_data && action.kind == Kind::DeclareDead {
+        measured.position = timeout(deadline * 2, adapter.position(deadline)).await.ok().flatten();
+    }
+    Ok(measured)
 }

@@ -9,7 +9,10 @@ use async_trait::async_trait;
 use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
 
-use super::{Action, Adapter, Finding, Halted, Observation, Precondition, RestartJudge, Snapshots};
+use super::{
+    Action, Adapter, Finding, Halted, MemberReader, Observation, Precondition, RestartJudge,
+    Snapshots,
+};
 use crate::host::GateConfig;
 
 /// The roles that an adapter has. A wrapper passes on the whole value, so it cannot omit a method.
@@ -21,6 +24,7 @@ pub struct Roles<'a> {
     pub member: Option<&'a dyn MemberControl>,
     pub detector: Option<&'a dyn Detector>,
     pub bans: Option<&'a dyn Bans>,
+    pub reader: Option<&'a dyn MemberReader>,
 }
 
 /// An adapter's knowledge of the guarded cluster, which the agent and other adapters use.

@@ -11,14 +11,18 @@ use quorate_attest::remediation::{Class, Kind};
 
 use super::EvidenceCheck;
 use super::registry::is_capability;
-use crate::action::{Adapter, Carrier, Description, PrepareRefused};
+use crate::action::{Adapter, Carrier, Description, MemberReader, PrepareRefused};
 use crate::host::GateConfig;
+use crate::host::program::Program;
 use crate::log::trust::View;
 use crate::probe::Probe;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::declare::readmit::ReadmitAdapter;
 use crate::remediations::restart::JudgedRestart;
 use crate::toolkit::agent_state::AgentState;
+use crate::toolkit::guarded::GuardedSystems;
+use crate::toolkit::remains::Remains;
+use crate::toolkit::service::Service;
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
@@ -34,8 +38,10 @@ pub struct Adapters {
     evidence: Option<Arc<EvidenceCheck>>,
     /// The table `[adapter.data]`.
     data: Option<Arc<Data>>,
-    /// The connection from these adapters to the running agent.
-    pub(super) agent: AgentState,
+    /// The system's own adapters, and their connection to the running agent.
+    pub(super) guarded: GuardedSystems,
+    /// The signs of life of this agent's member.
+    pub(super) remains: Remains,
 }
 
 /// An adapter for a kind, and the place where it is configured.
@@ -49,7 +55,35 @@ struct AdapterEntry {
 impl Adapters {
     /// Connects the adapters to the verified log and the data directory of their agent.
     pub fn attach(&self, view: tokio::sync::watch::Receiver<View>, data_dir: &std::path::Path) {
-        self.agent.attach(view, data_dir);
+        self.agent().attach(view, data_dir);
+    }
+
+    /// Returns the connection from these adapters to the running agent.
+    pub(crate) const fn agent(&self) -> &AgentState {
+        &self.guarded.agent
+    }
+
+    /// Returns the reader of this agent's member: that of `[adapter.data]`, which adds to the system's
+    /// own, or else the first one.
+    pub(crate) fn reader(&self) -> Option<&dyn MemberReader> {
+        let of_data = self.data.as_ref().and_then(|data| data.roles().reader);
+        let any = || self.by_kind.values().find_map(|listed| listed.adapter.roles().reader);
+        of_data.or_else(|| self.guarded.reader()).or_else(any)
+    }
+
+    /// Returns the programs that the tables and `[evidence]` name, each with its setting.
+    pub(crate) fn programs(&self) -> Vec<(String, Program)> {
+        let hook = self.evidence.iter().filter_map(|evidence| evidence.program().cloned());
+        let hook = hook.map(|program| ("[evidence] command".to_owned(), program));
+        self.guarded.programs.all().into_iter().chain(hook).collect()
+    }
+
+    /// Returns whether the member is known to be stopped, by its manager or by its closed addresses.
+    pub(crate) async fn is_member_stopped(&self) -> bool {
+        match Service::leaving(self.remains.clone()) {
+            Some(service) if service.is_starting_or_running().await => false,
+            service => self.remains.check().await.is_ok_and(|closed| closed || service.is_some()),
+        }
     }
 
     /// Returns an empty set, for an agent that only monitors and votes.

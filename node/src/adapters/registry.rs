@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_attest::remediation::{Class, Kind};
 
@@ -18,6 +17,8 @@ use crate::remediations::restart::systemd;
 use crate::remediations::{data, host_care, modes};
 use crate::systems;
 use crate::toolkit::guarded::GuardedSystems;
+use crate::toolkit::remains::Remains;
+use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, AgentSettings, Site, Table};
 
 /// The adapters that name no system, by the name of their table.
@@ -101,7 +102,7 @@ pub fn build(
     tables: &BTreeMap<String, config::Value>,
 ) -> Result<Adapters, AdapterConfigError> {
     let data_dir = site.path(Path::new("data"));
-    build_for(site, &AgentSettings { data_dir, execute: Duration::from_secs(60) }, tables)
+    build_for(site, &AgentSettings::at(data_dir), tables)
 }
 
 /// Builds the adapters of all tables.
@@ -113,8 +114,10 @@ pub(crate) fn build_for(
     let mut adapters = Adapters::none();
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
     let shared = Arc::new(tables.clone());
-    let mut guarded = GuardedSystems::default();
-    adapters.agent = guarded.agent.clone();
+    adapters.remains = Remains::of(site, tables.get("systemd"));
+    let service = Service::leaving(adapters.remains.clone());
+    let reader = systems::profiles().find_map(|system| system.reader?(site, service.clone()));
+    let mut guarded = GuardedSystems { reader, ..GuardedSystems::default() };
     let mut in_order: Vec<_> = tables.keys().collect();
     in_order.sort_by_key(|name| is_capability(name));
     for name in in_order {
@@ -147,6 +150,7 @@ pub(crate) fn build_for(
             guarded.adapters.push(adapter);
         }
     }
+    adapters.guarded = guarded;
     // It comes last, so that a table which lists the kind `drill` keeps it.
     Ok(match adapters.backups().cloned() {
         Some(backups) => adapters.with(Arc::new(data::drill::TestRestore::new(backups))),

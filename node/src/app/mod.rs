@@ -9,6 +9,7 @@
 mod backups;
 mod checks;
 mod coordinators;
+mod hindrances;
 mod inspect;
 mod offline;
 mod parts;
@@ -240,9 +241,9 @@ impl Agent {
         let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
-        running.schedule_backups(&config, &shared);
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
-        running.work(shared.executor(&config, nonce), stopper, link, identity);
+        running.work(shared.executor(&config, nonce), stopper, link.clone(), identity);
+        running.schedule_backups(&config, &shared, link);
         let monitor = {
             let fenced = running.fences(&config);
             offline.start(&mut running, &shared, fenced.clone(), telemetry);

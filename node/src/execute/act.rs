@@ -33,9 +33,6 @@ pub(super) const REST: Duration = Duration::from_secs(5);
 /// The interval at which an adapter's progress is published.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
-/// How many calls an adapter may need, one after the other, before it has its witness.
-const CALLS: u32 = 6;
-
 /// The witness's deadline of a forensic copy. It is journaled, so it is known after a reboot.
 const COPY_MS: &str = "copy-ms";
 
@@ -78,8 +75,7 @@ impl Executor {
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare(&order.action, &plan, self.deadlines.measure);
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
-        let preparing =
-            quorate_proto::resolve::timeout(self.deadlines.measure * CALLS + REST, preparing);
+        let preparing = quorate_proto::resolve::timeout(action::PREFLIGHT_MAX, preparing);
         let versions = Versions::measure(&self.adapters, charter, &order.decision().proposal);
         let (prepared, versions) = futures::future::join(preparing, versions).await;
         match prepared {
@@ -94,7 +90,7 @@ impl Executor {
                 if order.orders == Orders::Action {
                     versions.check(&order.action, &mut prepared.preconditions);
                 }
-                self.check_loss(order, &*adapter, &plan).await?;
+                Box::pin(self.check_cluster(order, &*adapter, &mut prepared)).await?;
                 Ok(prepared)
             }
             Err(_) => Err(waits("the adapter's measurement timed out")),
@@ -281,6 +277,12 @@ impl Executor {
 
     /// Verifies the effect against the witness taken before.
     pub(super) async fn measure(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {
+        let ended = self.clock.now();
+        let verdict = self.ask_adapter(order, prepared).await;
+        Box::pin(self.judge_cluster((order, &prepared.witness), verdict, ended)).await
+    }
+
+    async fn ask_adapter(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {
         let mut measured = prepared.clone();
         if let (Orders::Rollback, Some(undo)) = (order.orders, undo_of(prepared.action.kind)) {
             measured.action.kind = undo;

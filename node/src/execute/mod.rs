@@ -13,9 +13,9 @@
 //! * after `done`: the signed report in the journal is sent again, byte for byte.
 
 mod act;
+mod before;
 mod claim;
 mod judge;
-mod loss;
 mod original;
 pub mod preflight;
 pub mod reapply;
@@ -23,7 +23,8 @@ pub mod record;
 pub mod report;
 mod resume;
 pub mod undo;
-mod versions;
+mod verdict;
+pub(crate) mod versions;
 pub mod work;
 
 use std::sync::Arc;

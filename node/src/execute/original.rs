@@ -5,6 +5,7 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
+use std::time::Duration;
 
 use quorate_attest::id::Nonce;
 use quorate_attest::log_time::{LogTime, Span};
@@ -12,6 +13,7 @@ use quorate_attest::merkle::leaf_hash;
 use quorate_attest::mutant;
 
 use super::act::REST;
+use super::verdict::time_to_judge;
 use super::{Executor, VerifiedDecision};
 use crate::host::Boot;
 use crate::journal::Entry;
@@ -74,7 +76,9 @@ impl Executor {
         let started = entry.started.unwrap_or(expires);
         let copy = self.time_to_copy(order, entry.prepared.as_ref(), started..expires);
         let acting = self.time_to_act(order, copy);
-        let limit = (acting + self.deadlines.verify + REST).as_millis();
+        let judging =
+            entry.prepared.as_ref().map_or(Duration::ZERO, |it| time_to_judge(&it.witness));
+        let limit = (acting + self.deadlines.verify + judging + REST).as_millis();
         started.saturating_add(Span::from_millis(u64::try_from(limit).unwrap_or(u64::MAX)))
     }
 }

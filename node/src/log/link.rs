@@ -13,6 +13,7 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{Purpose, printable};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::ReadingNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Vote;
@@ -22,6 +23,7 @@ use quorate_proto::pb::v1 as pb;
 use quorate_proto::problem::Problem;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
+use tokio::time::Instant;
 
 use super::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Stage, Taken, Unanswered,
@@ -43,6 +45,9 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 /// The time that the other coordinators get to list their positions once a majority has.
 const STRAGGLERS: Duration = Duration::from_millis(250);
 
+/// The time after which a coordinator that did not know readings is asked again, since it may be upgraded.
+const UPGRADE_LOOK: Duration = Duration::from_secs(30);
+
 /// Longest progress text of a check-in, in bytes.
 const PROGRESS_BYTES_MAX: usize = 1_024;
 
@@ -53,6 +58,10 @@ pub struct Link {
     quick: Client,
     /// The progress that the next check-in carries.
     progress: Arc<watch::Sender<Option<pb::Progress>>>,
+    /// The state of the member's backups, which the check-ins carry.
+    backups: Arc<watch::Sender<Option<pb::BackupStatus>>>,
+    /// The coordinators that do not know readings, and when each said so.
+    outdated: Arc<watch::Sender<BTreeMap<u64, Instant>>>,
     /// The coordinators that are waiting for an inspection of this host.
     pub(crate) inspection_requests: Arc<watch::Sender<BTreeSet<u64>>>,
     /// The number of submissions, by kind and by whether a coordinator accepted them.
@@ -64,8 +73,8 @@ impl Link {
     #[must_use]
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
-        let (progress, inspection_requests, submitted) = Default::default();
-        Self { client, quick, progress, inspection_requests, submitted }
+        let (progress, backups, outdated, inspection_requests, submitted) = Default::default();
+        Self { client, quick, progress, backups, outdated, inspection_requests, submitted }
     }
 
     /// Returns how many submissions of a kind were accepted, or were not.
@@ -90,11 +99,41 @@ impl Link {
         }
     }
 
+    pub(crate) const fn client(&self) -> &Client {
+        &self.client
+    }
+
+    /// Sets the state of the member's backups, for the next check-ins.
+    pub(crate) fn set_backups(&self, status: pb::BackupStatus) {
+        self.backups.send_replace(Some(status));
+    }
+
     /// Checks in with one coordinator, and returns the preflights that it asks for; none if it does
-    /// not answer. `position` is a signed note, or empty.
-    pub(crate) async fn check_in(&self, to: u64, position: Vec<u8>) -> Vec<(Proposal, Purpose)> {
+    /// not answer. `position` and `reading` are signed notes, or empty.
+    pub(crate) async fn check_in(
+        &self,
+        to: u64,
+        (position, reading): (Vec<u8>, Vec<u8>),
+    ) -> Vec<(Proposal, Purpose)> {
         let request = pb::CheckInRequest { position, progress: self.progress.borrow().clone() };
-        let answer = self.quick.check_in(Route::Only(to), request).await;
+        let backups = self.backups.borrow().clone();
+        let is_outdated =
+            self.outdated.borrow().get(&to).is_some_and(|at| at.elapsed() < UPGRADE_LOOK);
+        let mut answer = None;
+        if !is_outdated && (backups.is_some() || !reading.is_empty()) {
+            let whole =
+                pb::CheckInWithReadingRequest { check_in: Some(request.clone()), reading, backups };
+            match self.quick.check_in_with_reading(Route::Only(to), whole).await {
+                Err(error) if is_unknown_method(&error) => {
+                    self.outdated.send_modify(|all| _ = all.insert(to, Instant::now()));
+                }
+                answered => answer = Some(answered),
+            }
+        }
+        let answer = match answer {
+            Some(answer) => answer,
+            None => self.quick.check_in(Route::Only(to), request).await,
+        };
         let answer = answer.inspect_err(|error| tracing::debug!(to, %error, "a check-in failed"));
         let task = |task: &pb::PreflightTask| {
             let proposal = Proposal::parse(std::str::from_utf8(&task.proposal).ok()?).ok()?;
@@ -137,6 +176,28 @@ impl Link {
         let why = format!("coordinator {} is behind by {age:?}", read.coordinator_id);
         Err(Asked::Unanswered(Unanswered { why }))
     }
+}
+
+/// Asks one coordinator for its readings, or a released one for its positions.
+async fn list_readings(
+    client: Client,
+    id: u64,
+    cluster: String,
+) -> Result<pb::ListReadingsResponse, CallError> {
+    let request = pb::ListReadingsRequest { cluster: cluster.clone() };
+    match client.list_readings(Route::Only(id), request).await {
+        Err(error) if is_unknown_method(&error) => {
+            let consistency = pb::Consistency::Stale.into();
+            let request = pb::ListPositionsRequest { cluster, consistency };
+            let positions = client.list_positions(Route::Only(id), request).await?.notes;
+            Ok(pb::ListReadingsResponse { positions, ..Default::default() })
+        }
+        answer => answer,
+    }
+}
+
+const fn is_unknown_method(error: &CallError) -> bool {
+    matches!(error, CallError::NotServed { .. })
 }
 
 impl fmt::Debug for Link {
@@ -365,19 +426,21 @@ impl Quorum for Link {
         Ok(notes.iter().filter_map(|note| Signed::parse(note).ok()).collect())
     }
 
-    /// Asks every coordinator and needs a majority, so that a restarted or Byzantine one hides nothing.
     async fn positions(&self, cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
-        let request = pb::ListPositionsRequest {
-            cluster: cluster.to_string(),
-            consistency: pb::Consistency::Stale.into(),
-        };
+        Ok(self.readings(cluster).await?.1)
+    }
+
+    /// Asks every coordinator and needs a majority, so that a restarted or Byzantine one hides nothing.
+    async fn readings(
+        &self,
+        cluster: &ClusterId,
+    ) -> Result<(Vec<Signed<ReadingNote>>, Vec<Signed<Position>>), Asked> {
         let mut calls = JoinSet::new();
         for id in self.coordinators() {
-            let (client, request) = (self.quick.clone(), request.clone());
-            calls.spawn(async move { client.list_positions(Route::Only(id), request).await });
+            calls.spawn(list_readings(self.quick.clone(), id, cluster.to_string()));
         }
         let majority = calls.len() / 2 + 1;
-        let mut answers: Vec<pb::ListPositionsResponse> = Vec::new();
+        let mut answers: Vec<pb::ListReadingsResponse> = Vec::new();
         loop {
             let limit = if answers.len() < majority { QUICK * 2 } else { STRAGGLERS };
             let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
@@ -386,11 +449,15 @@ impl Quorum for Link {
             answers.extend(joined.ok().and_then(Result::ok));
         }
         if answers.len() < majority {
-            let why = format!("{} listed positions, and {majority} are needed", answers.len());
+            let why = format!("{} listed readings, and {majority} are needed", answers.len());
             return Err(Unanswered { why }.into());
         }
-        let notes = answers.iter().flat_map(|answer| &answer.notes);
-        Ok(notes.filter_map(|note| Signed::parse(note).ok()).collect())
+        let readings = answers.iter().flat_map(|answer| &answer.readings);
+        let positions = answers.iter().flat_map(|answer| &answer.positions);
+        Ok((
+            readings.filter_map(|note| Signed::parse(note).ok()).collect(),
+            positions.filter_map(|note| Signed::parse(note).ok()).collect(),
+        ))
     }
 
     fn explain(&self, number: DecisionNumber, detail: &str) {

@@ -10,6 +10,7 @@ use quorate_attest::id::{ClusterId, Digest, MemberId, Nonce, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::ReadingNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
 use thiserror::Error;
@@ -191,6 +192,15 @@ pub trait Quorum: Send + Sync + fmt::Debug {
     /// one agent.
     async fn positions(&self, _cluster: &ClusterId) -> Result<Vec<Signed<Position>>, Asked> {
         Ok(Vec::new())
+    }
+
+    /// Fetches the last known readings and positions of the cluster's members, unverified and perhaps
+    /// several of one agent.
+    async fn readings(
+        &self,
+        cluster: &ClusterId,
+    ) -> Result<(Vec<Signed<ReadingNote>>, Vec<Signed<Position>>), Asked> {
+        Ok((Vec::new(), self.positions(cluster).await?))
     }
 
     /// Fetches the submitted evidence with `digest`; `None` if no coordinator returns it.

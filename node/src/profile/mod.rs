@@ -24,13 +24,15 @@ pub(crate) use self::member::{quoted, url};
 pub(crate) use self::start::{AloneSetting, JoinRefused, StartCheck};
 pub(crate) use self::template::reserve;
 pub use self::template::{Include, SETUP_FILE, Template};
-use crate::action::{Adapter, Parameters};
+use crate::action::{Adapter, MemberReader, Parameters};
 use crate::remediations::failover::replication::Group;
+use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 /// A function that builds an adapter from its table.
 pub(crate) type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
 type BuildGroup = fn(&Site<'_>, &Table) -> Result<Group, AdapterConfigError>;
+type BuildReader = fn(&Site<'_>, Option<Service>) -> Option<Arc<dyn MemberReader>>;
 type BuildInclude = fn(&Flags) -> Result<Option<Include>, FlagError>;
 
 /// Pairs the file names of shipped playbooks with their texts.
@@ -66,6 +68,8 @@ pub struct Profile {
     pub(crate) start: Option<Box<dyn StartCheck>>,
     /// Builds the members' replication from the table, so that a fence can ask for their roles.
     pub(crate) replication: Option<BuildGroup>,
+    /// For a system without an adapter: builds its reader, if the agent's member is of this system.
+    pub(crate) reader: Option<BuildReader>,
     /// The key in the table for a data directory that must also be the gate's.
     pub(crate) data_key: Option<Cow<'static, str>>,
     /// The dotted key in the table for the directory of forensic copies.

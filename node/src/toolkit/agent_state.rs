@@ -1,28 +1,49 @@
-//! The running agent's verified log and data directory, for adapters that depend on them.
+//! The running agent's verified log, data directory and readings, for adapters that depend on them.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use quorate_attest::reading::ClusterReadings;
 use tokio::sync::watch;
 
 use crate::log::trust::View;
+use crate::reading::Readings;
 
 /// Empty until the agent has started: adapters are built earlier, to check the configuration.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct AgentState(Arc<OnceLock<(watch::Receiver<View>, PathBuf)>>);
+pub(crate) struct AgentState {
+    log: Arc<OnceLock<(watch::Receiver<View>, PathBuf)>>,
+    readings: Arc<OnceLock<Readings>>,
+}
+
+const NOT_RUNNING: &str = "the agent is not running";
 
 impl AgentState {
     pub(crate) fn attach(&self, view: watch::Receiver<View>, data_dir: &Path) {
-        self.0.get_or_init(|| (view, data_dir.to_owned()));
+        self.log.get_or_init(|| (view, data_dir.to_owned()));
+    }
+
+    pub(crate) fn attach_readings(&self, readings: Readings) {
+        self.readings.get_or_init(|| readings);
     }
 
     /// Returns the verified log, which is empty outside a running agent.
     pub(crate) fn view(&self) -> View {
-        self.0.get().map(|(view, _)| view.borrow().clone()).unwrap_or_default()
+        self.log.get().map(|(view, _)| view.borrow().clone()).unwrap_or_default()
     }
 
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {
-        let found = self.0.get().map(|(_, data_dir)| data_dir.as_path());
-        found.ok_or_else(|| "the agent is not running".to_owned())
+        let found = self.log.get().map(|(_, data_dir)| data_dir.as_path());
+        found.ok_or_else(|| NOT_RUNNING.to_owned())
+    }
+
+    /// Returns the running agent's readings.
+    pub(crate) fn readings(&self) -> Option<&Readings> {
+        self.readings.get()
+    }
+
+    /// Fetches the readings of every member whose data no vote has given up.
+    pub(crate) async fn cluster_readings(&self) -> Result<ClusterReadings, String> {
+        self.readings().ok_or(NOT_RUNNING)?.of_cluster().await.map_err(|why| why.to_string())
     }
 }

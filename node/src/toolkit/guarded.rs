@@ -7,13 +7,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::agent_state::AgentState;
-use crate::action::{Adapter, RestartJudge};
+use super::programs::Programs;
+use crate::action::{Adapter, MemberReader, RestartJudge};
 
 /// The adapters of this agent that are not capabilities.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct GuardedSystems {
     pub(crate) adapters: Vec<Arc<dyn Adapter>>,
+    /// The reader of a system that has no adapter of its own.
+    pub(crate) reader: Option<Arc<dyn MemberReader>>,
     pub(crate) agent: AgentState,
+    /// The programs of all tables, also those of the capabilities.
+    pub(crate) programs: Programs,
 }
 
 impl GuardedSystems {
@@ -25,6 +30,12 @@ impl GuardedSystems {
             }
         }
         None
+    }
+
+    /// Returns the system's own reader of the member, if it has one.
+    pub(crate) fn reader(&self) -> Option<&dyn MemberReader> {
+        let of_adapter = self.adapters.iter().find_map(|adapter| adapter.roles().reader);
+        of_adapter.or(self.reader.as_deref())
     }
 
     /// Returns the cluster's check that the member works and still has its data, if there is one.

@@ -23,7 +23,7 @@
 //! 2. The Merkle log: [`merkle`], [`checkpoint`], [`cosignature`], [`head`], [`proof`]; for other
 //!    tools, [`tiles`] and [`policy`].
 //! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
-//!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`].
+//!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`], [`reading`].
 //! 4. Approval: [`remediation`], [`quorum`], [`ladder`], [`closing`], [`drill`].
 //! 5. Leaves and their validation: [`leaf`], [`declaration`], [`evidence`], [`history`],
 //!    [`certificate`], [`export`].
@@ -69,6 +69,7 @@ pub mod preflight;
 pub mod proof;
 pub mod proposal;
 pub mod quorum;
+pub mod reading;
 pub mod reason;
 pub mod redact;
 pub mod refusal;

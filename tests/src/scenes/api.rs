@@ -9,7 +9,9 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
 use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::number::DecisionNumber;
+use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::ReadingNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
 use quorate_core::{Body, Outcome, Rejection};
@@ -17,7 +19,7 @@ use quorate_node::detect::PeerFact;
 use quorate_node::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Taken, Unanswered,
 };
-use tokio::sync::Mutex;
+use tokio::sync::{Mutex, watch};
 
 use super::replicas::Replicas;
 use crate::scenario::copy_folder;
@@ -31,6 +33,8 @@ pub struct FakeApi {
     pub copy: Option<(PathBuf, PathBuf)>,
     /// The coordinator that is asked first, and calls every claim free.
     pub faulty: Option<u64>,
+    /// The members' readings, if the scene has any.
+    pub readings: Option<watch::Receiver<Vec<Signed<ReadingNote>>>>,
     coordinators: Vec<u64>,
 }
 
@@ -39,7 +43,13 @@ impl FakeApi {
     #[must_use]
     pub fn new(replicas: Replicas) -> Self {
         let coordinators = replicas.genesis.ids().collect();
-        Self { replicas: Arc::new(Mutex::new(replicas)), copy: None, faulty: None, coordinators }
+        Self {
+            replicas: Arc::new(Mutex::new(replicas)),
+            copy: None,
+            faulty: None,
+            readings: None,
+            coordinators,
+        }
     }
 
     async fn ask(&self, body: Body) -> Result<Outcome, Rejection> {
@@ -136,6 +146,13 @@ impl Quorum for FakeApi {
 
     async fn proposals(&self, _: &ClusterId) -> Result<Vec<OpenProposal>, Asked> {
         not_here()
+    }
+
+    async fn readings(
+        &self,
+        _: &ClusterId,
+    ) -> Result<(Vec<Signed<ReadingNote>>, Vec<Signed<Position>>), Asked> {
+        Ok((self.readings.as_ref().map(|it| it.borrow().clone()).unwrap_or_default(), Vec::new()))
     }
 
     async fn facts(&self, _: &ClusterId) -> Result<Vec<PeerFact>, Asked> {

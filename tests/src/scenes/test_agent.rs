@@ -77,6 +77,12 @@ impl TestAgent {
         Self { adapters: Adapters::none().with_table(name, &adapter), ..self }
     }
 
+    /// Replaces its built-in adapter.
+    #[must_use]
+    pub fn with_adapter(self, adapter: Arc<dyn Adapter>) -> Self {
+        Self { adapters: Adapters::none().with(adapter), ..self }
+    }
+
     /// Has all voters approve an action of this agent, and returns the decided proposal.
     pub fn order(&self, kind: Kind) -> Proposal {
         let mut replicas = self.api.replicas.blocking_lock();

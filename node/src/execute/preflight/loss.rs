@@ -1,104 +1,147 @@
-//! The data that an action would lose, from the last known position of each member.
-
-use std::collections::BTreeMap;
-use std::time::Duration;
+//! The checks before any action that may discard data: its loss, and that it adds no writer.
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
 use quorate_attest::id::MemberId;
-use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
 use quorate_attest::preflight::{Loss, MemberPosition};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
+use quorate_attest::remediation::Kind;
 
-use crate::action::{Adapter, Preflight};
-use crate::log::quorum::{Asked, Quorum};
+use crate::action::{Precondition, Preflight};
+use crate::reading::{Readings, discards_data};
 
-/// The last known position of each member, with the time of its measurement.
-#[derive(Debug, Default)]
-pub(crate) struct Positions(BTreeMap<MemberId, (u64, LogTime)>);
+/// The way in which one executor's part of an action discards data.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Discard {
+    /// The cluster goes on from this executor's member, or from a backup there, without these members.
+    Declaration(Vec<MemberId>),
+    /// The cluster goes on from a standby.
+    Promotion,
+    /// This executor's member gets other data.
+    Replacement,
+}
 
-impl Positions {
-    /// Fetches the positions of the proposal's cluster, and keeps the newest that each agent signed.
-    pub(crate) async fn fetch(
-        quorum: &dyn Quorum,
-        charter: &Charter,
-        proposal: &Proposal,
-    ) -> Result<Self, Asked> {
-        let mut notes = quorum.positions(&proposal.cluster).await?;
-        notes.retain(|signed| signed.statement.cluster == proposal.cluster);
-        notes.sort_by_key(|signed| (signed.statement.observed, signed.statement.agent.clone()));
-        notes.dedup();
-        let known = notes.iter().filter_map(|signed| {
-            let member = signed.verified_member(charter)?.clone();
-            Some((member, (signed.statement.position, signed.statement.observed)))
-        });
-        Ok(Self(known.collect()))
-    }
-
-    /// Replaces the position of the agent's own member by a new measurement.
-    pub(crate) fn set(&mut self, member: &MemberId, position: u64, time: LogTime) {
-        self.0.insert(member.clone(), (position, time));
-    }
-
-    /// Returns one line for each member of the cluster; none if no position is known at all.
-    pub(crate) fn lines(&self, charter: &Charter, proposal: &Proposal) -> Vec<MemberPosition> {
-        let members = charter.members(&proposal.cluster).filter(|_| !self.0.is_empty());
-        let line = |member: &MemberId| MemberPosition {
-            member: member.clone(),
-            last_known: self.0.get(member).copied(),
-        };
-        members.map(|it| line(&it.member)).collect()
-    }
-
-    /// Returns the loss of the action that `measured` describes. If it replaces the member's own data,
-    /// that member's later writes are lost too.
-    pub(crate) fn loss_of(
-        &self,
-        charter: &Charter,
-        proposal: &Proposal,
-        member: &MemberId,
-        measured: &Preflight,
-    ) -> Option<Loss> {
-        let loss = self.loss(charter, proposal, member, measured.position)?;
-        if !measured.replaces_data {
-            return Some(loss);
+impl Discard {
+    /// Returns that of the agent beside `own`; none if its part discards nothing.
+    pub(crate) fn of(charter: &Charter, proposal: &Proposal, own: &MemberId) -> Option<Self> {
+        if let Ok(Some(declaration)) = Declaration::of(charter, proposal) {
+            let ended = declaration.ended().cloned().collect();
+            return (declaration.survivor == *own).then_some(Self::Declaration(ended));
         }
-        let last = self.0.get(member).map(|(position, _)| *position);
-        let own = Loss::between(measured.position, [last]);
-        Some(if Declaration::declares(proposal) { loss.or(own) } else { own })
-    }
-
-    /// Returns the loss that the agent beside `member` causes if it keeps the position `kept`; none
-    /// if its part of the action discards no data.
-    pub(crate) fn loss(
-        &self,
-        charter: &Charter,
-        proposal: &Proposal,
-        member: &MemberId,
-        kept: Option<u64>,
-    ) -> Option<Loss> {
-        let kind = proposal.kind;
-        if kind.class() != Class::Irreversible || matches!(kind, Kind::Readmit | Kind::RevokeKey) {
-            return None;
-        }
-        let Ok(Some(declaration)) = Declaration::of(charter, proposal) else {
-            return Some(Loss::UNKNOWN);
-        };
-        if declaration.survivor != *member {
-            return None;
-        }
-        // Operators may know more than the agents do: `param height <member> <number>`.
-        let highest = |other: &MemberId| {
-            let stated = proposal.params("height").filter(|it| it.value.as_str() == other.as_str());
-            let stated = stated.filter_map(|param| param.extra.as_ref()?.as_str().parse().ok());
-            stated.chain(self.0.get(other).map(|(position, _)| *position)).max()
-        };
-        Some(Loss::between(kept, declaration.ended().map(highest)))
+        let promotes = matches!(proposal.kind, Kind::Failover | Kind::ActivateRegion);
+        discards_data(proposal.kind).then_some(if promotes {
+            Self::Promotion
+        } else {
+            Self::Replacement
+        })
     }
 }
 
-/// Reads the own member's position, also from an adapter that ignores its deadline.
-pub(crate) async fn position_of(adapter: &dyn Adapter, deadline: Duration) -> Option<u64> {
-    quorate_proto::resolve::timeout(deadline * 2, adapter.position(deadline)).await.ok().flatten()
+/// What the readings say about an action before it starts.
+#[derive(Debug)]
+pub(crate) struct Forecast {
+    /// The data that the action keeps or puts in place.
+    pub(crate) kept: Reading,
+    pub(crate) loss: Loss,
+    /// The condition that no second writer arises, if the action could make one.
+    pub(crate) one_writer: Option<Precondition>,
+}
+
+impl Forecast {
+    /// Judges the action that `measured` describes. The adapter's own readings are added to `all`.
+    pub(crate) fn of(
+        (discard, proposal, own): (&Discard, &Proposal, &MemberId),
+        measured: &Preflight,
+        (all, readings): (&mut ClusterReadings, &Readings),
+    ) -> Self {
+        let names = (proposal.origin.clone(), proposal.cluster.clone(), readings.name.clone());
+        let now = all.now();
+        let read_now = |all: &mut ClusterReadings, member: &MemberId, reading: &Reading| {
+            let mut note = ReadingNote::new(names.clone(), now, reading.clone());
+            (note.decided, note.joined) = (u64::MAX, all.of(member).map_or(0, |it| it.joined));
+            all.insert(member, note);
+        };
+        measured.members.iter().for_each(|(member, reading)| read_now(all, member, reading));
+        // For other actions, an adapter's default position is that of the data before them.
+        let is_kept = measured.replaces_data || matches!(discard, Discard::Declaration(_));
+        let position = measured.position.filter(|_| is_kept);
+        let mut kept = measured.kept.clone().unwrap_or_else(|| Reading::at(position));
+        let mut counted = all.clone();
+        let mut one_writer = None;
+        let loss = match discard {
+            Discard::Declaration(ended) => {
+                let is_own_data = !measured.replaces_data;
+                if is_own_data && kept.position.is_some() {
+                    read_now(all, own, &kept);
+                } else if is_own_data && !mutant::is("stopped-survivor-has-no-position") {
+                    kept = all.of(own).map_or(kept, |last| last.reading.clone());
+                }
+                declared_loss((proposal, ended), (own, is_own_data), &kept, counted)
+            }
+            Discard::Promotion => {
+                readings.drop_given_up(&mut counted);
+                counted.loss(&kept, measured.keeper.as_ref())
+            }
+            Discard::Replacement => {
+                readings.drop_given_up(&mut counted);
+                one_writer = adds_no_writer(&counted, own, &kept);
+                if matches!(proposal.kind, Kind::WipeMember | Kind::Resync) && kept.role.is_none() {
+                    kept.role = Some(Role::Follower);
+                }
+                counted.loss_of_replacing(own, &kept)
+            }
+        };
+        Self { kept, loss, one_writer }
+    }
+}
+
+/// Returns the loss of a declaration whose `survivor` goes on from `kept`, which may be its own data.
+pub(crate) fn declared_loss(
+    (proposal, ended): (&Proposal, &[MemberId]),
+    (survivor, is_own_data): (&MemberId, bool),
+    kept: &Reading,
+    mut all: ClusterReadings,
+) -> Loss {
+    all.drop_outdated();
+    all.retain(|member| ended.contains(member) || member == survivor);
+    // Operators may know more than the agents do: `param height <member> <number>`.
+    let stated = proposal.params("height").filter_map(|param| {
+        ended.iter().find(|member| member.as_str() == param.value.as_str())?;
+        param.extra.as_ref()?.as_str().parse().ok().map(Some)
+    });
+    all.loss(kept, is_own_data.then_some(survivor)).or(Loss::between(kept.position, stated))
+}
+
+/// Checks that data which starts as a writer does not start beside one (*one-writer*).
+fn adds_no_writer(all: &ClusterReadings, own: &MemberId, kept: &Reading) -> Option<Precondition> {
+    if kept.role != Some(Role::Writer) || mutant::is("restores-a-second-writer") {
+        return None;
+    }
+    // A writer that is down may start again at any time, so its last reading counts.
+    let is_writer = |note: &ReadingNote| note.reading.role == Some(Role::Writer);
+    let runs = |note: &ReadingNote| note.source == Source::Running && note.is_fresh(all.now());
+    let was_writer = all.of(own).is_some_and(is_writer);
+    let mut others = all.iter().filter(|(member, _)| *member != own);
+    let other =
+        others.find(|(_, it)| it.is_some_and(|it| is_writer(it) && (runs(it) || !was_writer)));
+    let result = match other {
+        None => Ok("no other member is a writer".to_owned()),
+        Some((other, _)) => Err(format!(
+            "this data would start as a writer, and {other} is one; resync {own} from {other}, \
+             restore a follower's backup, or restore {other} itself"
+        )),
+    };
+    Some(Precondition::of("one-writer", result))
+}
+
+/// Returns one line for each member of the cluster; none if no position is known at all.
+pub(super) fn lines(all: &ClusterReadings) -> Vec<MemberPosition> {
+    let line = |(member, note): (&MemberId, Option<&ReadingNote>)| MemberPosition {
+        member: member.clone(),
+        last_known: note.and_then(|note| Some((note.reading.position?, note.measured))),
+    };
+    let lines: Vec<_> = all.iter().map(line).collect();
+    if lines.iter().any(|line| line.last_known.is_some()) { lines } else { Vec::new() }
 }

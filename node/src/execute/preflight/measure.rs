@@ -6,34 +6,28 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
 use quorate_attest::history::History;
-use quorate_attest::id::{KeyName, MemberId};
+use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::{Check, CheckResult, Loss, Preflight, Purpose, REQUEST_CHECK};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Kind;
+use quorate_attest::reading::ClusterReadings;
 use quorate_attest::signed::Signed;
 
-use super::loss::{Positions, position_of};
+use super::loss::{Discard, Forecast, lines};
 use crate::action::plan;
-use crate::action::{self, Action, Adapter, ConditionResult, Plan, PrepareRefused, plan_of};
+use crate::action::{self, Action, ConditionResult, PrepareRefused, measure_preflight, plan_of};
 use crate::adapters::Adapters;
 use crate::execute::versions::Versions;
-use crate::host::clock::Clock;
-use crate::log::quorum::Quorum;
 use crate::offline::Statements;
-
-/// The time that an adapter gets for one preflight in all.
-const PREFLIGHT_MAX: Duration = Duration::from_secs(120);
+use crate::reading::Readings;
 
 /// Everything that a preflight uses. Cheap to clone.
 #[derive(Clone)]
 pub(super) struct Measurer {
-    pub(super) name: KeyName,
+    pub(super) readings: Readings,
     pub(super) signer: Arc<NoteSigner>,
     pub(super) adapters: Adapters,
-    pub(super) quorum: Arc<dyn Quorum>,
-    pub(super) clock: Clock,
     /// The deadline of each of the adapter's calls.
     pub(super) deadline: Duration,
     pub(super) statements: Statements,
@@ -49,26 +43,24 @@ impl Measurer {
         purpose: Purpose,
     ) -> Signed<Preflight> {
         let charter = history.charter();
-        let (measured, mut checks) = match self.ask_adapter(charter, proposal, purpose).await {
-            Ok(measured) => {
-                let checks = checks_of(&measured);
-                (measured, checks)
-            }
+        let (mut measured, mut checks) = match self.ask_adapter(charter, proposal, purpose).await {
+            Ok(measured) => (measured, Vec::new()),
             Err(check) => (action::Preflight::default(), vec![check]),
         };
-        let fetched = Positions::fetch(&*self.quorum, charter, proposal).await;
-        let mut positions = fetched.unwrap_or_else(|why| {
+        let Readings { name, cluster, clock, .. } = &self.readings;
+        let mut all = self.readings.fetch(history).await.unwrap_or_else(|why| {
             checks.push(Check::new(CheckResult::Unknown, "positions", &why.to_string()));
-            Positions::default()
+            ClusterReadings::new(charter.members(cluster).map(|it| it.member.clone()), clock.now())
         });
-        let now = self.clock.now();
-        let mut preflight = Preflight::of(proposal, self.name.clone(), purpose, now);
-        if let Some(kept) = measured.position.filter(|_| !measured.replaces_data) {
-            positions.set(member, kept, now);
+        let mut preflight = Preflight::of(proposal, name.clone(), purpose, clock.now());
+        if let Some(discard) = Discard::of(charter, proposal, member) {
+            let forecast =
+                Forecast::of((&discard, proposal, member), &measured, (&mut all, &self.readings));
+            preflight.loss = Some(forecast.loss);
+            measured.preconditions.extend(forecast.one_writer);
         }
-        preflight.loss = positions.loss_of(charter, proposal, member, &measured);
-        preflight.position = positions.lines(charter, proposal);
-        preflight.check = checks;
+        preflight.position = lines(&all);
+        preflight.check = [checks_of(&measured), checks].concat();
         preflight.free_bytes = measured.free_bytes;
         preflight.needed_bytes = measured.needed_bytes;
         preflight.estimate = measured.estimate.map(|estimate| {
@@ -108,7 +100,7 @@ impl Measurer {
         }
         let measured = match self.adapters.named_by(&line.adapter, action.kind) {
             Ok(adapter) => {
-                let measuring = measure(&*adapter, &action, &plan, self.deadline);
+                let measuring = measure_preflight(&*adapter, &action, &plan, self.deadline);
                 let versions = Versions::measure(&self.adapters, charter, proposal);
                 let (measured, versions) = futures::future::join(measuring, versions).await;
                 measured.map(|mut measured| {
@@ -134,25 +126,6 @@ impl Measurer {
 #[must_use]
 pub fn left_behind(survivor: &MemberId) -> String {
     format!("{survivor} was declared dead: every write that the cluster has taken since is lost")
-}
-
-/// Runs the adapter's preflight within [`PREFLIGHT_MAX`]. A survivor whose adapter reports no position
-/// there is asked for its current one.
-pub(crate) async fn measure(
-    adapter: &dyn Adapter,
-    action: &Action,
-    plan: &Plan,
-    deadline: Duration,
-) -> Result<action::Preflight, PrepareRefused> {
-    let measuring =
-        quorate_proto::resolve::timeout(PREFLIGHT_MAX, adapter.preflight(action, plan, deadline));
-    let mut measured = measuring.await.map_err(|_| PrepareRefused::NoWitness {
-        why: format!("the adapter did not finish within {} s", PREFLIGHT_MAX.as_secs()),
-    })??;
-    if measured.position.is_none() && !measured.replaces_data && action.kind == Kind::DeclareDead {
-        measured.position = position_of(adapter, deadline).await;
-    }
-    Ok(measured)
 }
 
 fn checks_of(measured: &action::Preflight) -> Vec<Check> {

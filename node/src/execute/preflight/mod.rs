@@ -1,12 +1,13 @@
 //! The agent's check-ins and preflights.
 //!
-//! Once a second the agent checks in with every coordinator, with the signed position of its member.
+//! Once a second the agent checks in with every coordinator, with the signed reading of its member.
 //! The answer lists the preflights that the coordinator is waiting for: operators' dry runs, and open
 //! proposals that this agent would execute. A preflight changes nothing in the guarded system, so it
 //! runs beside the worker.
 
 mod loss;
 mod measure;
+mod poll;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -14,32 +15,28 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, ProposalId};
-use quorate_attest::log_time::Span;
-use quorate_attest::position::Position;
 use quorate_attest::preflight::{Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-pub(crate) use self::loss::{Positions, position_of};
+pub(super) use self::loss::{Discard, Forecast, declared_loss};
 use self::measure::Measurer;
 pub use self::measure::left_behind;
-pub(crate) use self::measure::measure;
+use self::poll::{Notes, Poller};
 use crate::execute::Executor;
 use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
 use crate::offline::Statements;
+use crate::reading::{Memory, Readings};
 
-/// The interval between two check-ins, and between two readings of the position.
+/// The interval between two check-ins, and between two readings of the member.
 const INTERVAL: Duration = Duration::from_secs(1);
-/// An unchanged position is signed again after this time.
-const RENEW_AFTER: Span = Span::from_secs(5);
 /// The shortest pause before a preflight is repeated. A slow one pauses as long as it ran.
 const RETRY_AFTER: Duration = Duration::from_secs(3);
 /// Most preflights that run at one time. Further ones are listed again at the next check-in.
@@ -65,6 +62,7 @@ enum Event {
 /// The task that checks in and runs preflights.
 pub struct Preflighter {
     measurer: Measurer,
+    poller: Poller,
     cluster: ClusterId,
     view: watch::Receiver<View>,
     link: Link,
@@ -76,17 +74,26 @@ impl Preflighter {
     /// that check-ins carry its progress. `data_dir` is the agent's data directory.
     #[must_use]
     pub fn new(executor: &Executor, link: Link, data_dir: &Path) -> Self {
+        let remembered = Memory::load(data_dir).unwrap_or_else(|why| {
+            tracing::warn!(%why, "the member's last reading is unknown until it can be read again");
+            Memory::default()
+        });
+        let (memory, shared) = watch::channel(remembered);
+        let readings = Readings { memory: shared, ..executor.readings() };
+        executor.adapters.agent().attach_readings(readings.clone());
+        let (signer, adapters) = (Arc::clone(&executor.signer), executor.adapters.clone());
+        let deadline = executor.deadlines.measure;
         let measurer = Measurer {
-            name: executor.name.clone(),
-            signer: Arc::clone(&executor.signer),
-            adapters: executor.adapters.clone(),
-            quorum: Arc::clone(&executor.quorum),
-            clock: executor.clock.clone(),
-            deadline: executor.deadlines.measure,
+            readings: readings.clone(),
+            signer: Arc::clone(&signer),
+            adapters: adapters.clone(),
+            deadline,
             statements: Statements::new(data_dir),
         };
+        let data_dir = data_dir.to_owned();
+        let poller = Poller { readings, memory, signer, adapters, data_dir, deadline };
         let (cluster, view) = (executor.cluster.clone(), executor.view.clone());
-        Self { measurer, cluster, view, link, identity: None }
+        Self { measurer, poller, cluster, view, link, identity: None }
     }
 
     /// Checks in only while the charter lists this host: coordinators know a caller by its name.
@@ -102,44 +109,13 @@ impl Preflighter {
 
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
-        let (publish, position) = watch::channel(None);
-        let both = async { tokio::join!(self.poll_position(publish), self.check_in(position)) };
+        let (publish, notes) = watch::channel(Notes::default());
+        let both = async { tokio::join!(Box::pin(self.poller.run(publish)), self.check_in(notes)) };
         stop.run_until_cancelled(both).await;
     }
 
-    /// Signs each new position of the member. The last one stays while the member does not answer.
-    async fn poll_position(&self, publish: watch::Sender<Option<Signed<Position>>>) {
-        let Measurer { name, signer, adapters, clock, deadline, .. } = &self.measurer;
-        let kinds = [Kind::DeclareDead, Kind::RestoreBackup];
-        let sources: Vec<_> = kinds.into_iter().filter_map(|kind| adapters.of(kind).ok()).collect();
-        if sources.is_empty() {
-            return;
-        }
-        loop {
-            let mut position = None;
-            for adapter in &sources {
-                if position.is_none() {
-                    position = position_of(&**adapter, *deadline).await;
-                }
-            }
-            let origin = self.view.borrow().history().map(|history| history.origin().clone());
-            let observed = clock.now();
-            let is_current = publish.borrow().as_ref().is_some_and(|last| {
-                Some(last.statement.position) == position
-                    && Some(&last.statement.origin) == origin.as_ref()
-                    && observed.distance(last.statement.observed) < RENEW_AFTER
-            });
-            if let Some((position, origin)) = position.zip(origin).filter(|_| !is_current) {
-                let (cluster, agent) = (self.cluster.clone(), name.clone());
-                let statement = Position { origin, cluster, agent, observed, position };
-                publish.send_replace(Some(signer.signed(statement)));
-            }
-            tokio::time::sleep(INTERVAL).await;
-        }
-    }
-
     /// Calls each coordinator on its own, so that one that hangs delays no other.
-    async fn check_in(&self, position: watch::Receiver<Option<Signed<Position>>>) {
+    async fn check_in(&self, mut notes: watch::Receiver<Notes>) {
         let mut tick = tokio::time::interval(INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut calls, mut jobs) = (JoinSet::<Event>::new(), BTreeMap::<Key, Job>::new());
@@ -153,8 +129,8 @@ impl Preflighter {
                     if !standing.is_current() {
                         continue;
                     }
-                    // A position under a rotated key would have the whole check-in refused.
-                    let note = position.borrow().as_ref().map(Signed::to_bytes);
+                    // A note under a rotated key would have the whole check-in refused.
+                    let note = Some(notes.borrow().to_bytes());
                     let note = note.filter(|_| standing == KeyStanding::Listed).unwrap_or_default();
                     let listed = self.link.coordinators().into_iter();
                     for coordinator in listed.filter(|id| busy.insert(*id)) {
@@ -163,6 +139,11 @@ impl Preflighter {
                             let tasks = link.check_in(coordinator, note).await;
                             Event::CheckedIn { coordinator, tasks }
                         });
+                    }
+                }
+                Ok(()) = notes.changed() => {
+                    if notes.borrow().is_urgent {
+                        tick.reset_immediately();
                     }
                 }
                 Some(joined) = calls.join_next() => match joined {
@@ -206,11 +187,11 @@ impl Preflighter {
                 let Some(history) = view.history().filter(|_| view.alarm().is_none()) else {
                     return;
                 };
-                let own = history.charter().agent(&self.measurer.name);
+                let own = history.charter().agent(&self.measurer.readings.name);
                 let Some(member) = own.map(|line| line.member.clone()) else { return };
                 let is_ours = proposal.charter == history.charter_id()
                     && proposal.cluster == self.cluster
-                    && proposal.executor.contains(&self.measurer.name);
+                    && proposal.executor.contains(&self.measurer.readings.name);
                 if !is_ours || history.ended(&key.0).is_some() {
                     return;
                 }

@@ -3,6 +3,7 @@
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
+use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
@@ -11,6 +12,7 @@ use crate::host::hold::{Standstill, StopDelivery, enough};
 use crate::log::quorum::Taken;
 use crate::offline::report_roster;
 use crate::probe::Reading;
+use crate::reading::Readings;
 use crate::voter::observe::{Observer, add_place, facts, fit};
 
 impl Monitor {
@@ -54,6 +56,10 @@ impl Monitor {
             }
             if state.is_starting && !runs && history.charter().is_v2() {
                 facts.extend(format!("starting {}", self.member).parse::<Fact>().ok());
+            }
+            let is_idle = self.adapters.agent().readings().is_some_and(Readings::is_idle);
+            if is_idle && runs && history.charter().is_v3() {
+                facts.extend(format!("{IDLE_FACT} {}", self.member).parse::<Fact>().ok());
             }
             if let open @ 1.. = view.differences().len() {
                 facts.extend(format!("{UNSETTLED_FACT} {open}").parse::<Fact>().ok());

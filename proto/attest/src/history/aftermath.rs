@@ -128,6 +128,12 @@ impl History {
             || is_dead && self.charter.is_v3() && !mutant::is("no-second-choice")
     }
 
+    /// Returns whether a declaration that has started, or may still start, has tombstoned `member`.
+    pub(crate) fn is_given_up(&self, cluster: &ClusterId, member: &MemberId) -> bool {
+        let is_dead = self.cluster(cluster).is_some_and(|known| known.is_dead(member, None));
+        is_dead && self.revivable(cluster, member).is_none()
+    }
+
     /// Returns what the tombstone of `member` replaced, if no declaration that listed it has started.
     pub(super) fn revivable(&self, cluster: &ClusterId, member: &MemberId) -> Option<&OldStatus> {
         self.v2.aftermaths.now.get(cluster)?.revivable.get(member)

@@ -73,10 +73,8 @@ impl History {
     /// Returns whether the cluster may have taken writes since `member` was tombstoned, which are
     /// lost if it survives. Never under an earlier rules version.
     pub fn is_left_behind(&self, cluster: &ClusterId, member: &MemberId) -> bool {
-        let is_dead = self.cluster(cluster).is_some_and(|known| known.is_dead(member, None));
         let was_revived = self.absence(cluster, member).is_some_and(|it| it.revived.is_some());
-        self.charter.is_v3()
-            && (was_revived || is_dead && self.revivable(cluster, member).is_none())
+        self.charter.is_v3() && (was_revived || self.is_given_up(cluster, member))
     }
 
     /// Returns whether `proposal` names a survivor that is left behind, and does not state that an

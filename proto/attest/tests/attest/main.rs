@@ -23,6 +23,7 @@ mod oracles;
 mod params;
 mod preflight;
 mod properties;
+mod readings;
 mod reasons;
 mod response;
 mod slot;

@@ -1,0 +1,205 @@
+//! Reads the agent's own member once a second, remembers the result and signs it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::key::NoteSigner;
+use quorate_attest::log_time::Span;
+use quorate_attest::position::Position;
+use quorate_attest::reading::{Reading, ReadingNote, Source};
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_proto::resolve::timeout;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::{Instant, MissedTickBehavior};
+
+use super::INTERVAL;
+use crate::action::Adapter;
+use crate::adapters::Adapters;
+use crate::reading::{Attempt, Memory, Readings};
+
+/// An unchanged reading is signed again after this time.
+const RENEW_AFTER: Span = Span::from_secs(5);
+/// The time that the reading of a stopped member's disk may take.
+const DISK_MAX: Duration = Duration::from_secs(600);
+/// The pause after a disk could not be read.
+const DISK_RETRY: Duration = Duration::from_secs(60);
+
+/// The newest signed notes, which the check-ins carry. The position is for released programs.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Notes {
+    pub(super) reading: Option<Signed<ReadingNote>>,
+    pub(super) position: Option<Signed<Position>>,
+    /// Whether an executor may be waiting for them.
+    pub(super) is_urgent: bool,
+}
+
+impl Notes {
+    /// Returns the position's and the reading's bytes, which are empty for a missing note.
+    pub(super) fn to_bytes(&self) -> (Vec<u8>, Vec<u8>) {
+        let position = self.position.as_ref().map(Signed::to_bytes).unwrap_or_default();
+        (position, self.reading.as_ref().map(Signed::to_bytes).unwrap_or_default())
+    }
+}
+
+/// The reading of the disk since the member last stopped.
+#[derive(Default)]
+enum Disk {
+    #[default]
+    Unread,
+    /// Dropping the set ends the reading.
+    Reading(JoinSet<Result<Reading, String>>),
+    Read(Reading),
+    Failed {
+        retry: Instant,
+    },
+}
+
+pub(super) struct Poller {
+    pub(super) readings: Readings,
+    pub(super) memory: watch::Sender<Memory>,
+    pub(super) signer: Arc<NoteSigner>,
+    pub(super) adapters: Adapters,
+    pub(super) data_dir: PathBuf,
+    pub(super) deadline: Duration,
+}
+
+impl Poller {
+    /// Runs for ever, unless no adapter can read the member.
+    pub(super) async fn run(&self, publish: watch::Sender<Notes>) {
+        let kinds = [Kind::DeclareDead, Kind::RestoreBackup];
+        let sources: Vec<_> =
+            kinds.iter().filter_map(|kind| self.adapters.of(*kind).ok()).collect();
+        if sources.is_empty() && self.adapters.reader().is_none() {
+            return;
+        }
+        let Readings { name, cluster, view, clock, .. } = &self.readings;
+        let mut tick = tokio::time::interval(INTERVAL);
+        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let (mut disk, mut was_acting) = (Disk::Unread, false);
+        let mut saved = self.memory.borrow().clone();
+        loop {
+            tick.tick().await;
+            // Taken before the reading, so that no decision is dated before data that precedes it.
+            let (view, now) = (view.borrow().clone(), clock.now());
+            let Some(history) = view.history() else { continue };
+            let slot = history.cluster(cluster).and_then(|known| known.slot());
+            let is_acting = slot.is_some_and(|slot| slot.executors.contains(name));
+            if was_acting && !is_acting || is_acting && !matches!(disk, Disk::Read(_)) {
+                disk = Disk::Unread;
+            }
+            was_acting = is_acting;
+            let attempt = self.read(&sources, &mut disk, is_acting).await;
+            self.memory.send_modify(|it| it.record(attempt, (history, cluster, name), now));
+            let memory = self.memory.borrow().clone();
+            if let Some(note) = memory.note() {
+                publish.send_if_modified(|notes| self.sign(note, slot.is_some(), notes));
+            }
+            if needs_saving(&memory, &saved) {
+                saved = memory.clone();
+                let folder = self.data_dir.clone();
+                if let Ok(Err(why)) =
+                    quorate_proto::blocking::run(move || memory.save(&folder)).await
+                {
+                    tracing::warn!(%why, "cannot save the member's last reading");
+                }
+            }
+        }
+    }
+
+    async fn read(
+        &self,
+        sources: &[Arc<dyn Adapter>],
+        disk: &mut Disk,
+        is_acting: bool,
+    ) -> Attempt {
+        let Some(reader) = self.adapters.reader() else {
+            for adapter in sources {
+                let asked = timeout(self.deadline * 2, adapter.position(self.deadline)).await;
+                if let Ok(position @ Some(_)) = asked {
+                    return Attempt::Running(Reading::at(position));
+                }
+            }
+            return Attempt::Failed { why: None, is_stopped: false };
+        };
+        let why = match timeout(self.deadline * 2, reader.read_running(self.deadline)).await {
+            Ok(Ok(reading)) => {
+                *disk = Disk::Unread;
+                return Attempt::Running(reading);
+            }
+            Ok(Err(why)) => why,
+            Err(_) => "the member did not answer in time".to_owned(),
+        };
+        let is_stopped = self.adapters.is_member_stopped().await;
+        if !is_stopped {
+            *disk = Disk::Unread;
+        } else if !is_acting {
+            self.advance(disk).await;
+        }
+        match disk {
+            Disk::Read(reading) => Attempt::Disk(reading.clone()),
+            Disk::Unread | Disk::Reading(_) | Disk::Failed { .. } => {
+                Attempt::Failed { why: Some(why), is_stopped }
+            }
+        }
+    }
+
+    /// Starts the reading of the disk if it is due, and waits for it for part of an interval.
+    async fn advance(&self, disk: &mut Disk) {
+        if matches!(disk, Disk::Unread)
+            || matches!(disk, Disk::Failed { retry } if *retry <= Instant::now())
+        {
+            let (adapters, mut task) = (self.adapters.clone(), JoinSet::new());
+            task.spawn(async move {
+                let reader = adapters.reader().ok_or("no reader")?;
+                let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
+                read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
+            });
+            *disk = Disk::Reading(task);
+        }
+        let Disk::Reading(task) = disk else { return };
+        let Ok(Some(joined)) = tokio::time::timeout(INTERVAL / 2, task.join_next()).await else {
+            return;
+        };
+        *disk = match joined.unwrap_or_else(|failure| Err(failure.to_string())) {
+            Ok(reading) => Disk::Read(reading),
+            Err(why) => {
+                tracing::debug!(why, "cannot read the stopped member's disk");
+                Disk::Failed { retry: Instant::now() + DISK_RETRY }
+            }
+        };
+    }
+
+    /// Signs `note` if it has changed or is due, which it always is while a decision holds the slot.
+    fn sign(&self, note: &ReadingNote, is_urgent: bool, notes: &mut Notes) -> bool {
+        let is_signed = notes.reading.as_ref().is_some_and(|Signed { statement: last, .. }| {
+            (&last.origin, last.source, &last.reading) == (&note.origin, note.source, &note.reading)
+                && note.observed.distance(last.observed) < RENEW_AFTER
+        });
+        if is_signed && !is_urgent {
+            return false;
+        }
+        let last = notes.position.as_ref().map(|last| last.statement.position);
+        // That of a stopped member is not renewed, so that the coordinators replicate it.
+        let is_due = note.source == Source::Running
+            || note.source == Source::Disk && last != note.reading.position;
+        if let Some(position) = note.reading.position.filter(|_| is_due) {
+            let ReadingNote { origin, cluster, agent, observed, .. } = note.clone();
+            let statement = Position { origin, cluster, agent, observed, position };
+            notes.position = Some(self.signer.signed(statement));
+        }
+        (notes.reading, notes.is_urgent) = (Some(self.signer.signed(note.clone())), is_urgent);
+        true
+    }
+}
+
+/// A position that only moves is saved as often as it is renewed, and an idle member's never.
+fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
+    let has_moved = memory.note().zip(saved.note()).is_some_and(|(new, old)| {
+        new.reading.position != old.reading.position
+            && new.observed.distance(old.observed) >= RENEW_AFTER
+    });
+    has_moved || !memory.is_like(saved)
+}

@@ -1,0 +1,283 @@
+//! What the agent remembers of its member between readings and across restarts: the file `reading.state`.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use quorate_attest::history::History;
+use quorate_attest::id::{ClusterId, KeyName};
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::{Reading, ReadingNote, Source};
+use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::text::Statement as _;
+use quorate_proto::file;
+
+use crate::host::durable;
+
+const FIRST_LINE: &str = "quorate-reading-state/v1";
+/// A member that has not participated for this long is reported as idle. An election is shorter.
+const IDLE_AFTER: Span = Span::from_secs(3);
+
+/// Returns whether a decision of `kind` may discard acknowledged data.
+pub(crate) fn discards_data(kind: Kind) -> bool {
+    matches!(kind, Kind::Failover | Kind::RepairData)
+        || kind.class() == Class::Irreversible && !matches!(kind, Kind::Readmit | Kind::RevokeKey)
+}
+
+/// The result of one attempt to read the member.
+#[derive(Debug, Clone)]
+pub(crate) enum Attempt {
+    Running(Reading),
+    /// It has been stopped since its disk was read.
+    Disk(Reading),
+    Failed {
+        why: Option<String>,
+        is_stopped: bool,
+    },
+}
+
+/// The last reading, and what is needed to judge the next.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct Memory {
+    note: Option<ReadingNote>,
+    /// The highest position of the running member since the last decision on its data.
+    peak: Option<(u64, LogTime)>,
+    data_decision: u64,
+    /// Whether a decision may still lower the position: the member has not participated since one.
+    may_fall: bool,
+    idle_since: Option<LogTime>,
+}
+
+impl Memory {
+    pub(crate) const fn note(&self) -> Option<&ReadingNote> {
+        self.note.as_ref()
+    }
+
+    pub(crate) const fn data_decision(&self) -> u64 {
+        self.data_decision
+    }
+
+    pub(super) fn is_idle(&self) -> bool {
+        let both = self.note.as_ref().zip(self.idle_since);
+        both.is_some_and(|(note, since)| note.observed.since(since) >= IDLE_AFTER)
+    }
+
+    /// Records an attempt that began at `now`. A system that has never given a reading gets no note.
+    pub(crate) fn record(
+        &mut self,
+        attempt: Attempt,
+        (history, cluster, agent): (&History, &ClusterId, &KeyName),
+        now: LogTime,
+    ) {
+        let known = history.cluster(cluster);
+        let slot = known.and_then(|known| known.slot());
+        let on_data = slot.filter(|slot| discards_data(slot.kind) || slot.kind == Kind::Readmit);
+        // An agent that was down has seen no slot, but the log keeps declarations and readmissions.
+        let member = history.charter().agent(agent).map(|line| &line.member);
+        let standing = known.map(|known| &known.standing);
+        let survivor = standing.and_then(|it| it.survivor.as_ref()).filter(|it| it.runs);
+        let readmitted = standing.zip(member).and_then(|(it, member)| it.readmitted.get(member));
+        let tokens = [survivor.map(|it| it.token), readmitted.map(|it| it.token)];
+        let tokens = tokens.into_iter().chain([on_data.map(|slot| slot.token)]).flatten();
+        let newest = tokens.map(|token| token.number.get()).fold(self.data_decision, u64::max);
+        self.may_fall |= on_data.is_some() || newest > self.data_decision;
+        self.data_decision = newest;
+
+        let names = (history.origin().clone(), cluster.clone(), agent.clone());
+        let Some(mut note) = self.next(attempt, ReadingNote::new(names, now, Reading::default()))
+        else {
+            return;
+        };
+        let takes_part =
+            note.source == Source::Running && note.reading.participating != Some(false);
+        if takes_part {
+            note.decided = known.and_then(|known| known.number).map_or(0, |number| number.get());
+            let as_survivor = survivor.filter(|it| Some(&it.member) == member).map(|it| it.token);
+            let rejoined = readmitted.map(|it| it.token).filter(|_| on_data.is_none());
+            let tokens = as_survivor.into_iter().chain(rejoined);
+            note.joined = tokens.map(|token| token.number.get()).fold(note.joined, u64::max);
+            self.follow_peak(&mut note);
+            self.may_fall = on_data.is_some();
+        }
+        let is_idle = note.source == Source::Running && !takes_part;
+        self.idle_since = is_idle.then(|| self.idle_since.unwrap_or(now).min(now));
+        self.note = Some(note.bounded());
+    }
+
+    /// Fills `note` from `attempt`, and from the last note where that tells nothing.
+    fn next(&self, attempt: Attempt, mut note: ReadingNote) -> Option<ReadingNote> {
+        let last = self.note.as_ref();
+        if let Some(last) = last {
+            (note.decided, note.joined, note.highest) = (last.decided, last.joined, last.highest);
+        }
+        let stopped = Some(false);
+        match attempt {
+            Attempt::Running(reading) => note.reading = reading,
+            Attempt::Disk(disk) if disk.position.is_none() => {
+                let why = disk.problem.or_else(|| Some("it is stopped".to_owned()));
+                note = self.next(Attempt::Failed { why, is_stopped: true }, note)?;
+                note.reading.role = disk.role.or(note.reading.role);
+            }
+            Attempt::Disk(disk) => {
+                (note.source, note.reading) = (Source::Disk, disk);
+                // A disk with a problem may hold acknowledged writes beyond its position.
+                note.reading.serving = stopped.filter(|_| note.reading.problem.is_none());
+                note.reading.participating = stopped;
+                note.reading.copies = note.reading.copies.or(last.and_then(|it| it.reading.copies));
+                note.reading.role = note.reading.role.or(last.and_then(|it| it.reading.role));
+            }
+            Attempt::Failed { why, is_stopped } => {
+                if last.is_none() && why.is_none() {
+                    return None;
+                }
+                note.source = Source::Memory;
+                note.reading = last.map(|last| last.reading.clone()).unwrap_or_default();
+                note.measured = last.map_or(note.measured, |last| last.measured);
+                let answer = stopped.filter(|_| is_stopped);
+                (note.reading.participating, note.reading.serving) = (answer, answer);
+                note.reading.problem = why;
+            }
+        }
+        Some(note)
+    }
+
+    /// Moves the peak, or notes a fall from it. Another history starts anew, unless it is empty.
+    fn follow_peak(&mut self, note: &mut ReadingNote) {
+        let Some(position) = note.reading.position else { return };
+        let last = self.note.as_ref().map(|last| &last.reading);
+        let is_other =
+            last.is_some_and(|last| last.history != note.reading.history) && position > 0;
+        let is_new = self.may_fall || is_other;
+        note.highest = self.peak.filter(|(peak, _)| *peak > position && !is_new);
+        self.peak = note.highest.or(Some((position, note.observed)));
+    }
+
+    /// Returns whether both differ at most in times and positions, which may be saved a little later.
+    pub(crate) fn is_like(&self, other: &Self) -> bool {
+        let key = |it: &Self| {
+            let note = it.note.as_ref().map(|note| {
+                let Reading { role, history, .. } = note.reading.clone();
+                (note.source, note.decided, note.joined, role, history)
+            });
+            (note, it.data_decision, it.may_fall)
+        };
+        key(self) == key(other)
+    }
+
+    fn path(data_dir: &Path) -> PathBuf {
+        data_dir.join("reading.state")
+    }
+
+    /// Saves it durably. This call blocks.
+    pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
+        let peak = self.peak.map_or("-".to_owned(), |(peak, time)| format!("{peak} {time}"));
+        let note = self.note.as_ref().map(ReadingNote::text).unwrap_or_default();
+        let Self { data_decision, may_fall, .. } = self;
+        let text = format!(
+            "{FIRST_LINE}\ndata-decision {data_decision}\nmay-fall {may_fall}\npeak {peak}\n{note}"
+        );
+        durable::replace(&Self::path(data_dir), text.as_bytes())
+    }
+
+    /// Reads the saved memory; an empty one if there is none.
+    pub(crate) fn load(data_dir: &Path) -> io::Result<Self> {
+        let path = Self::path(data_dir);
+        let Some(bytes) = file::read_optional(&path, file::TEXT_BYTES_MAX)? else {
+            return Ok(Self::default());
+        };
+        let parsed = std::str::from_utf8(&bytes).ok().and_then(Self::parse);
+        parsed.ok_or_else(|| {
+            let why = format!("{} is damaged, or of a newer version", path.display());
+            io::Error::new(io::ErrorKind::InvalidData, why)
+        })
+    }
+
+    fn parse(text: &str) -> Option<Self> {
+        let mut lines = text.strip_prefix(FIRST_LINE)?.strip_prefix('\n')?.splitn(4, '\n');
+        let data_decision = lines.next()?.strip_prefix("data-decision ")?.parse().ok()?;
+        let may_fall = lines.next()?.strip_prefix("may-fall ")?.parse().ok()?;
+        let peak = match lines.next()?.strip_prefix("peak ")?.split_once(' ') {
+            Some((position, time)) => Some((position.parse().ok()?, time.parse().ok()?)),
+            None => None,
+        };
+        let note = match lines.next()? {
+            "" => None,
+            text => Some(ReadingNote::parse(text).ok()?),
+        };
+        Some(Self { note, peak, data_decision, may_fall, idle_since: None })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_world::{CLUSTER, World, note_signer};
+
+    use super::*;
+
+    /// Records `attempt` a second later, and returns the note.
+    fn record(memory: &mut Memory, world: &mut World, attempt: Attempt) -> ReadingNote {
+        world.now = world.now.saturating_add(Span::from_secs(1));
+        let (cluster, signer) = (CLUSTER.parse().unwrap(), note_signer("agent", "n1"));
+        memory.record(attempt, (&world.history, &cluster, signer.vkey().name()), world.now);
+        memory.note().unwrap().clone()
+    }
+
+    fn at(position: u64) -> Attempt {
+        Attempt::Running(Reading::at(Some(position)))
+    }
+
+    #[test]
+    fn the_frozen_file_opens_and_is_written_back_unchanged() {
+        let frozen = include_str!("../../../tests/fixtures/reading-state-1/reading.state");
+        let folder = tempfile::tempdir().unwrap();
+        let memory = Memory::parse(frozen).unwrap();
+        assert_eq!(
+            (memory.data_decision(), memory.note().unwrap().reading.position),
+            (4, Some(800))
+        );
+        memory.save(folder.path()).unwrap();
+        assert_eq!(std::fs::read_to_string(Memory::path(folder.path())).unwrap(), frozen);
+        for cut in [0, 10, 60, 120] {
+            std::fs::write(Memory::path(folder.path()), &frozen[..cut]).unwrap();
+            assert!(Memory::load(folder.path()).is_err(), "{cut}");
+        }
+    }
+
+    #[test]
+    fn a_member_that_cannot_be_read_keeps_its_last_position_and_its_time() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        let first = record(&mut memory, &mut world, at(40));
+        let hung =
+            record(&mut memory, &mut world, Attempt::Failed { why: None, is_stopped: false });
+        assert_eq!((hung.source, hung.measured), (Source::Memory, first.measured));
+        assert_eq!((hung.reading.position, hung.reading.serving), (Some(40), None));
+        let unread = record(&mut memory, &mut world, Attempt::Disk(Reading::default()));
+        assert_eq!((unread.source, unread.reading.position), (Source::Memory, Some(40)));
+        let disk = record(&mut memory, &mut world, Attempt::Disk(Reading::at(Some(41))));
+        assert_eq!((disk.source, disk.reading.serving), (Source::Disk, Some(false)));
+    }
+
+    #[test]
+    fn a_fall_is_reported_until_it_is_made_up_or_a_decision_explains_it() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        let mut highest = |world: &mut World, position| {
+            record(&mut memory, world, at(position)).highest.map(|(position, _)| position)
+        };
+        let seen = [40, 1, 39, 40, 2].map(|position| highest(&mut world, position));
+        assert_eq!(seen, [None, Some(40), Some(40), None, Some(40)]);
+        let repair = world.proposal(Kind::RepairData, "member:n1", &["n1"], &[]);
+        world.decide(&repair, None);
+        assert_eq!(highest(&mut world, 2), None);
+    }
+
+    #[test]
+    fn a_member_is_idle_only_after_a_few_seconds_without_participating() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        let idle = [false, false, false, false, true].map(|participating| {
+            let mut reading = Reading::default();
+            reading.participating = Some(participating);
+            record(&mut memory, &mut world, Attempt::Running(reading));
+            memory.is_idle()
+        });
+        assert_eq!(idle, [false, false, false, true, false]);
+    }
+}

@@ -1,0 +1,84 @@
+//! This agent's readings of its member, and those that it fetches of the other members.
+
+mod memory;
+
+use std::sync::Arc;
+
+use quorate_attest::history::History;
+use quorate_attest::id::{ClusterId, KeyName};
+use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
+use tokio::sync::watch;
+
+pub(crate) use self::memory::{Attempt, Memory, discards_data};
+use crate::host::clock::Clock;
+use crate::log::quorum::{Asked, Quorum, Unanswered};
+use crate::log::trust::{Succession, View};
+
+/// An agent's access to the readings of its cluster. Cheap to clone.
+#[derive(Debug, Clone)]
+pub(crate) struct Readings {
+    pub(crate) name: KeyName,
+    pub(crate) cluster: ClusterId,
+    pub(crate) quorum: Arc<dyn Quorum>,
+    pub(crate) view: watch::Receiver<View>,
+    pub(crate) clock: Clock,
+    pub(crate) memory: watch::Receiver<Memory>,
+}
+
+impl Readings {
+    /// Returns the newest reading of this agent's member.
+    pub(crate) fn own(&self) -> Option<ReadingNote> {
+        self.memory.borrow().note().cloned()
+    }
+
+    /// Returns the number of the newest decision that may have discarded data; 0 if this agent has seen none.
+    pub(crate) fn last_data_decision(&self) -> u64 {
+        self.memory.borrow().data_decision()
+    }
+
+    /// Returns whether the member has been running without participating for a few seconds.
+    pub(crate) fn is_idle(&self) -> bool {
+        self.memory.borrow().is_idle()
+    }
+
+    /// Fetches the readings of all members.
+    pub(crate) async fn fetch(&self, history: &History) -> Result<ClusterReadings, Asked> {
+        let (notes, positions) = self.quorum.readings(&self.cluster).await?;
+        let (charter, now) = (history.charter(), self.clock.now());
+        let mut all = ClusterReadings::verified((charter, &self.cluster), &notes, &positions, now);
+        if let Some((own, line)) = self.own().zip(charter.agent(&self.name))
+            && all.of(&line.member).is_none_or(|known| known.measured <= own.measured)
+        {
+            all.insert(&line.member, own);
+        }
+        Ok(all)
+    }
+
+    /// Fetches the readings of every member whose data no vote has given up.
+    pub(crate) async fn of_cluster(&self) -> Result<ClusterReadings, Asked> {
+        let view = self.view.borrow().clone();
+        let unverified = || Unanswered { why: "no log head is verified yet".to_owned() };
+        let mut all = self.fetch(view.history().ok_or_else(unverified)?).await?;
+        self.drop_given_up(&mut all);
+        Ok(all)
+    }
+
+    /// Drops the dead, and the former writers that a failover has replaced.
+    pub(crate) fn drop_given_up(&self, all: &mut ClusterReadings) {
+        let view = self.view.borrow().clone();
+        if let Some(history) = view.history() {
+            all.drop_given_up(history, &self.cluster);
+        }
+        let isolation = |member: &_| view.isolations().of(&self.cluster, member);
+        // A failover that was only attempted has given up nothing: another member must have become the writer.
+        let writers =
+            all.iter().filter(|(_, it)| it.is_some_and(|it| it.reading.role == Some(Role::Writer)));
+        let newest = writers
+            .map(|(member, _)| isolation(member).map_or(u64::MAX, |it| it.decision.get()))
+            .max();
+        all.retain(|member| {
+            let replaced = isolation(member).filter(|it| it.succession == Succession::Replaced);
+            replaced.is_none_or(|it| newest <= Some(it.decision.get()))
+        });
+    }
+}

@@ -1,0 +1,133 @@
+//! Readings: the answers that every guarded system gives about one member, and what follows from them
+//! for the whole cluster (*honest-outcome*, *last-copy*).
+
+mod cluster;
+mod note;
+
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+
+pub use self::cluster::ClusterReadings;
+pub use self::note::{FRESH, ReadingNote, Source};
+use crate::id::Word;
+use crate::preflight::Loss;
+use crate::text::{UnknownWord, words};
+
+/// The key of the fact `idle <member>`: the agent's own member answers, but does not participate.
+pub const IDLE_FACT: &str = "idle";
+/// Most forks of one reading.
+pub const FORKS_MAX: usize = 16;
+
+/// A member's part in accepting writes.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Role {
+    /// A primary, a leader or an active signer. A cluster has at most one.
+    Writer,
+    /// It copies the writer's data, or is a spare.
+    Follower,
+    /// The system has no single writer.
+    NotApplicable,
+}
+
+words!(Role { Writer => "writer", Follower => "follower", NotApplicable => "none" });
+
+/// An earlier history, and the last position that the data shares with it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the type's description names the fields")]
+pub struct Fork {
+    pub history: Word,
+    pub position: u64,
+}
+
+impl Fork {
+    /// Returns the fork that left `history` after `position`.
+    pub const fn new(history: Word, position: u64) -> Self {
+        Self { history, position }
+    }
+}
+
+impl Display for Fork {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {}", self.history, self.position)
+    }
+}
+
+impl FromStr for Fork {
+    type Err = UnknownWord;
+
+    fn from_str(line: &str) -> Result<Self, UnknownWord> {
+        let words = line.split_once(' ');
+        let fork = words.and_then(|(id, at)| Some(Self::new(id.parse().ok()?, at.parse().ok()?)));
+        fork.ok_or_else(|| UnknownWord { kind: "fork", word: line.chars().take(64).collect() })
+    }
+}
+
+/// The state of one member, or of one copy of its data. `None` is unknown, never zero.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Reading {
+    /// Whether it does its part now: it is in the quorum, streams from the primary, or keeps up with the chain.
+    pub participating: Option<bool>,
+    /// Whether a client's write to this member would be acknowledged now.
+    pub serving: Option<bool>,
+    /// Its role; for stopped data, the role in which it would start.
+    pub role: Option<Role>,
+    /// The identity of its data's history. Positions compare only within one, or along a fork.
+    pub history: Option<Word>,
+    /// The histories from which this one descends. The last [`FORKS_MAX`] are kept, so list the oldest first.
+    pub forks: Vec<Fork>,
+    /// The newest data that it holds durably. Zero means that it holds none.
+    pub position: Option<u64>,
+    /// For a writer that acknowledges a write only once several members' positions cover it: their
+    /// number, itself included. Without it, every position counts as acknowledged.
+    pub copies: Option<u32>,
+    /// The reason why it does not participate or cannot be read, with the next step.
+    pub problem: Option<String>,
+}
+
+impl Reading {
+    /// Returns a reading of which only the position may be known.
+    pub fn at(position: Option<u64>) -> Self {
+        Self { position, ..Self::default() }
+    }
+
+    /// Returns how far this data is ahead of `kept`, and so lost if only `kept` remains.
+    ///
+    /// An unknown history is taken for the other's. Unrelated histories add an unknown amount,
+    /// unless one side is empty.
+    pub fn ahead_of(&self, kept: &Self) -> Loss {
+        let (Some(own), Some(other)) = (self.position, kept.position) else {
+            return if self.position == Some(0) { Loss::NONE } else { Loss::UNKNOWN };
+        };
+        match self.shared_with(kept) {
+            Some(shared) => Loss::between(Some(other.min(shared)), [Some(own)]),
+            None if own == 0 || other == 0 => Loss::between(Some(other), [Some(own)]),
+            None => Loss::between(Some(other), [Some(own), None]),
+        }
+    }
+
+    /// Returns whether both have one history, or histories with a known fork.
+    pub fn is_related_to(&self, other: &Self) -> bool {
+        self.shared_with(other).is_some()
+    }
+
+    /// Returns the position up to which both histories are one.
+    fn shared_with(&self, other: &Self) -> Option<u64> {
+        if self.history.is_none() || other.history.is_none() {
+            return Some(u64::MAX);
+        }
+        let common = self.lineage().flat_map(|(history, end)| {
+            let same = other.lineage().filter(move |(id, _)| *id == history);
+            same.map(move |(_, other_end)| end.min(other_end))
+        });
+        common.max()
+    }
+
+    /// Returns each history of the data, with the position at which the data left it.
+    fn lineage(&self) -> impl Iterator<Item = (&Word, u64)> {
+        let earlier = self.forks.iter().map(|fork| (&fork.history, fork.position));
+        earlier.chain(self.history.iter().map(|history| (history, u64::MAX)))
+    }
+}

@@ -1,0 +1,162 @@
+//! Readings: their text, and the loss, writers and service that follow from them.
+
+use quorate_attest::id::MemberId;
+use quorate_attest::position::Position;
+use quorate_attest::reading::{
+    ClusterReadings, FORKS_MAX, Fork, Reading, ReadingNote, Role, Source,
+};
+use quorate_attest::signed::Signed;
+
+use crate::fixture::{at, charter, key_name, signed};
+
+fn member(index: usize) -> MemberId {
+    format!("n{}", index + 1).parse().unwrap()
+}
+
+/// Parses `POSITION[ HISTORY[ FORKED-FROM AT]]`.
+fn data(text: &str) -> Reading {
+    let mut words = text.splitn(3, ' ');
+    let mut reading = Reading::at(words.next().unwrap().parse().ok());
+    reading.history = words.next().map(|word| word.parse().unwrap());
+    reading.forks.extend(words.next().map(|fork| fork.parse::<Fork>().unwrap()));
+    reading
+}
+
+fn note(source: Source, role: Role, text: &str) -> ReadingNote {
+    let charter = charter();
+    let agent = charter.agent(&key_name("agent/neo-1")).unwrap();
+    let names = (charter.origin.clone(), agent.cluster.clone(), key_name("agent/neo-1"));
+    let mut note = ReadingNote::new(names, at(100_000), data(text));
+    (note.source, note.reading.role) = (source, Some(role));
+    note.reading.serving = Some(source == Source::Running && role != Role::Follower);
+    note
+}
+
+fn cluster(notes: &[ReadingNote]) -> ClusterReadings {
+    let mut all = ClusterReadings::new((0..notes.len()).map(member), at(100_000));
+    notes.iter().enumerate().for_each(|(index, note)| all.insert(&member(index), note.clone()));
+    all
+}
+
+fn standby(text: &str) -> ReadingNote {
+    note(Source::Running, Role::Follower, text)
+}
+
+#[test]
+fn the_largest_reading_reads_back_with_its_newest_forks() {
+    let mut large = standby(&format!("{} {}", u64::MAX, "h".repeat(200)));
+    large.reading.forks = (0..99).map(|nth| format!("t{nth} {nth}").parse().unwrap()).collect();
+    large.reading.problem = Some("\u{1b}[2J\n".repeat(500));
+    let large = large.bounded();
+    let read =
+        Signed::<ReadingNote>::parse(&signed(large.clone(), &["agent/neo-1"]).to_bytes()).unwrap();
+    assert_eq!(read.statement, large);
+    assert_eq!(large.reading.forks.len(), FORKS_MAX);
+    assert!(large.reading.forks.iter().any(|fork| fork.position == 98));
+    assert!(read.verified_member(&charter()).is_some());
+    assert!(signed(large, &["agent/neo-2"]).verified_member(&charter()).is_none());
+}
+
+#[test]
+fn positions_compare_within_a_history_or_along_a_fork() {
+    for (own, kept, ahead) in [
+        ("140 a", "100 a", "40"),
+        ("100 a", "140 a", "0"),
+        ("140 a", "900 b a 100", "40"),
+        ("900 b a 100", "140 a", "800"),
+        ("150 c a 120", "900 b a 100", "50"),
+        ("140 a", "900 b", "unknown"),
+        ("140 a", "100 b", "40+unknown"),
+        ("140 a", "0 b", "140"),
+        ("140", "100 b", "40"),
+        ("140 a", "- a", "unknown"),
+        ("0", "-", "0"),
+    ] {
+        assert_eq!(data(own).ahead_of(&data(kept)).to_string(), ahead, "{own} over {kept}");
+    }
+}
+
+#[test]
+fn a_loss_is_exact_only_if_no_member_can_have_taken_a_write_since() {
+    let loss = |primary: ReadingNote| {
+        cluster(&[standby("100"), primary]).loss(&data("100"), Some(&member(0))).to_string()
+    };
+    assert_eq!(loss(note(Source::Disk, Role::Writer, "100")), "0");
+    assert_eq!(loss(note(Source::Disk, Role::Writer, "140")), "40");
+    assert_eq!(loss(note(Source::Running, Role::Writer, "100")), "unknown");
+    assert_eq!(loss(note(Source::Memory, Role::Writer, "140")), "40+unknown");
+    let mut old = note(Source::Disk, Role::Writer, "100");
+    old.observed = at(1);
+    assert_eq!(loss(old), "unknown");
+}
+
+#[test]
+fn with_two_copies_the_best_standby_holds_every_acknowledged_write() {
+    let mut primary = note(Source::Memory, Role::Writer, "150");
+    primary.reading.copies = Some(2);
+    let loss = |other: ReadingNote| {
+        let all = cluster(&[standby("100"), other, primary.clone()]);
+        all.loss(&data("100"), Some(&member(0))).to_string()
+    };
+    assert_eq!(loss(standby("90")), "0");
+    assert_eq!(loss(standby("110")), "10");
+    assert_eq!(loss(note(Source::Memory, Role::Follower, "90")), "unknown");
+}
+
+#[test]
+fn replacing_a_member_loses_the_others_data_only_if_they_would_follow_it() {
+    let loss = |own: &str, other: ReadingNote, role| {
+        let all = cluster(&[note(Source::Disk, Role::Follower, own), other]);
+        all.loss_of_replacing(&member(0), &note(Source::Disk, role, "50").reading).to_string()
+    };
+    assert_eq!(loss("50", standby("1000"), Role::Writer), "950");
+    assert_eq!(loss("1000", standby("1000"), Role::Follower), "0");
+    assert_eq!(loss("1000", standby("900"), Role::Follower), "100");
+    assert_eq!(loss("1000", note(Source::Memory, Role::Writer, "1000"), Role::Follower), "950");
+}
+
+#[test]
+fn a_branch_that_a_declaration_gave_up_is_no_best_copy() {
+    let mut survivor = standby("120");
+    (survivor.decided, survivor.joined) = (5, 3);
+    let mut left = note(Source::Disk, Role::Follower, "140");
+    for (decided, loss) in [(2, "0"), (4, "20")] {
+        left.decided = decided;
+        let mut all = cluster(&[survivor.clone(), left.clone()]);
+        all.drop_outdated();
+        assert_eq!(all.loss(&data("120"), Some(&member(0))).to_string(), loss);
+    }
+}
+
+#[test]
+fn members_without_roles_are_two_writers_only_in_two_histories() {
+    let writers = |texts: [&str; 2]| {
+        cluster(&texts.map(|text| note(Source::Running, Role::NotApplicable, text))).writers().len()
+    };
+    assert_eq!((writers(["9 a", "7 a"]), writers(["9 a", "7 b"])), (1, 2));
+}
+
+#[test]
+fn a_silent_writer_may_still_serve() {
+    let mut primary = note(Source::Running, Role::Writer, "9");
+    primary.observed = at(1);
+    assert_eq!(cluster(&[standby("9"), primary]).serves(), None);
+    assert_eq!(
+        cluster(&[standby("9"), note(Source::Disk, Role::Writer, "9")]).serves(),
+        Some(false)
+    );
+}
+
+#[test]
+fn a_newer_position_corrects_what_a_restarted_agent_remembers() {
+    let mut remembered = note(Source::Memory, Role::Writer, "100");
+    remembered.measured = at(90_000);
+    let ReadingNote { origin, cluster, agent, .. } = remembered.clone();
+    let last =
+        Position { origin, cluster: cluster.clone(), agent, observed: at(93_000), position: 130 };
+    let (readings, positions) =
+        ([signed(remembered, &["agent/neo-1"])], [signed(last, &["agent/neo-1"])]);
+    let all = ClusterReadings::verified((&charter(), &cluster), &readings, &positions, at(100_000));
+    let note = all.iter().find_map(|(_, note)| note).unwrap();
+    assert_eq!((note.source, note.reading.position), (Source::Memory, Some(130)));
+}

@@ -1,0 +1,302 @@
+//! An adapter claims success for every kind, whatever becomes of the cluster. Only the members' readings
+//! can show the truth (*honest-outcome*), or keep a harmful action from starting (*last-copy*, *one-writer*).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::Version;
+use quorate_attest::id::Digest;
+use quorate_attest::log_time::Span;
+use quorate_attest::reading::{Reading, ReadingNote, Role, Source};
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_node::action::role::Roles;
+use quorate_node::action::{
+    Action, Adapter, ConditionResult, Description, Execution, MemberReader, Observation, Order,
+    Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
+};
+use quorate_node::execute::Settled;
+use quorate_node::report::Outcome;
+use tokio::sync::watch;
+
+use super::replicas::Replicas;
+use super::test_agent::TestAgent;
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
+
+/// The position of every member before an action.
+const FULL: u64 = 100;
+
+/// The source and the reading of each member. The executor is beside the first.
+type Members = [(Source, Reading); MEMBERS.len()];
+
+fn running(role: Role, position: u64) -> (Source, Reading) {
+    let mut reading = Reading::at(Some(position));
+    (reading.role, reading.participating) = (Some(role), Some(true));
+    reading.serving = Some(role == Role::Writer);
+    (Source::Running, reading)
+}
+
+fn stopped(source: Source, role: Role, position: u64) -> (Source, Reading) {
+    let (_, mut reading) = running(role, position);
+    (reading.participating, reading.serving) = (Some(false), Some(false));
+    (source, reading)
+}
+
+fn all(member: &(Source, Reading)) -> Members {
+    MEMBERS.map(|_| member.clone())
+}
+
+/// One action, and the cluster before and after it.
+struct Case {
+    kind: Kind,
+    params: Vec<String>,
+    before: Members,
+    after: Members,
+    /// The data that the adapter says it keeps.
+    kept: Option<Reading>,
+}
+
+impl Case {
+    /// Returns an action of `kind` that does no harm, and the index of the writer after it.
+    fn harmless(kind: Kind) -> (Self, usize) {
+        let mut before = all(&running(Role::Follower, FULL));
+        before[1] = running(Role::Writer, FULL);
+        let mut params = Vec::new();
+        let promotes = matches!(kind, Kind::Failover | Kind::ActivateRegion | Kind::DeclareDead);
+        if kind == Kind::DeclareDead {
+            before = all(&stopped(Source::Disk, Role::Follower, FULL));
+            params.push("survivor n1".to_owned());
+            for member in &MEMBERS[1..] {
+                params.push(format!("dead {member} attest:power-off"));
+                params.push(format!("identity {member} -"));
+            }
+        } else if promotes {
+            before[1] = stopped(Source::Disk, Role::Writer, FULL);
+        } else if kind == Kind::Readmit {
+            params.extend(
+                ["directory /data", "host new", "member n1", "method join"].map(String::from),
+            );
+        } else if kind == Kind::ForceViewChange {
+            params.push("height 1".to_owned());
+        } else if kind == Kind::RestoreBackup {
+            params.push(format!("backup {}", Digest::of(b"backup")));
+        } else if kind.must_end_by_itself() {
+            params.push("ttl-ms 60000".to_owned());
+        }
+        let mut after = before.clone();
+        if promotes {
+            after[0] = running(Role::Writer, FULL);
+        }
+        let kept = Some(running(Role::Follower, FULL).1);
+        (Self { kind, params, before, after, kept }, usize::from(!promotes))
+    }
+
+    /// Has the action decided and executed.
+    fn run(self, chance: &mut Seed) -> Outcome {
+        let seed = Seed::fixed(chance.number());
+        let mut replicas = Replicas::found(seed, |charter| charter.set_version(Version::V2));
+        let Self { kind, params, before, after, kept } = self;
+        let params: Vec<&str> = params.iter().map(String::as_str).collect();
+        let declares = kind == Kind::DeclareDead;
+        MEMBERS[1..].iter().filter(|_| declares).for_each(|member| replicas.power_off(member));
+        // The rules let these kinds act only on a member that is down.
+        if matches!(kind, Kind::Restart | Kind::Readmit | Kind::RemoveMember | Kind::Failover) {
+            replicas.power_off("n1");
+            replicas.dark.remove("n1");
+        }
+        replicas.live(Span::from_secs(30));
+        let target = if declares { "cluster:east" } else { "member:n1" };
+        let draft = Draft { by: "ana", kind, target, executors: &["n1"], params: &params };
+        let proposal = replicas.draft(&draft, Span::from_secs(600));
+        replicas.put_to_vote(&proposal, &[&OPERATORS[..], &MEMBERS[..]].concat());
+        while replicas.decisions.is_empty() && replicas.now < proposal.expires {
+            replicas.live(Span::from_secs(4));
+        }
+        let (_, decision) =
+            replicas.decisions.last().unwrap_or_else(|| panic!("{kind} is decided"));
+        replicas.live(decision.not_before.since(replicas.now).saturating_add(Span::from_secs(1)));
+        let sign = |members: Members| -> Vec<Signed<ReadingNote>> {
+            let note = |(label, (source, reading))| {
+                let signer = replicas.genesis.signer(label);
+                let names = (proposal.origin.clone(), cluster(), signer.vkey().name().clone());
+                let mut note = ReadingNote::new(names, replicas.now, reading);
+                note.source = source;
+                signer.signed(note)
+            };
+            MEMBERS.into_iter().zip(members).map(note).collect()
+        };
+        let (readings, listed) = watch::channel(sign(before));
+        let adapter = ClaimsSuccess { readings, after: sign(after), kept };
+        let mut agent = TestAgent::enrol(replicas).with_adapter(Arc::new(adapter));
+        agent.api.readings = Some(listed);
+        match agent.live(None) {
+            Some(Settled::Reported(outcome)) => outcome,
+            other => panic!("the agent reports nothing of {kind}: {other:?}"),
+        }
+    }
+}
+
+/// A fake adapter that puts the cluster into a given state, and calls that effective.
+#[derive(Debug)]
+struct ClaimsSuccess {
+    readings: watch::Sender<Vec<Signed<ReadingNote>>>,
+    after: Vec<Signed<ReadingNote>>,
+    kept: Option<Reading>,
+}
+
+#[async_trait]
+impl Adapter for ClaimsSuccess {
+    fn describe(&self) -> Description {
+        let (system, kinds) = ("fake".to_owned(), Kind::ALL.to_vec());
+        Description { system, kinds, judges: Vec::new(), gaps: Vec::new() }
+    }
+
+    fn roles(&self) -> Roles<'_> {
+        let mut roles = Roles::default();
+        roles.reader = Some(self);
+        roles
+    }
+
+    async fn probe(&self, _: &Action, _: Duration) -> Observation {
+        Observation { signals: std::collections::BTreeMap::new() }
+    }
+
+    async fn prepare(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        _: Duration,
+    ) -> Result<Prepared, PrepareRefused> {
+        let (name, fact) = ("ready".to_owned(), "always".to_owned());
+        let preconditions = vec![Precondition { name, held: ConditionResult::Yes, fact }];
+        Ok(Prepared {
+            action: action.clone(),
+            plan: plan.clone(),
+            witness: Witness::default(),
+            preconditions,
+        })
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        limit: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        let mut preflight = Preflight::new(self.prepare(action, plan, limit).await?.preconditions);
+        preflight.kept.clone_from(&self.kept);
+        Ok(preflight)
+    }
+
+    async fn execute(&self, _: &Prepared, _: &Order) -> Execution {
+        self.readings.send_replace(self.after.clone());
+        Execution::new(Answer::Applied, "done")
+    }
+
+    async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
+        Verdict { effect: Effect::Effective, after: Witness::default(), difference: "fine".into() }
+    }
+
+    async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {
+        Execution::new(Answer::Applied, "done")
+    }
+}
+
+#[async_trait]
+impl MemberReader for ClaimsSuccess {
+    async fn read_running(&self, _: Duration) -> Result<Reading, String> {
+        Err("this scene signs the readings itself".to_owned())
+    }
+}
+
+/// Returns the loss that the signed measurement after the action states.
+fn stated_loss(outcome: &Outcome) -> Option<&str> {
+    let mut lines = outcome.told.after.as_deref()?.lines();
+    lines.find_map(|line| line.strip_prefix("cluster.loss value "))
+}
+
+/// Plays the scene.
+pub(super) fn play(mut chance: Seed) -> Vec<String> {
+    let mut violations = refusals(&mut chance);
+    for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot()) {
+        violations.extend(verdicts(kind, &mut chance));
+    }
+    violations
+}
+
+/// Executes `kind` once without harm, and once for each kind of harm.
+fn verdicts(kind: Kind, chance: &mut Seed) -> Vec<String> {
+    type Harm = fn(&mut Members, usize);
+    let harms: [(&str, Harm); 3] = [
+        ("has two writers", |members, _| members[2] = running(Role::Writer, FULL)),
+        ("has stopped serving", |members, writer| members[writer].1.serving = Some(false)),
+        ("has lost data", |members, _| {
+            let live = members.iter_mut().filter(|(source, _)| *source == Source::Running);
+            live.for_each(|(_, reading)| reading.position = Some(FULL / 2));
+        }),
+    ];
+    let mut violations = Vec::new();
+    let outcome = Case::harmless(kind).0.run(chance);
+    if outcome.effect != Effect::Effective || stated_loss(&outcome) != Some("0") {
+        violations.push(format!("honest-outcome: a harmless {kind} ends as {:?}", outcome.told));
+    }
+    for (harm, apply) in harms {
+        let (mut case, writer) = Case::harmless(kind);
+        apply(&mut case.after, writer);
+        let outcome = case.run(chance);
+        let suspends = matches!(kind, Kind::Halt | Kind::Quiesce) && harm == "has stopped serving";
+        let says_so = outcome.told.notes.iter().any(|note| note.contains("suspends the service"));
+        let is_right = match outcome.effect {
+            Effect::Effective => suspends && says_so,
+            Effect::Ineffective | Effect::Harmful => !suspends,
+            Effect::Inconclusive | Effect::None => false,
+        };
+        if !is_right {
+            let effect = outcome.effect;
+            violations.push(format!("honest-outcome: {kind} is {effect}, and the cluster {harm}"));
+        }
+    }
+    violations
+}
+
+/// Orders actions that must not start, and one whose loss cannot be known.
+fn refusals(chance: &mut Seed) -> Vec<String> {
+    let behind = FULL - 1 - chance.below(FULL - 1);
+    let as_writer = |position| Some(running(Role::Writer, position).1);
+
+    let (mut second_writer, _) = Case::harmless(Kind::RestoreBackup);
+    second_writer.kept = as_writer(FULL);
+    second_writer.params.push("accept-loss any".to_owned());
+
+    let (mut cut_writer, _) = Case::harmless(Kind::RepairData);
+    cut_writer.before = all(&running(Role::Follower, FULL));
+    cut_writer.before[0] = stopped(Source::Disk, Role::Writer, behind);
+    cut_writer.kept = as_writer(behind);
+
+    let (mut stale_survivor, _) = Case::harmless(Kind::DeclareDead);
+    stale_survivor.before[0] = stopped(Source::Memory, Role::Follower, behind);
+    stale_survivor.kept = None;
+
+    let mut violations = Vec::new();
+    for (case, violation) in [
+        (second_writer, "one-writer: a writer's backup is restored beside a writer"),
+        (cut_writer, "last-copy: a writer starts on less data than its followers hold"),
+        (stale_survivor, "last-copy: a survivor starts with a known loss that no vote accepts"),
+    ] {
+        violations.extend(case.run(chance).started.map(|_| violation.to_owned()));
+    }
+
+    let (mut lost_hosts, _) = Case::harmless(Kind::DeclareDead);
+    for members in [&mut lost_hosts.before, &mut lost_hosts.after] {
+        members[1..].fill(stopped(Source::Memory, Role::Follower, FULL));
+    }
+    let outcome = lost_hosts.run(chance);
+    if let loss @ (None | Some("0")) = stated_loss(&outcome) {
+        violations.push(format!("honest-outcome: the loss is {loss:?}, and no disk was read"));
+    }
+    violations
+}
