@@ -29,6 +29,7 @@ pub use message::rejection::{Lift, Rejection, RuleRefused};
 pub use observation::{Health, Observations, Observers, Seen, health, seen};
 pub use proposal::{OPEN_FOR_MAX, OPEN_FOR_MIN, OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, OpenProposal};
 pub use rule::roster_known;
+pub use state::bar::Bar;
 pub use state::claim::{Claims, Journal};
 pub use state::inputs::{DecisionInputs, InputsMissing};
 pub use state::refusal::Refusals;

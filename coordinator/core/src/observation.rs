@@ -7,6 +7,8 @@
 //! `fact stopped <id> <digest>` means that the member's own agent keeps it stopped under the hold
 //! with that digest. `fact fenced <id> <digest>` is the answer of a fencing device. Both hold while
 //! the agent's newest observation contains them.
+//!
+//! `fact idle <id>` means that the agent's own member answers, but does not participate.
 
 use std::collections::BTreeMap;
 
@@ -15,6 +17,7 @@ use quorate_attest::agent_statement::{Fact, Observe};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
 
@@ -380,6 +383,11 @@ pub(crate) fn fenced<'a>(
 /// Returns whether an observation says that the member's process is still starting.
 pub(crate) fn is_starting(observe: &Observe, member: &MemberId) -> bool {
     about(observe, "starting", member).next().is_some()
+}
+
+/// Returns whether an observation says that the member does not participate.
+pub(crate) fn is_idle(observe: &Observe, member: &MemberId) -> bool {
+    about(observe, IDLE_FACT, member).next().is_some()
 }
 
 fn digests<'a>(

@@ -135,7 +135,16 @@ impl Budget {
             (format!("join {cluster} {target}"), format!("declare {cluster} {target}"));
         let named = proposal.params("dead").chain(proposal.params("fenced"));
         self.exempt.extend(named.map(|member| format!("join {cluster} member:{member}")));
+        let is_v3 = self.charter.words("rule").any(|rule| rule == "* version 3");
+        let isolates = (kind == "isolate-member"
+            || kind == "failover" && proposal.params("gate").any(|gate| gate == "closed"))
+            && proposal.params("ttl-ms").next().is_none();
         match (kind, proposal.params("height").next()) {
+            _ if isolates && is_v3 => {
+                self.exempt.insert(join);
+                false
+            }
+            ("unisolate-member", _) => is_v3 && self.exempt.contains(&join),
             ("remove-member", _) => {
                 self.exempt.insert(join);
                 false
@@ -223,7 +232,11 @@ impl Budget {
             self.harmed.insert(cluster.to_owned());
         }
         if said("effect") == "effective" && proposal.words("executor").count() == 1 {
-            if kind == "add-member" || proposal.params("method").any(|method| method == "join") {
+            let is_back = kind == "unisolate-member" && self.free.contains(&proposal.digest());
+            if is_back
+                || kind == "add-member"
+                || proposal.params("method").any(|method| method == "join")
+            {
                 self.exempt.remove(&format!("join {cluster} {target}"));
             } else if matches!(kind, "declare-dead" | "restore-backup") {
                 self.exempt.remove(&format!("declare {cluster} {target}"));

@@ -16,6 +16,7 @@ pub mod signers;
 pub mod test_agent;
 mod view_changes;
 
+mod automation;
 mod blocked_plan;
 mod budget_pressure;
 mod by_address;
@@ -100,6 +101,9 @@ pub const ALL: &[Scene] = &[
     scene("late-undo", "a ban expires while its agent is partitioned and another agent is acting", late_undo::play),
     scene("missed-bans", "an agent returns after bans, some of which have ended", missed_bans::play),
     scene("by-address", "members are banned one by one, by their addresses", by_address::play),
+    scene("idle", "members answer their probes, but do not participate", automation::idle),
+    scene("returns", "a former primary is brought back between two failovers", automation::returns),
+    scene("bars", "a failover is vetoed, and its target recovers and fails again", automation::bars),
     scene("crash", "an agent is killed repeatedly during an execution", crash::play),
     scene("copied-disk", "an agent's disk is copied after its claim, and the copy replaces it", copied_disk::play),
     scene("false-claim-response",

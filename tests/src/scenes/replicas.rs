@@ -49,6 +49,8 @@ pub struct Replicas {
     pub down: BTreeMap<String, LogTime>,
     /// The members whose host is off, so that their agents are silent.
     pub dark: BTreeSet<String>,
+    /// The members that answer, but do not participate.
+    pub idle: BTreeSet<String>,
     /// Voters that the charter does not list. None of them works.
     pub outside: BTreeSet<String>,
     /// Whether agents report the address `<member>.example` of each member.
@@ -92,6 +94,7 @@ impl Replicas {
             checkers: Checkers::default(),
             down: BTreeMap::new(),
             dark: BTreeSet::new(),
+            idle: BTreeSet::new(),
             outside: BTreeSet::new(),
             reports_addresses: false,
             decisions: Vec::new(),

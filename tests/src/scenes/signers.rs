@@ -128,7 +128,8 @@ impl Replicas {
             let fact = |member: &&str| -> Fact {
                 format!("member {member} {}", word(by, member)).parse().expect("a fact")
             };
-            let facts = addressed.iter().map(address).chain(MEMBERS.iter().map(fact));
+            let idle = self.idle.get(*by).map(|own| format!("idle {own}").parse().expect("a fact"));
+            let facts = addressed.iter().map(address).chain(idle).chain(MEMBERS.iter().map(fact));
             let facts = facts.chain(self.outside.iter().map(voter));
             self.observation(by, self.now.get(), facts.collect())
         };

@@ -41,7 +41,21 @@ impl Bars {
         self.by.get(question).copied()
     }
 
+    /// Lists the bars of `cluster`.
+    pub(crate) fn of<'a>(
+        &'a self,
+        cluster: &'a ClusterId,
+    ) -> impl Iterator<Item = (&'a Question, ProposalId)> {
+        let own = self.by.iter().filter(move |((of, _, _), _)| of == cluster);
+        own.map(|(question, by)| (question, *by))
+    }
+
+    /// Lists the proposals that raised the bars of all clusters.
+    pub(crate) fn proposals(&self) -> impl Iterator<Item = ProposalId> {
+        self.by.values().copied()
+    }
+
     pub(crate) fn is_full(&self, cluster: &ClusterId) -> bool {
-        self.by.keys().filter(|(of, _, _)| of == cluster).count() >= BARS_PER_CLUSTER
+        self.of(cluster).count() >= BARS_PER_CLUSTER
     }
 }

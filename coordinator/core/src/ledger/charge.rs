@@ -6,6 +6,7 @@
 //! | after | exempt is |
 //! |--|--|
 //! | a declaration, removal or replacement | readmitting and adding the members it names, until they have joined |
+//! | an isolation without a TTL, or a failover that closes its target's gate (version 3) | the same, and ending the isolation |
 //! | a declaration that has not ended effective | another declaration or a restore on the same target |
 //! | a view change at some height | a view change at that height on each other member |
 
@@ -114,7 +115,7 @@ impl Ledger {
         if matches!(kind, Kind::DeclareDead | Kind::RestoreBackup) {
             return granted.is_some_and(|it| it.undeclared.as_ref() == Some(&proposal.target));
         }
-        if matches!(kind, Kind::Readmit | Kind::AddMember) {
+        if matches!(kind, Kind::Readmit | Kind::AddMember) || self.ends_isolation(proposal) {
             return proposal.target_member().is_some_and(|member| {
                 self.tombstone(cluster, &member).is_some()
                     || granted.is_some_and(|it| it.rejoining.contains(&member))
@@ -125,6 +126,21 @@ impl Ledger {
         view_change(proposal).zip(stall).is_some_and(|((height, member), (stalled, tried))| {
             height == *stalled && (!tried.contains(&member) || mutant::is("view-changes-are-free"))
         })
+    }
+
+    /// Returns whether the rules count an action as the return of an isolated member.
+    fn ends_isolation(&self, proposal: &Proposal) -> bool {
+        proposal.kind == Kind::UnisolateMember
+            && self.charter().is_v3()
+            && !mutant::is("rejoin-pays-again")
+    }
+
+    /// Returns whether an action keeps its target out until such a return.
+    fn isolates(&self, proposal: &Proposal) -> bool {
+        let closes_gate = proposal.single("gate").is_some_and(|it| it.value.as_str() == "closed");
+        let takes_out = proposal.kind == Kind::IsolateMember
+            || (proposal.kind == Kind::Failover && closes_gate);
+        takes_out && proposal.ttl().is_none() && self.charter().is_v3()
     }
 
     /// Takes the units of a new action, and grants the exemptions that its decision gives.
@@ -187,6 +203,14 @@ impl Ledger {
         let proposal = running.proposal();
         let (cluster, kind, went_well) =
             (&proposal.cluster, proposal.kind, end == AttemptEnd::Well);
+        let takes_out =
+            matches!(kind, Kind::RemoveMember | Kind::Readmit) || self.isolates(proposal);
+        // A member that was removed meanwhile still has to be added.
+        let is_back = self.ends_isolation(proposal)
+            && proposal
+                .target_member()
+                .is_some_and(|member| !self.is_removed(cluster, &member, self.history.time()))
+            && !mutant::is("every-return-is-exempt");
         let granted = &mut self.v2.accounts.entry(cluster.clone()).or_default().exemptions;
         if went_well && matches!(kind, Kind::DeclareDead | Kind::RestoreBackup) {
             granted.undeclared.take_if(|target| *target == proposal.target);
@@ -200,9 +224,9 @@ impl Ledger {
         }
         let Some(member) = proposal.target_member() else { return };
         let joins = proposal.single("method").is_some_and(|it| it.value.as_str() == "join");
-        if went_well && (kind == Kind::AddMember || (kind == Kind::Readmit && joins)) {
+        if went_well && (is_back || kind == Kind::AddMember || (kind == Kind::Readmit && joins)) {
             granted.rejoining.remove(&member);
-        } else if matches!(kind, Kind::RemoveMember | Kind::Readmit) && !running.did_nothing() {
+        } else if takes_out && !running.did_nothing() {
             granted.rejoining.insert(member);
         }
     }

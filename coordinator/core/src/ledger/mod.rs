@@ -41,7 +41,7 @@ use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signatures;
 
 pub use bar::BARS_PER_CLUSTER;
-pub(crate) use bar::{Bars, question};
+pub(crate) use bar::{Bars, Question, question};
 pub use budget::Budgets;
 pub use cooldown::Cooldowns;
 pub use gcra::RateError;

@@ -15,7 +15,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::vote::Verdict;
 
 use crate::ledger::{Ledger, Outage, Outages, Setbacks};
-use crate::observation::{Health, Observations, Observers, Seen, health, seen};
+use crate::observation::{Health, Observations, Observers, Seen, health, is_idle, seen};
 
 /// The proposal's progress so far.
 #[derive(Debug, Clone, Default)]
@@ -104,8 +104,19 @@ impl Context<'_> {
         .map(|(_, kind, outage)| (kind, outage))
     }
 
-    /// Returns whether a member counts towards the floor: it is healthy, and no decision took it
-    /// out. After a failed action it must be observed again, allowing for clock skew.
+    /// Returns the age of the report by which the member's own agent last said that it does not
+    /// participate, unless that agent has taken it back (rules version 3).
+    pub(crate) fn idle_report_age(&self, member: &MemberId) -> Option<Span> {
+        if !self.charter().is_v3() || mutant::is("idle-member-counts") {
+            return None;
+        }
+        let own = self.charter().agents(&self.proposal.cluster).find(|it| it.member == *member)?;
+        let observe = self.observations.latest(own.key.name())?;
+        is_idle(observe, member).then(|| self.now.since(observe.observed))
+    }
+
+    /// Returns whether a member counts towards the floor unless it is idle: it is healthy, and no
+    /// decision took it out. After a failed action it must be observed again, allowing for clock skew.
     pub(crate) fn counts(&self, member: &MemberId) -> bool {
         let (ledger, cluster) = (self.ledger, &self.proposal.cluster);
         let setback =

@@ -8,7 +8,7 @@ use quorate_attest::remediation::Kind;
 
 use crate::ledger::Outage;
 use crate::observation::Health;
-use crate::rule::{Context, addresses};
+use crate::rule::{Context, Denial, addresses};
 
 /// The members that count now, and after the action.
 pub(super) struct Floor {
@@ -16,10 +16,20 @@ pub(super) struct Floor {
     pub(super) target: String,
     /// Members of the roster that no decision removed for certain.
     pub(super) voters: usize,
-    /// Of these, healthy ones without the target.
+    /// Of these, healthy and participating ones without the target.
     pub(super) left: usize,
+    /// The members that would be left if they participated.
+    idle: Vec<MemberId>,
     /// Whether the action takes away something that counts, or might.
     pub(super) takes: CapacityCost,
+}
+
+impl Floor {
+    /// Adds the idle members to a refusal.
+    pub(super) fn naming_idle(&self, refused: Denial) -> Denial {
+        let names: Vec<&str> = self.idle.iter().map(MemberId::as_str).collect();
+        if names.is_empty() { refused } else { refused.and("idle", names.join(",")) }
+    }
 }
 
 /// The capacity that the action removes.
@@ -27,7 +37,7 @@ pub(super) struct Floor {
 pub(super) enum CapacityCost {
     /// A healthy member, or one that may be: unknown counts as healthy *for the target only*.
     Something,
-    /// A member that does not work anyway, or is out for certain.
+    /// A member that does not work or participate anyway, or is out for certain.
     Nothing,
 }
 
@@ -68,18 +78,23 @@ pub(super) fn of(context: &Context<'_>) -> Option<Floor> {
     let members: Vec<MemberId> =
         context.roster().into_iter().filter(|member| !is_removed(member)).collect();
     let stays = |member: &&MemberId| !hit.contains(*member) && !cut.contains(*member);
-    let counted = members.iter().filter(stays).filter(|member| context.counts(member)).count();
+    let healthy = members.iter().filter(stays).filter(|member| context.counts(member));
+    // A stale report counts too: the others' probes may be renewed first, and cannot refute it.
+    let (idle, counted): (Vec<_>, Vec<_>) =
+        healthy.cloned().partition(|member| context.idle_report_age(member).is_some());
     let costs =
         is_unnamed || hit.iter().any(|member| takes(context, member) == CapacityCost::Something);
     let takes = if costs { CapacityCost::Something } else { CapacityCost::Nothing };
     let target = target.map_or_else(|| proposal.target.to_string(), |member| member.to_string());
-    Some(Floor { target, voters: members.len(), left: counted.saturating_sub(unnamed), takes })
+    let left = counted.len().saturating_sub(unnamed);
+    Some(Floor { target, voters: members.len(), left, idle, takes })
 }
 
 fn takes(context: &Context<'_>, target: &MemberId) -> CapacityCost {
     let is_out = context.outages_of(target).any(|(_, outage)| outage == Outage::Certain);
+    let is_idle = context.idle_report_age(target).is_some_and(|age| age <= context.freshness());
     match context.health(target) {
-        Health::Healthy | Health::Unknown if !is_out => CapacityCost::Something,
+        Health::Healthy | Health::Unknown if !is_out && !is_idle => CapacityCost::Something,
         Health::Healthy | Health::Unknown | Health::Down | Health::Unreachable => {
             CapacityCost::Nothing
         }

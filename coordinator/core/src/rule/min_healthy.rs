@@ -18,8 +18,9 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     if floor.left >= least || mutant::is("min-healthy-not-asked") {
         return Ok(());
     }
-    Err(Denial::because("target", &floor.target)
+    let refused = Denial::because("target", &floor.target)
         .and("healthy_after", floor.left)
         .and("min_healthy", least)
-        .and("roster", roster))
+        .and("roster", roster);
+    Err(floor.naming_idle(refused))
 }

@@ -21,7 +21,7 @@
 //! | `hold` | `<ms>` | an automatic action so soon after it was proposed |
 //! | `ladder` | | an attempt of a playbook out of its order, before its pause, or after escalation |
 //! | `left-alone` | | automation on a target after an abandon, or while it is out of service |
-//! | `min-healthy` | `<members>` or `<share>%` | taking a healthy member out below that |
+//! | `min-healthy` | `<members>` or `<share>%` | taking a healthy, participating member out below that |
 //! | `once-open` | | declare-dead where an earlier charter let the gates fail open |
 //! | `one-survivor` | | a second survivor, unless the first is listed dead |
 //! | `operators-first` | | automation, while an operator's approved proposal is about to need the slot |
@@ -29,7 +29,7 @@
 //! | `pause` | | anything not yet started, while operators paused |
 //! | `planned` | | a planned restart that no operator has approved |
 //! | `quorum` | `majority` or `bft` | (how the guarded system forms its quorum; version 2) |
-//! | `quorum-floor` | | leaving fewer live members than that quorum |
+//! | `quorum-floor` | | leaving fewer participating members than that quorum |
 //! | `retry-cap` | `<kind>/<target>/<ms>` | more attempts than that; then the breaker is open |
 //! | `settlement` | | automation, while an agent remembers what a restore lost (version 3) |
 //! | `starting` | | restarting a member whose agent reports that it is still starting |
@@ -78,7 +78,7 @@ pub(crate) use executor_silent::is_silent;
 pub(crate) use operators_first::ends_soon;
 pub(crate) use partition_not_death::{grace_ends, heard_since};
 pub(crate) use storm::is_stormy;
-pub(crate) use superseded::{ActionPurpose, already_so, need};
+pub(crate) use superseded::{ActionPurpose, already_so, is_for_the_broken, need};
 pub use survivor_known::roster_known;
 
 use quorate_attest::log_time::LogTime;

@@ -37,6 +37,7 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
         .and("live_after", left)
         .and("voters_after", voters)
         .and(if kind == QuorumKind::Majority { "majority" } else { "quorum" }, quorum);
+    let refused = floor.naming_idle(refused);
     Err(match outside.voters {
         0 => refused,
         count => refused.and("voters_outside_charter", count),

@@ -39,7 +39,7 @@ pub(crate) fn already_so(context: &Context<'_>, need: ActionPurpose) -> Option<S
 }
 
 /// Returns whether this kind repairs or gives up its target, and so is needless once it works.
-const fn is_for_the_broken(kind: Kind) -> bool {
+pub(crate) const fn is_for_the_broken(kind: Kind) -> bool {
     matches!(
         kind,
         Kind::Restart

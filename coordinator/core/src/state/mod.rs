@@ -3,6 +3,7 @@
 //! It has only ordered maps, and no floats or clocks, so replicas that applied the same entries
 //! have the same bytes. [`State::validate`] checks its invariants.
 
+pub(crate) mod bar;
 pub(crate) mod claim;
 pub(crate) mod inputs;
 pub(crate) mod preflight;

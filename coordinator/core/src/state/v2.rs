@@ -60,4 +60,5 @@ macro_rules! sections {
 sections! {
     1 => outbox: Outbox,
     2 => drafts: Drafts,
+    3 => recovered: crate::state::bar::Recovered,
 }

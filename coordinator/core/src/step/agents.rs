@@ -7,7 +7,7 @@ use quorate_attest::signed::Signed;
 use crate::evaluate;
 use crate::message::command::MachineVersion;
 use crate::message::effect::{Alarm, Effect};
-use crate::message::outcome::Outcome;
+use crate::message::outcome::{Novelty, Outcome};
 use crate::message::rejection::{Rejection, RuleRefused};
 use crate::rule;
 use crate::step::Step;
@@ -23,6 +23,9 @@ impl Step<'_> {
         let (window, skew) = (charter.freshness(&observe.cluster), charter.skew);
         let novelty = self.state.observations.take(signed.clone(), window, skew, now)?;
         self.note_storm(&observe.cluster);
+        if novelty == Novelty::New {
+            self.state.note_recoveries(&observe.cluster);
+        }
         Ok(Outcome::Observed { novelty })
     }
 

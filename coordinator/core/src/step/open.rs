@@ -145,7 +145,7 @@ impl Step<'_> {
     /// Rejects an automatic proposal that is barred.
     fn check_bars(&self, proposal: &Proposal) -> Result<(), Rejection> {
         let bars = self.ledger()?.bars();
-        if let Some(answered) = bars.bars(&question(proposal)) {
+        if let Some(answered) = self.state.barred_by(&question(proposal)) {
             return Err(Rejection::from(RuleRefused {
                 rule: rule_name("no-reopening"),
                 cluster: proposal.cluster.clone(),
@@ -288,8 +288,10 @@ impl Step<'_> {
         let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
         let leaf =
             Leaf::Void(super::decide::void(self.ledger()?, self.now(), open, cause, detail, veto));
+        let cluster = open.proposal().cluster.clone();
         let index = self.append(&leaf)?;
         self.state.open.remove(&id);
+        self.state.note_recoveries(&cluster);
         Ok((super::ending_of(cause), index))
     }
 }

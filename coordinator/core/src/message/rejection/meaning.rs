@@ -164,7 +164,7 @@ fn reset_command(target: &str, cluster: &ClusterId) -> shell::Command {
     reset.option("--cluster", cluster).option("--reason", "WHY")
 }
 
-fn ack_command(subject: impl std::fmt::Display) -> shell::Command {
+pub(crate) fn ack_command(subject: impl std::fmt::Display) -> shell::Command {
     shell::quorate("decision ack").argument(subject).option("--comment", "WHY")
 }
 

@@ -5,7 +5,7 @@
 
 mod meaning;
 
-pub(crate) use meaning::override_command;
+pub(crate) use meaning::{ack_command, override_command};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::id::{

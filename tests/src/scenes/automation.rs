@@ -1,0 +1,96 @@
+//! Version 3's rules for automation: idle members (*floor*), a member's return (*budget*), and bars.
+
+use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::charter::Version;
+use quorate_attest::log_time::Span;
+use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
+use quorate_core::Body;
+
+use super::replicas::Replicas;
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::genesis::MEMBERS;
+
+fn found(chance: Seed) -> Replicas {
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
+    replicas.live(Span::from_secs(5));
+    replicas
+}
+
+/// Returns an automatic proposal by n1's agent, which it would also execute.
+fn propose(replicas: &mut Replicas, kind: Kind, target: &str, params: &[&str]) -> Proposal {
+    let draft = Draft { by: "n1", kind, target, executors: &["n1"], params };
+    replicas.draft(&draft, Span::from_secs(2))
+}
+
+/// Returns whether the proposal is decided at once. It is then carried out.
+fn carry_out(replicas: &mut Replicas, kind: Kind, target: &str, params: &[&str]) -> bool {
+    let executor = if kind == Kind::Restart { &target["member:".len()..] } else { "n1" };
+    let draft = Draft { by: "n1", kind, target, executors: &[executor], params };
+    let proposal = replicas.draft(&draft, Span::from_secs(2));
+    let is_decided = replicas.put_to_vote(&proposal, &MEMBERS);
+    if let Some((_, decision)) = replicas.decisions.last().cloned().filter(|_| is_decided) {
+        replicas.report(executor, &decision, Answer::Applied, Effect::Effective);
+    }
+    is_decided
+}
+
+/// Two of five members answer but do not participate, and then all of them.
+pub(super) fn idle(chance: Seed) -> Vec<String> {
+    let (mut replicas, mut broken) = (found(chance), Vec::new());
+    replicas.idle.extend(["n4", "n5"].map(String::from));
+    replicas.live(Span::from_secs(5));
+    if carry_out(&mut replicas, Kind::Restart, "member:n2", &[]) {
+        broken.push("floor: a restart leaves two of five members participating".to_owned());
+    }
+    replicas.pass(Span::from_secs(3));
+    replicas.idle.extend(MEMBERS.map(String::from));
+    replicas.live(Span::from_secs(10));
+    if !carry_out(&mut replicas, Kind::Restart, "member:n3", &[]) {
+        broken.push("progress: a cluster without participants cannot be restarted".to_owned());
+    }
+    [broken, replicas.into_violations()].concat()
+}
+
+/// A primary is failed over and brought back, and then brought back again and again.
+pub(super) fn returns(chance: Seed) -> Vec<String> {
+    let (mut replicas, mut broken) = (found(chance), Vec::new());
+    assert!(carry_out(&mut replicas, Kind::Failover, "member:n2", &["gate closed"]));
+    // The failover's own cooldown ends.
+    replicas.live(Span::from_millis(2_100));
+    assert!(carry_out(&mut replicas, Kind::UnisolateMember, "member:n2", &[]));
+    if !carry_out(&mut replicas, Kind::Failover, "member:n3", &["gate closed"]) {
+        broken.push("progress: a member's return holds the next failover back".to_owned());
+    }
+    for _ in 0..2 {
+        carry_out(&mut replicas, Kind::UnisolateMember, "member:n2", &[]);
+    }
+    [broken, replicas.into_violations()].concat()
+}
+
+/// An operator turns a failover down. Its target stays down, recovers, and fails again.
+pub(super) fn bars(chance: Seed) -> Vec<String> {
+    let (mut replicas, mut broken) = (found(chance), Vec::new());
+    let open = |replicas: &mut Replicas| {
+        let proposal = propose(replicas, Kind::Failover, "member:n2", &[]);
+        replicas.apply(Body::Open(proposal.clone())).ok().map(|_| proposal)
+    };
+    replicas.down.insert("n2".to_owned(), replicas.now);
+    replicas.live(Span::from_secs(5));
+    let alarm = open(&mut replicas).expect("nothing bars the first");
+    replicas.veto("ana", &alarm);
+    replicas.live(Span::from_secs(5));
+    if open(&mut replicas).is_some() {
+        broken.push("veto-final: automation asks again about the same failure".to_owned());
+    }
+    replicas.down.clear();
+    replicas.live(Span::from_secs(5));
+    replicas.restart([2]);
+    replicas.down.insert("n2".to_owned(), replicas.now);
+    replicas.live(Span::from_secs(5));
+    if open(&mut replicas).is_none() {
+        broken.push("progress: a veto disarms automation for a later failure".to_owned());
+    }
+    [broken, replicas.into_violations()].concat()
+}
