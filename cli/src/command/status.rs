@@ -7,7 +7,8 @@ use quorate_ops::failure::Failure;
 use quorate_ops::recovery::{Action, Recovery, advise, restrictions};
 use quorate_ops::session::Session;
 use quorate_ops::settle;
-use quorate_proto::pb::v1::{GetStatusRequest, GetStatusResponse};
+use quorate_proto::client::CallError;
+use quorate_proto::pb::v1::{ClusterReading, GetStatusRequest, GetStatusResponse};
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -116,7 +117,7 @@ fn is_skewed(one: &str, other: &str) -> bool {
     }
 }
 
-/// Adds the restrictions and the advice to the coordinator's answer.
+/// Adds the readings, the restrictions and the advice to the coordinator's answer.
 async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> StatusPage {
     let context = env.global.connection.context.as_deref();
     let restrictions = restrictions(session, &status, context).await.unwrap_or_else(|failure| {
@@ -144,7 +145,19 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
                 .retain(|it| it.action != Action::StartMember || it.member.as_deref() != member);
         }
     }
-    StatusPage { status, recovery, restrictions, settlement }
+    let readings = readings(session, env).await;
+    StatusPage { status, recovery, readings, restrictions, settlement }
+}
+
+async fn readings(session: &Session, env: &Env) -> Vec<ClusterReading> {
+    session.client.cluster_readings().await.unwrap_or_else(|error| {
+        if !matches!(error, CallError::NotServed { .. }) {
+            env.printer.say(format!(
+                "warning: roles, lag and backups are not shown: {error}; run `quorate status` again"
+            ));
+        }
+        Vec::new()
+    })
 }
 
 /// Returns advice for every cluster that needs it. A failed call is a warning: the status page is

@@ -15,13 +15,14 @@ pub(crate) mod notify;
 mod preflight;
 pub(crate) mod proposal;
 mod quorum;
+mod readings;
 pub(crate) mod recover;
 pub(crate) mod settlement;
 pub(crate) mod status;
 mod tally;
 pub(crate) mod tls;
 
-pub(crate) use decision::outcome as decision_outcome;
+pub(crate) use decision::{WithLosses, draw_losses, outcome as decision_outcome};
 pub(crate) use incident::draw_checklist;
 pub(crate) use preflight::draw as draw_preflight;
 pub(crate) use proposal::next_votes;

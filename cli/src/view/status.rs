@@ -2,13 +2,14 @@
 
 use quorate_ops::recovery::{Recovery, Restriction, Survivor};
 use quorate_proto::pb::v1::{
-    AgentState, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
+    AgentState, ClusterReading, ClusterStatus, GetStatusResponse, MemberReading, MemberState,
+    MemberStatus,
 };
 use serde::Serialize;
 
 use super::leaf::head_facts;
 use super::settlement::OpenSettlement;
-use super::{automation, decision, last, read_line, short, word};
+use super::{automation, decision, last, read_line, readings, short, word};
 use crate::output::{Paper, Tone, View};
 
 fn draw_attention(paper: &mut Paper, status: &GetStatusResponse) {
@@ -37,7 +38,12 @@ fn shown_state(member: &MemberStatus) -> i32 {
     if member.health() == MemberState::Unspecified { member.state } else { member.health }
 }
 
-fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus, restrictions: &[Restriction]) {
+fn draw_cluster(
+    paper: &mut Paper,
+    cluster: &ClusterStatus,
+    read: Option<&ClusterReading>,
+    restrictions: &[Restriction],
+) {
     let token = if cluster.token.is_empty() { "none" } else { &cluster.token };
     paper.heading(format_args!(
         "Cluster {} ({})  token {token}  proposals {}",
@@ -59,12 +65,16 @@ fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus, restrictions: &[Rest
         let text = paper.tone(Tone::Warn, text);
         paper.line(text);
     }
+    read.into_iter().for_each(|read| readings::draw_attention(paper, read));
     let is_known = |state: i32| state != i32::from(MemberState::Unspecified);
     super::stale_facts(
         paper,
         cluster.members.iter().any(|member| is_known(shown_state(member))),
         cluster.members.iter().filter_map(|member| super::ms(member.seen.as_ref())).max(),
     );
+    // A system that gives no readings would have four columns of `unknown`.
+    let has_readings =
+        cluster.members.iter().any(|it| MemberReading::of(it, read).measured.is_some());
     let rows = cluster
         .members
         .iter()
@@ -83,25 +93,33 @@ fn draw_cluster(paper: &mut Paper, cluster: &ClusterStatus, restrictions: &[Rest
                 }
                 AgentState::Live | AgentState::Unspecified => last(&member.agent).to_owned(),
             };
-            vec![
-                member.member.clone(),
-                if member.removed { "- removed".to_owned() } else { shown },
-                agent,
-                member.tombstoned_by.clone(),
-                super::at(paper, member.seen.as_ref()),
-            ]
+            let state = if member.removed { "- removed".to_owned() } else { shown };
+            let seen = super::at(paper, member.seen.as_ref());
+            let mut row =
+                vec![member.member.clone(), state, agent, member.tombstoned_by.clone(), seen];
+            if has_readings {
+                row.extend(readings::cells(&MemberReading::of(member, read)));
+            }
+            row
         })
         .collect();
-    paper.table(&["member", "state", "agent", "tombstone", "seen"], rows);
+    let mut header = vec!["member", "state", "agent", "tombstone", "seen"];
+    header.extend(readings::HEADER.into_iter().filter(|_| has_readings));
+    paper.table(&header, rows);
 }
 
 impl View for GetStatusResponse {
     fn draw(&self, paper: &mut Paper) {
-        draw_status(self, &[], paper);
+        draw_status(self, &[], &[], paper);
     }
 }
 
-fn draw_status(status: &GetStatusResponse, restrictions: &[Restriction], paper: &mut Paper) {
+fn draw_status(
+    status: &GetStatusResponse,
+    readings: &[ClusterReading],
+    restrictions: &[Restriction],
+    paper: &mut Paper,
+) {
     read_line(paper, status.read.as_ref());
     draw_attention(paper, status);
     let leader = match status.leader_id {
@@ -135,7 +153,8 @@ fn draw_status(status: &GetStatusResponse, restrictions: &[Restriction], paper: 
         None => paper.line("no certified head yet"),
     }
     for cluster in &status.clusters {
-        draw_cluster(paper, cluster, restrictions);
+        let read = readings.iter().find(|it| it.cluster == cluster.name);
+        draw_cluster(paper, cluster, read, restrictions);
     }
 }
 
@@ -147,6 +166,8 @@ pub(crate) struct StatusPage {
     pub status: GetStatusResponse,
     /// One entry for each cluster that needs an operator.
     pub recovery: Vec<Recovery>,
+    /// One entry for each cluster; none from a coordinator of an older version.
+    pub readings: Vec<ClusterReading>,
     /// The halts and isolations in force.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub restrictions: Vec<Restriction>,
@@ -157,7 +178,7 @@ pub(crate) struct StatusPage {
 
 impl View for StatusPage {
     fn draw(&self, paper: &mut Paper) {
-        draw_status(&self.status, &self.restrictions, paper);
+        draw_status(&self.status, &self.readings, &self.restrictions, paper);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {
             draw_recovery(recovery, paper);
