@@ -6,6 +6,7 @@ pub mod bundle;
 pub mod declare;
 pub mod executors;
 pub mod former;
+pub(crate) mod last_known;
 pub(crate) mod overrides;
 pub mod place;
 pub mod preflight;

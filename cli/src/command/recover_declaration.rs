@@ -35,7 +35,7 @@ pub(super) struct DeclarationArgs {
     /// Declare members of this cluster only
     #[arg(long, value_name = "NAME", help_heading = "Declaration")]
     cluster: Option<ClusterId>,
-    /// The revisions that may be lost: N, unknown, N+unknown or any [default: the known loss]
+    /// The revisions that may be lost: N, unknown, N+unknown or any [default: the loss that the plan shows]
     #[arg(long, value_name = "LOSS", help_heading = "Declaration")]
     accept_loss: Option<AcceptedLoss>,
     /// The time until the declaration must be opened, at most 6 days [default: 12h]

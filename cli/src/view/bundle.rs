@@ -99,7 +99,6 @@ impl View for BundleView {
             ("opened by", format!("{}, with `recover verify`", last(&self.proposer))),
         ]);
         preflight::draw_positions(paper, &self.positions);
-        paper.line("Writes that a member took after its last reading are not counted.");
         for OverrideView { rule, reason } in &self.overrides {
             paper.line(format_args!("override of {rule}: {reason}"));
         }

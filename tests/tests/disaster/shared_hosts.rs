@@ -42,7 +42,7 @@ for key in 1 2 3 4 5; do put 2 missed-$key; done
 until shows 7 2; do sleep 1; done
 sleep 3
 kill -9 $(cut -d ' ' -f 1 host[23]/*.pid host[23]/agent/data/member.pid)
-until test -e host1/coordinator/data/positions; do sleep 1; done
+until grep -qs '^position 7' host1/coordinator/data/readings; do sleep 1; done
 kill -9 $(cat host1/*.pid)
 boot 1
 refused() { if "$@"; then echo "not refused: $*"; exit 1; fi; }
@@ -100,10 +100,11 @@ fn the_how_to_recovers_a_rebooted_survivor_that_lags() {
         "  quorate recover sign recovery.plan\n",
         "  quorate recover apply recovery.plan\n",
         "  quorate recover verify recovery.plan --wait\n",
-        "the data loss would be 5, and the plan accepts 4",
-        "the survivor is 5 revisions or blocks behind",
+        "the data loss would be 5+unknown, and the plan accepts 4",
+        "What is kept is 5 behind",
         "only ana, who made the plan, can open its declaration",
-        "effective, accepted data loss: 5",
+        "effective, accepted data loss: 5+unknown",
+        "data loss of 2.1, by n1: 5+unknown",
         "value of before\n",
         "1 decision",
     ];
@@ -151,7 +152,7 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
     };
 
     // Another accepted loss keeps the signed incarnation, and needs new approvals.
-    let view = replan(&["--accept-loss", "9"]);
+    let view = replan(&["--accept-loss", "9+unknown"]);
     let declaration = &view["declarations"][0];
     assert_eq!(view["missingSignatures"], 0);
     assert_eq!(view["wipeOldHosts"], false);
@@ -159,7 +160,8 @@ fn the_frozen_plan_and_positions_open_and_an_edited_declaration_is_refused() {
         (&declaration["survivor"], &declaration["dead"]),
         (&json!("n1"), &json!(["n2", "n3"]))
     );
-    assert_eq!((&declaration["loss"], &declaration["acceptedLoss"]), (&json!("0"), &json!("9")));
+    assert_eq!(declaration["loss"], "unknown", "the lost members may have taken later writes");
+    assert_eq!(declaration["acceptedLoss"], "9+unknown");
     assert_eq!(declaration["approvedBy"], json!([]));
     assert!(view["nextSteps"][0].as_str().unwrap().starts_with("quorate recover sign "));
     assert!(declaration["warnings"].to_string().contains("Kubernetes"), "{view}");

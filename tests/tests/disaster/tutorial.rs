@@ -38,7 +38,7 @@ fn every_command_of_the_tutorial_gives_its_documented_result() {
     let told = [
         "attested loss  2m 4s",
         "1 of 3 coordinators answered",
-        "none, as of the last known positions",
+        "unknown: a member may have taken writes that no reading shows",
         "decision kv/1  effective",
         "written before the loss\n",
         "Cluster kv runs with 1 of 3 members; missing: n2, n3",

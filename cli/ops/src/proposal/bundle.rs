@@ -9,14 +9,16 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss, MemberPosition};
 use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::reading::{ClusterReadings, Reading};
 use quorate_attest::remediation::Kind;
-use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::signed::Signed;
 use quorate_node::execute::preflight::left_behind;
 use quorate_node::systems;
 use quorate_node::vote::Guard;
@@ -26,6 +28,7 @@ use serde::{Deserialize, Serialize};
 
 use super::ballot::{self, Ballot, from_text, parse_note, to_text};
 use super::declare::{DeclareOptions, add_default_method};
+use super::last_known::LastKnown;
 use super::overrides::Overrides;
 use super::{Draft, open_draft};
 use crate::clock;
@@ -53,7 +56,7 @@ pub struct Request {
     pub proposer: KeyName,
     /// The operators' reason.
     pub reason: Sentence,
-    /// The accepted loss, or `None` for the loss that the positions show.
+    /// The accepted loss, or `None` for the loss that the last readings show.
     pub accept_loss: Option<AcceptedLoss>,
     /// The time in which the proposal must be opened.
     pub valid_for: Duration,
@@ -83,13 +86,13 @@ impl Request {
     }
 }
 
-/// A `declare-dead` proposal, the positions that its loss rests on, its overrides, and the
+/// A `declare-dead` proposal, the readings that its loss rests on, its overrides, and the
 /// approvals so far.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "Stored", into = "Stored")]
 pub struct Bundle {
     ballot: Ballot,
-    positions: Vec<Signed<Position>>,
+    known: LastKnown,
     overrides: Overrides,
     is_left_behind: bool,
 }
@@ -100,6 +103,8 @@ pub struct Bundle {
 struct Stored {
     proposal: String,
     positions: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    readings: Vec<String>,
     votes: Option<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     overrides: Vec<String>,
@@ -110,10 +115,10 @@ struct Stored {
 impl From<Bundle> for Stored {
     fn from(bundle: Bundle) -> Self {
         let ballot::Stored { proposal, votes } = bundle.ballot.into();
-        let positions = bundle.positions.iter().map(to_text).collect();
         Self {
             proposal,
-            positions,
+            positions: bundle.known.positions.iter().map(to_text).collect(),
+            readings: bundle.known.readings.iter().map(to_text).collect(),
             votes,
             overrides: bundle.overrides.0.iter().map(to_text).collect(),
             is_left_behind: bundle.is_left_behind,
@@ -125,11 +130,14 @@ impl TryFrom<Stored> for Bundle {
     type Error = String;
 
     fn try_from(stored: Stored) -> Result<Self, String> {
-        let Stored { proposal, positions, votes, overrides, is_left_behind } = stored;
+        let Stored { proposal, positions, readings, votes, overrides, is_left_behind } = stored;
         Ok(Self {
             is_left_behind,
             ballot: ballot::Stored { proposal, votes }.try_into()?,
-            positions: positions.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
+            known: LastKnown {
+                positions: positions.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
+                readings: readings.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
+            },
             overrides: Overrides(
                 overrides.iter().map(|it| from_text(it)).collect::<Result<_, _>>()?,
             ),
@@ -206,6 +214,17 @@ impl Bundle {
         charter: &Charter,
         positions: &[Signed<Position>],
     ) -> Result<Self, Failure> {
+        let known = LastKnown { positions: positions.to_vec(), readings: Vec::new() };
+        Self::with_readings(request, charter, known, None)
+    }
+
+    /// Like [`Self::new`]. The data of members that `history` has given up is no loss.
+    pub(crate) fn with_readings(
+        request: Request,
+        charter: &Charter,
+        mut known: LastKnown,
+        history: Option<&History>,
+    ) -> Result<Self, Failure> {
         let Request {
             cluster,
             survivor,
@@ -217,31 +236,31 @@ impl Bundle {
             stopped,
             is_left_behind,
         } = request;
-        let mut positions = positions.to_vec();
-        positions.retain(|signed| member_of(signed, charter, &cluster).is_some());
-        let known = last_known(charter, &cluster, &positions);
-        let loss = loss_of(&known, &survivor, is_left_behind);
-        let accepted = accept_loss.unwrap_or(AcceptedLoss::UpTo(loss));
-        if !accepted.covers(loss) {
+        known.reduce((charter, &cluster), &survivor, history);
+        let all = known.of(charter, &cluster);
+        let (kept, loss) = loss_of(&all, &survivor);
+        let heights = heights(&all, &survivor, (&kept, loss));
+        // Without a reading of the survivor, its preflight may find anything up to an empty disk.
+        let most = Loss::between(kept.position.or(Some(0)), heights.iter().map(|it| Some(it.1)));
+        let accepted = accept_loss.unwrap_or(AcceptedLoss::UpTo(loss.or(most)));
+        if let AcceptedLoss::UpTo(limit) = accepted
+            && !accepted.covers(loss)
+        {
             let message = format!("the data loss would be {loss}, and the plan accepts {accepted}");
             return Err(Failure::known(ErrorCode::RuleRefused, message)
                 .with("rule", "preflight")
                 .with("loss", loss)
-                .help(format!("give --accept-loss {loss}, or leave the option out")));
+                .help(format!("give --accept-loss {}, or leave the option out", loss.or(limit))));
         }
-        let dead = || known.iter().filter(|line| line.member != survivor);
+        let dead = all.iter().map(|(member, _)| member).filter(|member| **member != survivor);
         let how = |member| if stopped.contains(member) { STOPPED } else { POWERED_OFF };
         let options = DeclareOptions {
             survivor: Some(survivor.clone()),
-            dead: dead()
-                .map(|line| format!("{}=attest:{}", line.member, how(&line.member)))
-                .collect(),
+            dead: dead.map(|member| format!("{member}=attest:{}", how(member))).collect(),
             ..DeclareOptions::default()
         };
-        // The new incarnation knows no positions, so the binding preflight takes them from the text.
-        let heights = dead().filter_map(|line| {
-            line.last_known.map(|(position, _)| format!("height {} {position}", line.member))
-        });
+        let heights =
+            heights.iter().map(|(member, position)| format!("height {member} {position}"));
         let accepts = charter.is_v2().then(|| format!("{ACCEPT_LOSS_PARAM} {accepted}"));
         let invalid = |error: String| Failure::usage(format!("invalid declaration: {error}"));
         let target = format!("cluster:{cluster}").parse();
@@ -255,12 +274,17 @@ impl Bundle {
         draft.expires = Some(valid_for);
         add_default_method(&mut draft, charter);
         let ballot = Ballot::new(open_draft(draft, charter, proposer)?);
-        Ok(Self { ballot, positions, overrides: Overrides::default(), is_left_behind })
+        Ok(Self { ballot, known, overrides: Overrides::default(), is_left_behind })
     }
 
     /// Returns whether the cluster may have taken writes since the survivor was declared dead.
     pub(crate) fn is_left_behind(&self) -> bool {
         self.is_left_behind
+    }
+
+    /// Returns whether it holds readings, which a plan of version 1 cannot store.
+    pub(crate) fn has_readings(&self) -> bool {
+        !self.known.readings.is_empty()
     }
 
     /// Returns the proposal.
@@ -299,8 +323,7 @@ impl Bundle {
             .filter(|it| proposal.kind == Kind::DeclareDead && it.fenced.is_empty())
             .filter(|it| it.dead.values().all(|dead| matches!(dead.how, How::Attest(_))))
             .ok_or_else(|| wrong("is not a declare-dead with attestations"))?;
-        let is_forged = |signed| member_of(signed, charter, &proposal.cluster).is_none();
-        if self.positions.iter().any(is_forged) {
+        if !self.known.is_genuine(charter, &proposal.cluster) {
             return Err(wrong("has a position that its agent did not sign"));
         }
         if !self.overrides.are_valid(proposal, charter) {
@@ -308,19 +331,36 @@ impl Bundle {
         }
         let line = charter.cluster(&proposal.cluster);
         let bump = line.and_then(|line| systems::declaration(line.adapter.as_str())?.bump.as_ref());
-        let positions = last_known(charter, &proposal.cluster, &self.positions);
+        let all = self.known.of(charter, &proposal.cluster);
+        let ((kept, loss), accepted) =
+            (loss_of(&all, &declaration.survivor), AcceptedLoss::of(proposal));
+        let positions = all.iter().map(|(member, note)| MemberPosition {
+            member: member.clone(),
+            last_known: note.and_then(|note| Some((note.reading.position?, note.measured))),
+        });
+        let is_unread = kept.position.is_none() && proposal.params("height").next().is_some();
+        let unread = is_unread.then(|| {
+            format!(
+                "no position of {} is known, so it may lack any part of the others' data; with \
+                 --accept-loss, its preflight refuses more than you name",
+                declaration.survivor
+            )
+        });
+        let too_low = (!accepted.covers(loss)).then(|| {
+            format!("its preflight will refuse a loss of {loss}; run `quorate recover plan` again")
+        });
         let behind = self.is_left_behind.then(|| left_behind(&declaration.survivor));
         let reused =
             bump.filter(|it| proposal.single(&it.param).is_none()).map(|it| it.warning.clone());
         Ok(Review {
-            loss: loss_of(&positions, &declaration.survivor, self.is_left_behind),
-            accepted: AcceptedLoss::of(proposal),
+            loss,
+            accepted,
             survivor: declaration.survivor,
             dead: declaration.dead.into_keys().collect(),
-            positions,
+            positions: positions.collect(),
             approved_by,
             overrides: self.overrides.rules().into_iter().collect(),
-            warnings: behind.into_iter().chain(reused).collect(),
+            warnings: [behind, unread, too_low, reused].into_iter().flatten().collect(),
         })
     }
 
@@ -379,43 +419,25 @@ impl Bundle {
     }
 }
 
-/// Returns the member whose agent signed `position`. Its origin is that of the lost incarnation.
-fn member_of<'c>(
-    position: &Signed<Position>,
-    charter: &'c Charter,
-    cluster: &ClusterId,
-) -> Option<&'c MemberId> {
-    let said = &position.statement;
-    let line = charter.agent(&said.agent).filter(|line| line.cluster == *cluster)?;
-    let own = |signature: &_| charter.agent_of_line(signature).filter(|it| *it == &line.key);
-    let is_genuine = said.cluster == *cluster
-        && said.origin.network == charter.origin.network
-        && position.verify_strict(Signatures::Verify, own).is_ok();
-    is_genuine.then_some(&line.member)
+/// Returns the last known reading of the survivor's data, and the loss of going on from it.
+fn loss_of(all: &ClusterReadings, survivor: &MemberId) -> (Reading, Loss) {
+    let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
+    let loss = all.loss(&kept, Some(survivor));
+    (kept, loss)
 }
 
-/// Returns one line for each member of `cluster`, from positions that have been verified.
-fn last_known(
-    charter: &Charter,
-    cluster: &ClusterId,
-    positions: &[Signed<Position>],
-) -> Vec<MemberPosition> {
-    let line = |member: &MemberId| {
-        let is_own = |it: &&Position| charter.agent(&it.agent).is_some_and(|a| a.member == *member);
-        let own = positions.iter().map(|signed| &signed.statement).filter(is_own);
-        let newest = own.max_by_key(|it| it.observed);
-        MemberPosition {
-            member: member.clone(),
-            last_known: newest.map(|it| (it.position, it.observed)),
-        }
-    };
-    charter.members(cluster).map(|it| line(&it.member)).collect()
-}
-
-fn loss_of(positions: &[MemberPosition], survivor: &MemberId, is_left_behind: bool) -> Loss {
-    let number = |line: &MemberPosition| line.last_known.map(|(position, _)| position);
-    let kept = positions.iter().find(|line| line.member == *survivor).and_then(number);
-    let others = positions.iter().filter(|line| line.member != *survivor).map(number);
-    let loss = Loss::between(kept, others);
-    if is_left_behind { loss.or(Loss::UNKNOWN) } else { loss }
+/// Returns the positions of the dead that the binding preflight may compare with the survivor's as
+/// plain numbers, without finding more than `loss`. The new incarnation knows no readings of them.
+fn heights<'a>(
+    all: &'a ClusterReadings,
+    survivor: &MemberId,
+    (kept, loss): (&Reading, Loss),
+) -> Vec<(&'a MemberId, u64)> {
+    let limit = kept.position.map_or(u64::MAX, |own| own.saturating_add(loss.known));
+    let dead = all.iter().filter(|(member, _)| *member != survivor);
+    dead.filter_map(|(member, note)| {
+        let reading = note.map(|note| &note.reading).filter(|it| it.is_related_to(kept))?;
+        Some((member, reading.position.filter(|position| *position <= limit)?))
+    })
+    .collect()
 }

@@ -13,7 +13,7 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::proof::TlogProof;
 use quorate_coordinator::storage::{
-    positions, recovered,
+    positions, readings, recovered,
     survivor::{Survey, Survivor},
 };
 use quorate_node::Config as AgentConfig;
@@ -183,7 +183,7 @@ fn from_file(
     Ok(collection)
 }
 
-/// Adds the agents' positions and roster reports from the host's store and files, and from `other`.
+/// Adds the agents' positions, readings and roster reports from the host's store and files, and from `other`.
 fn add_reports(
     collection: &mut Collection,
     host: &Host,
@@ -199,7 +199,12 @@ fn add_reports(
         Ok(saved) => collection.positions.extend(saved.iter().map(|it| text(&it.to_bytes()))),
         Err(why) => collection.warnings.push(format!("the saved positions were not read: {why}")),
     }
+    match readings::read(&host.config.data_dir) {
+        Ok(saved) => collection.readings.extend(saved.iter().map(|it| text(&it.to_bytes()))),
+        Err(why) => collection.warnings.push(format!("the saved readings were not read: {why}")),
+    }
     if let Some(other) = other {
+        collection.readings.extend(other.readings.iter().cloned());
         collection.positions.extend(other.positions.iter().cloned());
         collection.roster_reports.extend(other.roster_reports.iter().cloned());
     }

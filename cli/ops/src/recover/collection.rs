@@ -17,7 +17,7 @@ use crate::failure::{Failure, chain};
 
 const FORMAT_PREFIX: &str = "quorate-collection/";
 const FORMAT_1: &str = "quorate-collection/v1\n";
-/// Adds roster reports, applied incarnations and `replacedBy`.
+/// Adds readings, roster reports, applied incarnations and `replacedBy`.
 const FORMAT_2: &str = "quorate-collection/v2\n";
 /// The longest line of JSON.
 const SUMMARY_BYTES_MAX: u64 = 16 << 20;
@@ -51,6 +51,9 @@ pub struct Collection {
     pub agents: Vec<String>,
     /// The agents' signed positions, unverified. An agent may have several.
     pub positions: Vec<String>,
+    /// The agents' signed readings, unverified. An agent may have several.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub readings: Vec<String>,
     /// Damage that was found and skipped, or that the log is from a backup.
     pub warnings: Vec<String>,
     /// The agents' signed observations that report a change of the roster, unverified.
@@ -91,8 +94,10 @@ impl Collection {
 
     /// Returns the oldest format that holds this collection, so that older programs can read it.
     fn format(&self) -> &'static str {
-        let is_first =
-            self.roster_reports.is_empty() && self.applied.is_empty() && self.replaced_by.is_none();
+        let is_first = self.readings.is_empty()
+            && self.roster_reports.is_empty()
+            && self.applied.is_empty()
+            && self.replaced_by.is_none();
         if is_first { FORMAT_1 } else { FORMAT_2 }
     }
 }

@@ -10,7 +10,6 @@ use quorate_attest::mutant;
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
-use quorate_attest::signed::Signed;
 use quorate_core::Ledger;
 use quorate_node::systems;
 
@@ -34,7 +33,7 @@ pub struct Declare {
     pub cluster: Option<ClusterId>,
     /// The survivor, for a charter that does not say which members share the coordinators' hosts.
     pub survivor: Option<MemberId>,
-    /// The accepted loss, or `None` for the loss that the last known positions show.
+    /// The accepted loss, or `None` for the loss that the last readings show.
     pub accept_loss: Option<AcceptedLoss>,
     /// The time in which the plan must be signed and applied, or `None` for [`bundle::VALID_FOR`].
     pub valid_for: Option<Duration>,
@@ -134,8 +133,7 @@ fn build(mut request: Request, plan: &Plan, kept: &DeclarationInputs) -> Result<
             request.params.push(param.clone());
         }
     }
-    let notes = kept.positions.iter().filter_map(|note| Signed::parse(note.as_bytes()).ok());
-    Bundle::new(request, plan.charter(), &notes.collect::<Vec<_>>())
+    Bundle::with_readings(request, plan.charter(), kept.known.clone(), Some(kept.ledger.history()))
 }
 
 /// Frees every slot in the forecast by an abandon, which grants less than an executor's report would.

@@ -1,6 +1,6 @@
 //! `recover plan`: chooses the longest certified log, and derives the incarnation that continues it.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -10,7 +10,8 @@ use quorate_attest::id::{Digest, Nonce, Origin, Sentence};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::merkle::{Frontier, leaf_hash};
 use quorate_attest::operator_statement::IncarnationStatement;
-use quorate_attest::signed::Signatures;
+use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::text::Statement;
 use quorate_core::Ledger;
 
 use super::collection::{Collection, Log};
@@ -20,6 +21,7 @@ use super::plan_file::{DeclarationInputs, Plan, successor};
 use super::report::Report;
 use super::roster::Reports;
 use crate::failure::{Failure, chain};
+use crate::proposal::last_known::LastKnown;
 use crate::signing;
 
 /// Builds an unsigned plan from survivors' collections, and any plain exports. The new charter lists
@@ -86,11 +88,20 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
     let seen =
         collections.iter().filter_map(|one| one.replaced_by.as_ref()?.parse::<Origin>().ok());
     let incarnation = seen.map(|it| it.incarnation).fold(history.origin().incarnation, Ord::max);
-    let positions = collections.iter().flat_map(|one| one.positions.clone()).collect();
+    let known = LastKnown {
+        positions: parsed(collections.iter().flat_map(|one| &one.positions)),
+        readings: parsed(collections.iter().flat_map(|one| &one.readings)),
+    };
     let ledger = ledgers.remove(source);
-    plan.kept = ledger
-        .map(|ledger| Arc::new(DeclarationInputs { ledger, positions, reports, incarnation }));
+    plan.kept =
+        ledger.map(|ledger| Arc::new(DeclarationInputs { ledger, known, reports, incarnation }));
     Ok(plan)
+}
+
+/// Parses the distinct notes. One that is damaged leaves its member's position unknown.
+fn parsed<'a, S: Statement>(notes: impl Iterator<Item = &'a String>) -> Vec<Signed<S>> {
+    let distinct: BTreeSet<&String> = notes.collect();
+    distinct.into_iter().filter_map(|note| Signed::parse(note.as_bytes()).ok()).collect()
 }
 
 /// Reads and verifies a log, and replays its budgets.

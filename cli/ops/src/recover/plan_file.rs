@@ -28,10 +28,11 @@ use super::survivors::Fate;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::proposal::ballot::{self, Ballot, is_same_key, join, to_text};
 use crate::proposal::bundle::{Bundle, POWERED_OFF};
+use crate::proposal::last_known::LastKnown;
 use crate::signing::Signer;
 
 const FORMAT_1: &str = "quorate-recovery-plan/v1";
-/// Adds roster reports, abandons, obstacles and overrides.
+/// Adds roster reports, abandons, obstacles, overrides and readings.
 const FORMAT_2: &str = "quorate-recovery-plan/v2";
 /// The largest plan: it holds two charters of up to a mebibyte each.
 const BYTES_MAX: u64 = 16 << 20;
@@ -56,8 +57,8 @@ pub struct Plan {
 #[derive(Debug)]
 pub(super) struct DeclarationInputs {
     pub(super) ledger: Ledger,
-    /// The agents' positions, unverified.
-    pub(super) positions: Vec<String>,
+    /// The agents' positions and readings, unverified.
+    pub(super) known: LastKnown,
     pub(super) reports: Reports,
     /// The highest incarnation that a survivor's host has seen.
     pub(super) incarnation: Incarnation,
@@ -86,7 +87,7 @@ impl Stored {
     fn format(&self) -> &'static str {
         let is_first = self.abandons.is_empty()
             && self.roster_reports.is_empty()
-            && !self.declarations.iter().any(Bundle::is_left_behind)
+            && !self.declarations.iter().any(|it| it.is_left_behind() || it.has_readings())
             && self.report.obstacles.is_empty();
         if is_first { FORMAT_1 } else { FORMAT_2 }
     }

@@ -148,7 +148,7 @@ fn altered_truncated_and_foreign_files_are_refused() {
         write(&collection[..length]);
         console.fails(0, "recover plan @bad --out @other", UNVERIFIED, "recover collect");
     }
-    write(&collection.replacen("collection/v1", "collection/v9", 1));
+    write(&collection.replacen("collection/v", "collection/v9", 1));
     console.fails(0, "recover plan @bad --out @other", UNVERIFIED, "newer release");
     console.fails(0, "recover plan @log.export --out @other", 2, "no file is a collection");
     console.fails(0, "recover plan @c1 --out @charter.leaf", 1, "not overwritten");

@@ -108,3 +108,9 @@ fn a_plan_names_a_second_choice_and_the_loss_of_the_first_survivors_writes() {
 fn a_recovery_ends_the_declaration_that_was_waiting() {
     run("interrupted");
 }
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn a_plan_names_the_loss_from_the_newest_readings_after_a_power_loss() {
+    run("old_positions");
+}

@@ -1,0 +1,89 @@
+//! The members' last known readings, on which a declaration without coordinators rests.
+
+use quorate_attest::charter::Charter;
+use quorate_attest::history::History;
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::position::Position;
+use quorate_attest::reading::{ClusterReadings, ReadingNote};
+use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::text::Statement;
+
+use crate::clock;
+
+/// Agents' signed notes of earlier incarnations. A member may have several.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(crate) struct LastKnown {
+    pub(crate) positions: Vec<Signed<Position>>,
+    pub(crate) readings: Vec<Signed<ReadingNote>>,
+}
+
+impl LastKnown {
+    /// Returns each note with its member, or `None` if no agent of `cluster` signed it.
+    fn notes<'c>(
+        &self,
+        charter: &'c Charter,
+        cluster: &ClusterId,
+    ) -> Vec<Option<(&'c MemberId, ReadingNote)>> {
+        let positions =
+            self.positions.iter().map(|it| genuine(it, (&it.statement).into(), charter, cluster));
+        let readings =
+            self.readings.iter().map(|it| genuine(it, it.statement.clone(), charter, cluster));
+        positions.chain(readings).collect()
+    }
+
+    /// Returns whether an agent of `cluster` signed every note.
+    pub(super) fn is_genuine(&self, charter: &Charter, cluster: &ClusterId) -> bool {
+        self.notes(charter, cluster).iter().all(Option::is_some)
+    }
+
+    /// Returns each member's newest genuine reading of a position. None of them is current: any
+    /// member may have acknowledged writes since.
+    pub(super) fn of(&self, charter: &Charter, cluster: &ClusterId) -> ClusterReadings {
+        let latest = clock::now().map_or(LogTime::MAX, |now| now.saturating_add(charter.skew));
+        let mut notes: Vec<_> = self.notes(charter, cluster).into_iter().flatten().collect();
+        // A note from a clock that ran ahead must not hide all later ones.
+        notes.sort_by_key(|(_, note)| {
+            (note.reading.position.is_some(), note.measured <= latest, note.measured)
+        });
+        let members = charter.members(cluster).map(|line| line.member.clone());
+        let mut all = ClusterReadings::new(members, LogTime::MAX);
+        notes.into_iter().for_each(|(member, note)| all.insert(member, note));
+        all
+    }
+
+    /// Keeps the newest note of `survivor`, and of each member whose data `history` has not given up.
+    pub(super) fn reduce(
+        &mut self,
+        (charter, cluster): (&Charter, &ClusterId),
+        survivor: &MemberId,
+        history: Option<&History>,
+    ) {
+        let mut all = self.of(charter, cluster);
+        let own = all.of(survivor).cloned();
+        if let Some(history) = history {
+            all.drop_given_up(history, cluster);
+        }
+        let kept = all.iter().filter(|(member, _)| *member != survivor).filter_map(|(_, it)| it);
+        let kept: Vec<&ReadingNote> = kept.chain(&own).collect();
+        let stays = |found: Option<(_, ReadingNote)>| found.is_some_and(|it| kept.contains(&&it.1));
+        self.positions.retain(|it| stays(genuine(it, (&it.statement).into(), charter, cluster)));
+        self.readings.retain(|it| stays(genuine(it, it.statement.clone(), charter, cluster)));
+    }
+}
+
+/// Returns `note`, the content of `signed`, with the member whose agent signed it. Its origin is that
+/// of a lost incarnation.
+fn genuine<'c, S: Statement>(
+    signed: &Signed<S>,
+    note: ReadingNote,
+    charter: &'c Charter,
+    cluster: &ClusterId,
+) -> Option<(&'c MemberId, ReadingNote)> {
+    let line = charter.agent(&note.agent).filter(|line| line.cluster == *cluster)?;
+    let own = |signature: &_| charter.agent_of_line(signature).filter(|it| *it == &line.key);
+    let is_genuine = note.cluster == *cluster
+        && note.origin.network == charter.origin.network
+        && signed.verify_strict(Signatures::Verify, own).is_ok();
+    is_genuine.then_some((&line.member, note))
+}
