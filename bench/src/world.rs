@@ -14,9 +14,12 @@ use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::number::Sequence;
+use quorate_attest::position::Position;
+use quorate_attest::reading::{self, ReadingNote};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_proto::key_file;
+use quorate_proto::pb::v1::{CheckInRequest, CheckInWithReadingRequest};
 use zeroize::Zeroizing;
 
 /// The members of the guarded cluster; one agent is beside each.
@@ -139,6 +142,26 @@ impl Agent {
             observed,
             fact,
         }))
+    }
+
+    /// Signs the reading and the position of a follower that keeps up, and returns the check-in with both.
+    pub(crate) fn check_in(
+        &self,
+        charter: &Charter,
+        cluster: &ClusterId,
+        observed: LogTime,
+    ) -> CheckInWithReadingRequest {
+        let (origin, cluster, agent) = (charter.origin.clone(), cluster.clone(), self.name.clone());
+        let position = Position { origin, cluster, agent, observed, position: observed.get() };
+        let mut note = ReadingNote::from(&position);
+        (note.decided, note.reading.participating) = (0, Some(true));
+        (note.reading.role, note.reading.serving) = (Some(reading::Role::Follower), Some(false));
+        let position = self.signer.signed(position).to_bytes();
+        CheckInWithReadingRequest {
+            check_in: Some(CheckInRequest { position, progress: None }),
+            reading: self.signer.signed(note).to_bytes(),
+            backups: None,
+        }
     }
 
     fn new(member: &str, signer: NoteSigner) -> Result<Self> {

@@ -1,5 +1,5 @@
-//! A scripted agent. Like a real one it watches the log at every coordinator, checks in with each once a second, polls
-//! for proposals once a second, and reports changed facts. It verifies nothing, because real agents have their own CPUs.
+//! A scripted agent. Like a real one it watches the log at every coordinator, sends each its reading once a second,
+//! polls for proposals once a second, and reports changed facts. It verifies nothing, because real agents have their own CPUs.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,6 +33,8 @@ use crate::world::{Agent, last, now};
 
 /// The interval of an agent's check-ins and polls.
 pub(super) const EVERY: Duration = Duration::from_secs(1);
+/// An agent renews its reading every 5 s.
+const CHECK_INS_PER_READING: usize = 5;
 const OPEN_FOR: Span = Span::from_secs(600);
 
 /// One guarded cluster. Only its first member fails, and only once.
@@ -185,10 +187,14 @@ impl ScriptedAgent {
     async fn check_in(self: Arc<Self>, mut ticks: Interval) -> Result<()> {
         let ids: Vec<u64> = self.client.endpoints().map(|it| it.id).collect();
         loop {
-            ticks.tick().await;
-            let call = |id: &u64| self.client.check_in(Route::Only(*id), Default::default());
-            // As for a real agent, the next check-in replaces one that failed.
-            join_all(ids.iter().map(call)).await;
+            let request = self.agent.check_in(&self.cluster.charter, &self.cluster.name, now()?);
+            for _ in 0..CHECK_INS_PER_READING {
+                ticks.tick().await;
+                let call =
+                    |id: &u64| self.client.check_in_with_reading(Route::Only(*id), request.clone());
+                // As for a real agent, the next check-in replaces one that failed.
+                join_all(ids.iter().map(call)).await;
+            }
         }
     }
 
