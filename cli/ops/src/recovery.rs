@@ -4,11 +4,17 @@
 mod advice;
 mod restriction;
 
+use std::collections::BTreeMap;
+
 use quorate_attest::id::Origin;
 use quorate_attest::memory::UNSETTLED_FACT;
+use quorate_attest::reading::{Reading, ReadingNote};
 use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{
-    ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest, ProposalState,
+    ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest,
+    ListReadingsRequest, ProposalState,
 };
 use quorate_proto::wkt::Timestamp;
 use serde::Serialize;
@@ -140,6 +146,15 @@ pub async fn advise(
     }))
 }
 
+/// Returns each agent's last reading, unverified like the positions in the status. These serve instead
+/// if the coordinator holds no readings.
+async fn readings(session: &Session, cluster: &str) -> BTreeMap<String, Reading> {
+    let request = ListReadingsRequest { cluster: cluster.to_owned() };
+    let listed = session.client.list_readings(Route::Any, request).await.unwrap_or_default();
+    let notes = listed.readings.iter().filter_map(|note| Signed::<ReadingNote>::parse(note).ok());
+    notes.map(|note| (note.statement.agent.to_string(), note.statement.reading)).collect()
+}
+
 async fn situation<'a>(
     session: &'a Session,
     cluster: &'a ClusterStatus,
@@ -175,6 +190,7 @@ async fn situation<'a>(
     Ok(Situation {
         cluster,
         facts: session.newest_facts(name, "").await?,
+        readings: readings(session, name).await,
         proposals,
         declaration: newest_first.next(),
         earlier: newest_first.collect(),

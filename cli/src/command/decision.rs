@@ -7,6 +7,7 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
 use quorate_attest::operator_statement::ActKind;
 use quorate_attest::shell;
+use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::{fetch, resolve};
 use quorate_ops::session::Session;
@@ -22,7 +23,7 @@ use crate::args::{Mutation, Wait};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::Format;
-use crate::view::Plain;
+use crate::view::{Plain, WithLosses};
 
 /// Subcommands of `decision`.
 #[derive(Debug, Subcommand)]
@@ -222,8 +223,10 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
         return super::proposal::wait_for_outcome(&session, of, limit, env).await;
     }
     let decision = one(&session, of, View::Full).await?;
-    env.printer.print(&decision)?;
-    super::notify::show_deliveries(&decision, &session, env).await;
+    let losses = OutcomeLoss::fetch(&session, &decision, false).await;
+    let shown = WithLosses { result: decision, losses };
+    env.printer.print(&shown)?;
+    super::notify::show_deliveries(&shown.result, &session, env).await;
     Ok(Exit::Ok)
 }
 

@@ -108,8 +108,9 @@ pub(crate) struct CreateArgs {
     /// How long it may stay undecided [default: the deadline of the playbook's step, else 10m and its waits]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     pub(super) expires: Option<Duration>,
-    /// The most revisions or blocks that an irreversible action may lose: N, unknown, N+unknown or
-    /// any [default: the loss that the dry run finds]
+    /// The most data that the action may lose, in its system's unit: N, unknown, N+unknown or any
+    /// [default: what the dry run finds; no known loss for failover, activate-region, repair-data,
+    /// resync and wipe-member]
     #[arg(long, value_name = "LOSS", value_parser = parse_loss)]
     pub(super) accept_loss: Option<AcceptedLoss>,
     /// Also cast your own approving vote
@@ -208,7 +209,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Create(args) => {
             let args = rejoin::complete(*args, env).await?;
-            open::create(rejoin::complete_seat(args, env).await?, env).await
+            Box::pin(open::create(rejoin::complete_seat(args, env).await?, env)).await
         }
         Verb::List(args) => list::run(&args, env).await,
         Verb::Show(args) => show(&args, env).await,

@@ -1,9 +1,11 @@
 //! Views of decisions.
 
 use quorate_attest::preflight::printable;
+use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_proto::pb::v1::{
     Decision, DecisionState, Execution, GetDecisionResponse, ListDecisionsResponse,
 };
+use serde::Serialize;
 
 use super::{at, last, lasts, read_line, short, word};
 use crate::output::{Paper, Tone, View, items};
@@ -103,6 +105,30 @@ impl View for Decision {
             let rows = self.executions.iter().map(|one| execution(paper, one)).collect();
             paper.table(&["executor", "report", "journal", "started", "finished"], rows);
         }
+    }
+}
+
+/// A result, with the measured loss of each of its outcomes.
+#[derive(Serialize)]
+pub(crate) struct WithLosses<T> {
+    #[serde(flatten)]
+    pub result: T,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub losses: Vec<OutcomeLoss>,
+}
+
+impl<T: View> View for WithLosses<T> {
+    fn draw(&self, paper: &mut Paper) {
+        self.result.draw(paper);
+        draw_losses(paper, &self.losses);
+    }
+}
+
+/// Draws one line for each outcome's loss.
+pub(crate) fn draw_losses(paper: &mut Paper, losses: &[OutcomeLoss]) {
+    for one in losses {
+        let (token, agent, loss) = (&one.token, last(&one.agent), one.describe());
+        paper.line(format_args!("data loss of {token}, by {agent}: {loss}"));
     }
 }
 

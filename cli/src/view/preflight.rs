@@ -3,8 +3,8 @@
 use quorate_attest::preflight::Loss;
 use quorate_proto::pb::v1::{MemberPosition, Preflight};
 
-use super::{at, last, span_ms};
-use crate::output::time::span;
+use super::{at, last, ms, span_ms};
+use crate::output::time::{now_ms, rfc3339, span};
 use crate::output::{Paper, Tone};
 
 /// Draws one preflight under its own heading.
@@ -50,11 +50,14 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
 pub(super) fn draw_positions(paper: &mut Paper, positions: &[MemberPosition]) {
     let row = |line: &MemberPosition| {
         let position = line.position.map_or("unknown".to_owned(), |it| it.to_string());
-        vec![line.member.clone(), position, at(paper, line.observed.as_ref())]
+        let measured = ms(line.observed.as_ref());
+        let age = measured.map(|time| span(now_ms().saturating_sub(time)));
+        let [age, measured] = [age, measured.map(rfc3339)].map(Option::unwrap_or_default);
+        vec![line.member.clone(), position, age, measured]
     };
     let rows: Vec<_> = positions.iter().map(row).collect();
     if !rows.is_empty() {
-        paper.table(&["member", "last known position", "measured"], rows);
+        paper.table(&["member", "last known position", "age", "measured"], rows);
     }
 }
 
@@ -62,14 +65,15 @@ pub(super) fn draw_positions(paper: &mut Paper, positions: &[MemberPosition]) {
 pub(super) fn loss(paper: &Paper, loss: &str) -> String {
     let Ok(loss) = loss.parse::<Loss>() else { return String::new() };
     let behind = format!(
-        "DATA WOULD BE LOST: the survivor is {} revisions or blocks behind the highest known position",
+        "{loss}: DATA WOULD BE LOST. What is kept is {} behind the highest known position",
         loss.known
     );
+    let since = "a member may have taken writes that no reading shows";
     match (loss.known, loss.has_unknown) {
         (0, false) => paper.tone(Tone::Good, "none, as of the last known positions"),
-        (0, true) => paper.tone(Tone::Warn, "unknown: not every position is known"),
+        (0, true) => paper.tone(Tone::Warn, format!("unknown: {since}")),
         (_, false) => paper.tone(Tone::Bad, behind),
-        (_, true) => paper.tone(Tone::Bad, format!("{behind}, and not every position is known")),
+        (_, true) => paper.tone(Tone::Bad, format!("{behind}, and {since}")),
     }
 }
 

@@ -155,17 +155,21 @@ async fn expected_data_loss_is_shown_approved_and_rechecked_and_harm_is_reported
     expect(&declare(&deployment, "n2", &["--dry-run"]), 7, &["no preflight by agent n2"]);
     positions_known(&deployment, AgentState::Silent).await;
 
-    let behind = "the survivor is 40 revisions or blocks behind";
+    let behind = "What is kept is 40 behind";
     expect(&declare(&deployment, "n1", &[]), 6, &[behind, "warning: leases are lost"]);
-    expect(&declare(&deployment, "n1", &["--accept-loss=39"]), 7, &["give --accept-loss 40"]);
+    expect(
+        &declare(&deployment, "n1", &["--accept-loss=39"]),
+        7,
+        &["give --accept-loss 40+unknown"],
+    );
     assert_eq!(json(&deployment, &["proposal", "list"])["proposals"], Value::Array(Vec::new()));
 
     // The survivor falls further behind after its preflight has passed.
     let (id, accepted) = open(&deployment).await;
-    assert_eq!(accepted, "40");
+    assert_eq!(accepted, "40+unknown");
     shown_with(&deployment, &id, &["passed", behind]).await;
     set_position(&deployment, "n1", 90);
-    let refused = "the data loss would be 50, and the proposal accepts 40";
+    let refused = "the data loss would be 50+unknown, and the proposal accepts 40+unknown";
     expect(&approve_and_wait(&deployment, &id), 3, &[behind, "left", refused]);
     expect(&deployment.quorate("o1", &["decision", "show", "1"]), 0, &["no effect", refused]);
     assert!(!deployment.root.join("emptied").exists());
@@ -173,7 +177,7 @@ async fn expected_data_loss_is_shown_approved_and_rechecked_and_harm_is_reported
     // All the votes decide nothing while a precondition fails.
     fs::write(deployment.root.join("full"), "").expect("written");
     let (id, accepted) = open(&deployment).await;
-    assert_eq!(accepted, "50");
+    assert_eq!(accepted, "50+unknown");
     let full = r"room: the disk is full\u{1b}[2J";
     shown_with(&deployment, &id, &[full]).await;
     expect(&deployment.quorate("o3", &["vote", "approve", &id, &confirm]), 0, &[full]);

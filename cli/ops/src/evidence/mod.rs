@@ -10,12 +10,14 @@
 //!   derivation of the document. [`check`](mod@check): verification.
 //! * [`known`]: the incident in a verified log.
 //! * [`gather`](mod@gather): collection from the coordinators.
+//! * [`loss`]: the data loss that each outcome measured.
 //! * [`write`](mod@write): writing and reading the file.
 
 pub mod check;
 pub mod file;
 pub mod gather;
 pub mod known;
+pub mod loss;
 mod report;
 mod source;
 mod tell;

@@ -3,8 +3,10 @@
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::Declaration;
 use quorate_attest::preflight::{self, AcceptedLoss, Loss, Preflight, Purpose, REQUEST_CHECK};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_proto::client::{CallError, Route};
@@ -25,6 +27,13 @@ const SILENT_MAX: Duration = Duration::from_secs(3);
 const LIVE_MAX: Duration = Duration::from_secs(135);
 /// The time after which a wait is announced.
 const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
+
+/// Returns whether the executors refuse `proposal` if it loses more data than its text accepts. Without
+/// a binding preflight they do so before they start.
+pub fn limits_loss(charter: &Charter, proposal: &Proposal) -> bool {
+    preflight::is_required(charter, proposal)
+        || (charter.is_v2() && matches!(proposal.kind, Kind::Failover | Kind::RepairData))
+}
 
 /// The results of a dry run.
 #[derive(Debug, Default)]
@@ -101,8 +110,8 @@ impl DryRun {
 
     /// Returns the results, evaluated against the loss that `proposal` accepts.
     pub fn shown(&self, charter: &Charter, proposal: &Proposal) -> Vec<pb::Preflight> {
-        let is_binding = preflight::is_required(charter, proposal);
-        let accepted = if is_binding { AcceptedLoss::of(proposal) } else { AcceptedLoss::Any };
+        let is_limited = limits_loss(charter, proposal);
+        let accepted = if is_limited { AcceptedLoss::of(proposal) } else { AcceptedLoss::Any };
         self.results.iter().map(|signed| pb::Preflight::evaluated(signed, accepted)).collect()
     }
 
@@ -128,30 +137,55 @@ impl DryRun {
 
     /// Refuses a proposal whose preflight cannot pass, however long it stays open.
     pub fn check(&self, proposal: &Proposal) -> Result<(), Failure> {
-        let refused = |agent: &str, cause: String| {
-            let message = format!("the preflight by {} failed: {cause}", last(agent));
-            Failure::known(ErrorCode::RuleRefused, message)
-                .with("rule", "preflight")
-                .with("agent", agent)
-        };
-        let accepted = AcceptedLoss::of(proposal);
         for Signed { statement, .. } in &self.results {
-            let agent = statement.agent.as_str();
             if let Some(check) = statement.unmet().find(|check| check.name == REQUEST_CHECK) {
                 let help = "correct the target and parameters, or the agent's configuration";
-                return Err(refused(agent, check.fact.clone()).help(help));
+                return Err(refused(statement, &check.fact).help(help));
             }
+        }
+        self.check_loss(proposal)
+    }
+
+    /// Refuses a proposal that would pass but for its loss.
+    pub fn check_loss(&self, proposal: &Proposal) -> Result<(), Failure> {
+        let accepted = AcceptedLoss::of(proposal);
+        for Signed { statement, .. } in &self.results {
             if let Ok(()) = statement.permits(AcceptedLoss::Any)
                 && let (Err(failure), Some(loss)) = (statement.permits(accepted), statement.loss)
             {
-                let other =
-                    proposal.single("backup").map_or("another survivor", |_| "a newer backup");
-                let help = format!("choose {other}, or give --accept-loss {loss}");
-                return Err(refused(agent, failure.to_string()).with("loss", loss).help(help));
+                let other = if proposal.single("backup").is_some() {
+                    "choose a newer backup"
+                } else if Declaration::declares(proposal) {
+                    "choose another survivor"
+                } else {
+                    "let another member catch up first"
+                };
+                let help = format!("{other}, or give --accept-loss {loss}");
+                return Err(refused(statement, &failure.to_string()).with("loss", loss).help(help));
             }
         }
         Ok(())
     }
+
+    /// Returns the loss that an irreversible `proposal` accepts if its proposer names none.
+    pub fn default_loss(&self, proposal: &Proposal) -> Option<Loss> {
+        let found = self.loss()?;
+        if matches!(proposal.kind, Kind::WipeMember | Kind::Resync | Kind::ActivateRegion) {
+            // These are meant to lose nothing, so a known loss needs the proposer's own word.
+            return Some(Loss::UNKNOWN);
+        }
+        if Declaration::declares(proposal) || proposal.single("backup").is_some() {
+            return Some(found);
+        }
+        // The members keep running, and a reading may be out of date by the time of the vote.
+        Some(found.or(Loss::UNKNOWN))
+    }
+}
+
+fn refused(preflight: &Preflight, cause: &str) -> Failure {
+    let agent = preflight.agent.as_str();
+    let message = format!("the preflight by {} failed: {cause}", last(agent));
+    Failure::known(ErrorCode::RuleRefused, message).with("rule", "preflight").with("agent", agent)
 }
 
 fn why_missing(run: &pb::DryRun) -> String {

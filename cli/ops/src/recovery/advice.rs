@@ -2,9 +2,13 @@
 //!
 //! The advice binds nothing: every command that it suggests is checked again when it runs.
 
+mod compare;
 mod second_choice;
 
+use std::collections::BTreeMap;
+
 use quorate_attest::number::{FencingToken, Incarnation};
+use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_node::observe::STOPPED_FACT;
 use quorate_node::systems;
@@ -23,6 +27,8 @@ pub(super) struct Situation<'a> {
     pub(super) cluster: &'a ClusterStatus,
     /// The newest facts of its agents.
     pub(super) facts: Vec<Fact>,
+    /// The last reading of each agent that signs them, by its key name.
+    pub(super) readings: BTreeMap<String, Reading>,
     /// Its open and approved proposals.
     pub(super) proposals: Vec<Proposal>,
     /// Its newest `declare-dead` decision.
@@ -317,7 +323,7 @@ impl<'a> Situation<'a> {
         // Of equals, `max_by_key` returns the last: reversed, that is the first of the roster.
         let best = usable.iter().rev().copied().max_by_key(|one| {
             // The survivor of a reseat must be running; any other is read from its disk.
-            (self.reseats() && is_up(one), one.position, is_up(one))
+            (self.reseats() && is_up(one), self.merit(one), is_up(one))
         });
         let up = voters.iter().filter(|member| is_up(member)).count();
         let stopped: Vec<&MemberStatus> =
@@ -397,7 +403,7 @@ impl<'a> Situation<'a> {
         let others = self.cluster.members.iter().filter(|one| one.member != *name);
         let mut words = vec!["--survivor".to_owned(), name.clone()];
         let mut attested = Vec::new();
-        for other in others.clone() {
+        for other in others {
             let is_stopped = self.has_signed_stop(other);
             let flag = if is_up(other) && !is_stopped { "--fenced" } else { "--dead" };
             let how = if is_stopped { "stop" } else { "attest:powered-off" };
@@ -413,10 +419,14 @@ impl<'a> Situation<'a> {
                 names(&attested)
             ));
         }
-        let newest = others.filter_map(|other| other.position).max();
-        let behind =
-            newest.zip(survivor.position).and_then(|(newest, own)| newest.checked_sub(own));
-        if let Some(behind) = behind.filter(|behind| *behind > 0) {
+        if self.strangers(survivor) > 0 {
+            why.push(format!(
+                "Another member's data has a different history than that of {name}, so their \
+                 positions do not show all that will be lost."
+            ));
+        }
+        let behind = self.behind(survivor);
+        if behind > 0 {
             why.push(format!("{name} is at least {behind} revisions behind; they will be lost."));
         }
         if !self.reseats() && !is_up(survivor) {

@@ -12,6 +12,7 @@ use quorate_ops::clock;
 use quorate_ops::evidence::check::{Checked, Trust, check};
 use quorate_ops::evidence::file::File;
 use quorate_ops::evidence::gather::{Wanted, gather};
+use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::evidence::write::{default_path, write};
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
@@ -69,6 +70,8 @@ struct EvidenceFileView {
     file: PathBuf,
     digest: String,
     decisions: usize,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<OutcomeLoss>,
     without_records: Vec<String>,
     /// The leaf of the close, or `None` if the incident was not closed.
     leaf_index: Option<String>,
@@ -89,6 +92,7 @@ impl View for EvidenceFileView {
             ("decisions", self.decisions.to_string()),
             ("without the record of", self.without_records.join(" ")),
         ]);
+        crate::view::draw_losses(paper, &self.losses);
         paper.heading("Next");
         for step in &self.next_steps {
             paper.line(format_args!("  {step}"));
@@ -128,6 +132,7 @@ fn written(checked: &Checked, path: &Path, leaf_index: Option<u64>) -> EvidenceF
         file: path.to_owned(),
         digest: checked.digest.to_string(),
         decisions: checked.file.decisions.len(),
+        losses: OutcomeLoss::in_file(&checked.file),
         without_records: missing.map(|one| one.agent.clone()).collect(),
         leaf_index: leaf_index.map(|leaf| leaf.to_string()),
         next_steps: vec![

@@ -12,7 +12,7 @@ use quorate_attest::vote::Verdict;
 use quorate_node::adapters::carrier_of;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::proposal::declare::{DeclareOptions, add_default_method, explain_dead_survivor};
-use quorate_ops::proposal::preflight::DryRun;
+use quorate_ops::proposal::preflight::{DryRun, limits_loss};
 use quorate_ops::proposal::{Draft, executors, fetch, former, open_draft, step};
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, sentence};
@@ -101,7 +101,20 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> CommandResult {
         assess(draft, proposer, &args, &session, &charter, env).await?;
     let is_binding = preflight::is_required(&charter, &proposal);
     let preflights = dry_run.shown(&charter, &proposal);
-    let blocks = if is_binding { dry_run.blocks(&proposal) } else { Vec::new() };
+    let (checked, blocks) = if is_binding {
+        (dry_run.check(&proposal), dry_run.blocks(&proposal))
+    } else if limits_loss(&charter, &proposal) {
+        let checked = dry_run.check_loss(&proposal);
+        let block = checked.as_ref().err().map(|failure| Refusal {
+            reason: ErrorCode::RuleRefused.reason().to_owned(),
+            rule: "preflight".to_owned(),
+            message: failure.message.clone(),
+            ..Refusal::default()
+        });
+        (checked, Vec::from_iter(block))
+    } else {
+        (Ok(()), Vec::new())
+    };
     let add_dry_run = |response: &mut OpenProposalResponse| {
         if let Some(shown) = response.proposal.as_mut().filter(|it| it.preflights.is_empty()) {
             shown.preflights.clone_from(&preflights);
@@ -115,7 +128,6 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> CommandResult {
         return Ok(exit_of(assessed.assessment.as_ref()));
     }
     // With a confirmation by flag the preflight follows on standard output, unless it ends here.
-    let checked = if is_binding { dry_run.check(&proposal) } else { Ok(()) };
     if args.submit.confirmation.confirm.is_none() || checked.is_err() {
         super::preflight::show(&preflights, env);
     }
@@ -174,8 +186,10 @@ async fn assess(
     draft.params.extend(args.accept_loss.map(loss_param).transpose()?);
     let mut proposal = open_draft(draft.clone(), charter, proposer.clone())?;
     let is_binding = preflight::is_required(charter, &proposal);
-    if args.accept_loss.is_some() && !is_binding {
-        let why = "--accept-loss applies only to an irreversible kind under a charter of version 2";
+    let is_limited = limits_loss(charter, &proposal);
+    if args.accept_loss.is_some() && !is_limited {
+        let why = "--accept-loss applies only to an irreversible kind, a failover or repair-data, \
+                   under a charter of version 2 or later";
         return Err(Failure::usage(why).help("remove the option"));
     }
     for missing in not_said(&proposal, charter) {
@@ -196,7 +210,8 @@ async fn assess(
         }
         assessed => assessed.map_err(|why| explain_dead_survivor(why, &proposal, charter))?,
     };
-    if !args.submit.mutation.dry_run && proposal.kind.class() != Class::Irreversible {
+    if !args.submit.mutation.dry_run && !is_limited && proposal.kind.class() != Class::Irreversible
+    {
         return Ok((proposal, DryRun::default(), assessed));
     }
     let dry_run =
@@ -205,7 +220,7 @@ async fn assess(
         // The text of a second choice must state its loss even if no dry run has measured it.
         let unmeasured =
             (charter.is_v3() && Declaration::declares(&proposal)).then_some(Loss::UNKNOWN);
-        let loss = dry_run.loss().or(unmeasured);
+        let loss = dry_run.default_loss(&proposal).or(unmeasured);
         draft.params.extend(loss.map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
     }
     if is_binding && proposal.params(WORK_PARAM).next().is_none() {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_attest::preflight::{self, AcceptedLoss, Purpose};
+use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::fetch;
@@ -27,6 +27,10 @@ pub(in crate::command) async fn show_before_vote(
 ) -> Result<(), Failure> {
     let charter = session.charter().await?;
     if !preflight::is_required(&charter, proposal) {
+        if proposal.params(ACCEPT_LOSS_PARAM).next().is_some() {
+            env.printer
+                .explain(format!("this vote accepts a loss of: {}", AcceptedLoss::of(proposal)));
+        }
         return Ok(());
     }
     let is_open = |shown: &pb::Proposal| {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_attest::shell;
 use quorate_attest::terminal::escape;
+use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::proposal::successor::Successor;
 use quorate_ops::session::Session;
@@ -20,7 +21,7 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::output::time::{now_ms, span};
-use crate::view::{decision_outcome, ms, progress, short, word};
+use crate::view::{WithLosses, decision_outcome, ms, progress, short, word};
 
 /// The interval at which a decision is polled.
 const LOOK: Duration = Duration::from_millis(300);
@@ -228,7 +229,8 @@ async fn until_outcome(
             let lacks_cause =
                 decision.cause.is_empty() && decision.executions.iter().any(has_failed);
             if !lacks_cause || ended.get_or_insert_with(Instant::now).elapsed() >= CAUSE_MAX {
-                env.printer.print(&response)?;
+                let losses = OutcomeLoss::fetch(session, &decision, true).await;
+                env.printer.print(&WithLosses { result: response, losses })?;
                 return Ok(exit);
             }
         }

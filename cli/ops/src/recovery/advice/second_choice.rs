@@ -50,7 +50,7 @@ impl<'a> Situation<'a> {
         let candidates = dead.iter().rev().copied();
         let best = candidates
             .filter(|one| has_agent(one) && !self.has_failed(one))
-            .max_by_key(|one| one.position);
+            .max_by_key(|one| self.merit(one));
         let is_allowed = self.has_second_choice || never_started;
         let (failed, lost): (Vec<_>, Vec<_>) =
             voters.iter().copied().partition(|one| self.has_failed(one));

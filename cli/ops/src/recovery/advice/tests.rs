@@ -29,6 +29,7 @@ fn situation(cluster: &ClusterStatus) -> Situation<'_> {
     Situation {
         cluster,
         facts: Vec::new(),
+        readings: BTreeMap::new(),
         proposals: Vec::new(),
         declaration: None,
         earlier: Vec::new(),
@@ -104,6 +105,28 @@ fn of_two_living_members_the_newer_survives_and_the_other_is_held() {
     let gone = (Unreachable, false, 5);
     let five = cluster(&[(Up, true, 7), (Up, true, 9), gone, gone, gone]);
     assert_eq!(outline(&situation(&five)), (true, "Hold n1".to_owned()));
+}
+
+#[test]
+fn a_higher_position_in_another_or_an_abandoned_history_is_not_the_best() {
+    let reading = |history: &str, forks: &[&str], position| {
+        let mut reading = Reading::at(Some(position));
+        reading.history = history.parse().ok();
+        reading.forks = forks.iter().map(|fork| fork.parse().expect("a fork")).collect();
+        reading
+    };
+    let lost = cluster(&[(Down, true, 900), (Down, true, 60), (Unreachable, false, 61)]);
+    for first in ["foreign", "old"] {
+        let all = [
+            reading(first, &[], 900),
+            reading("new", &["old 50"], 60),
+            reading("new", &["old 50"], 61),
+        ];
+        let readings = lost.members.iter().map(|one| one.agent.clone()).zip(all).collect();
+        let situation = Situation { readings, ..situation(&lost) };
+        assert_eq!(recommended(&situation).as_deref(), Some("n2"), "{first}");
+        assert_eq!(situation.behind(&lost.members[1]), 1, "{first}");
+    }
 }
 
 #[test]

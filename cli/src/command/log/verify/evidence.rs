@@ -6,6 +6,7 @@ use quorate_attest::charter::Charter;
 use quorate_ops::evidence::check;
 use quorate_ops::evidence::check::Checked;
 use quorate_ops::evidence::file::OutcomeTold;
+use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::failure::Failure;
 use serde::Serialize;
 
@@ -29,6 +30,8 @@ pub(super) struct EvidenceView {
     recovered: Option<String>,
     rto: Option<String>,
     decisions: Vec<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    losses: Vec<OutcomeLoss>,
     voids: usize,
     /// The agents whose records are missing, each with the operator who signed that off.
     without_records: Vec<String>,
@@ -66,6 +69,7 @@ impl View for EvidenceView {
         for decision in &self.decisions {
             paper.line(format_args!("  {decision}"));
         }
+        crate::view::draw_losses(paper, &self.losses);
     }
 }
 
@@ -97,6 +101,7 @@ fn view(checked: Checked, with_log: bool) -> EvidenceView {
         digest: digest.to_string(),
         without_records: file.outcomes().filter_map(missing).collect(),
         decisions: file.decisions.iter().map(told).collect(),
+        losses: OutcomeLoss::in_file(&file),
         voids: file.voids.len(),
         rto: file.rto.as_ref().map(|rto| rto.verdict.clone()),
         playbook: file.playbook.map(|playbook| playbook.id),
