@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::number::{DecisionNumber, FencingToken, Incarnation};
+use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{
     Action, Adapter as _, EtcdAdapter, EtcdConfig, Order, Prepared, ProcessConfig, Supervisor,
@@ -441,4 +442,98 @@ async fn a_learner_is_alive_and_has_a_witness() {
     let command = advice.split('`').nth(1).and_then(|it| it.strip_prefix("etcdctl "));
     assert!(etcdctl(&url, &command.expect(advice).split(' ').collect::<Vec<_>>()));
     assert_eq!(etcd::members(&url).await.expect("the members").len(), 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd-server and etcd-client"]
+async fn readings_follow_the_quorum_the_alarms_and_the_disk() {
+    if !etcd::is_installed("etcd_adapter") {
+        return;
+    }
+    let mut stage = Stage::start().await;
+    let (url, adapter) = (stage.seats[0].client_url(), stage.adapter.clone());
+    let reader = adapter.roles().reader.expect("a reader");
+    let read_until = async |what: &str, wanted: (Option<bool>, Option<bool>)| {
+        wait::until(what, WITHIN, async || {
+            let reading = reader.read_running(MEASURE).await.ok()?;
+            ((reading.participating, reading.serving) == wanted).then_some(reading)
+        })
+        .await
+    };
+    let before = etcd::status(&url).await.expect("a status");
+    let healthy = read_until("it serves", (Some(true), Some(true))).await;
+    let role = if etcd::leads(&url).await { Role::Writer } else { Role::Follower };
+    let id = format!("{:x}", before.header.expect("a header").cluster_id).parse().ok();
+    assert_eq!((healthy.role, healthy.position, &healthy.history), (Some(role), Some(21), &id));
+    assert_eq!(etcd::status(&url).await.expect("a status").raft_index, before.raft_index);
+    assert_eq!(reader.read_disk(MEASURE).await.expect("its files are shared").history, id);
+
+    stage.lose_two().await;
+    let alone = read_until("it has no quorum", (Some(false), Some(false))).await;
+    assert_eq!((alone.role, alone.position), (Some(Role::Follower), Some(21)));
+
+    stage.kill_own().await;
+    reader.read_running(MEASURE).await.expect_err("it is stopped");
+    let stopped = reader.read_disk(MEASURE).await.expect("a reading");
+    assert_eq!((stopped.position, &stopped.history, stopped.problem), (Some(21), &id, None));
+    let plan = plan_of(&"etcd".parse().expect("a name"), &declaration());
+    let preflight = adapter.preflight(&declaration(), &plan, MEASURE).await.expect("a preflight");
+    let kept = preflight.kept.expect("the kept data");
+    assert_eq!((kept.role, kept.position, &kept.history), (Some(Role::Writer), Some(21), &id));
+
+    // Started without a quorum, it answers nothing.
+    stage.supervisor.start().await.expect("n1 starts");
+    let waiting =
+        wait::until("a reading", WITHIN, async || reader.read_running(MEASURE).await.ok());
+    let waiting = waiting.await;
+    assert_eq!((waiting.participating, waiting.position), (Some(false), Some(21)));
+
+    stage.kill_own().await;
+    std::fs::remove_dir_all(&stage.seats[0].data).expect("its data");
+    let empty = reader.read_disk(MEASURE).await.expect("a reading");
+    assert_eq!((empty.position, empty.history), (Some(0), None));
+
+    let mut command = stage.seats[0].command(&[&stage.seats[0]], "new");
+    command.push("--quota-backend-bytes=100000".to_owned());
+    let mut small = process_of(&stage.seats[0], &command);
+    small.start();
+    stage.has_leader(0).await;
+    while etcd::put(&url, "large", &"x".repeat(30_000)).await {}
+    let full = read_until("it is full", (Some(true), Some(false))).await;
+    assert!(full.problem.is_some_and(|problem| problem.contains("NOSPACE")));
+    assert_ne!(full.history, id);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd-server and etcd-client"]
+async fn the_disk_of_a_member_killed_after_a_write_reads_as_what_a_start_alone_keeps() {
+    if !etcd::is_installed("etcd_adapter") {
+        return;
+    }
+    let stage = Stage::start().await;
+    let (seat, url) = (&stage.seats[0], stage.seats[0].client_url());
+    for key in 0..40 {
+        assert!(etcd::put(&url, &format!("late{key}"), "x").await);
+    }
+    stage.kill_own().await;
+    let files = || {
+        let log = std::fs::read_dir(seat.data.join("member/wal")).expect("the log").flatten();
+        let paths = log.map(|entry| entry.path()).chain([seat.data.join("member/snap/db")]);
+        paths.map(|path| path.metadata().and_then(|it| it.modified()).ok()).collect::<Vec<_>>()
+    };
+    let (before, reader) = (files(), stage.adapter.roles().reader.expect("a reader"));
+    let disk = reader.read_disk(MEASURE).await.expect("a reading");
+    assert_eq!(files(), before);
+    // All 60 writes were acknowledged, so a lower position must come with its doubt.
+    assert!(disk.position == Some(61) || disk.problem.is_some(), "{disk:?}");
+
+    let mut command = seat.command(&stage.seats.iter().take(3).collect::<Vec<_>>(), "new");
+    command.push("--force-new-cluster".to_owned());
+    let mut alone = process_of(seat, &command);
+    alone.start();
+    let started = wait::until("it serves alone", WITHIN, async || {
+        reader.read_running(MEASURE).await.ok().filter(|it| it.serving == Some(true))
+    });
+    let started = started.await;
+    assert_eq!((started.position, started.history), (disk.position, disk.history));
 }

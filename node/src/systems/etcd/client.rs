@@ -385,6 +385,16 @@ impl Client {
         Ok(self.call(deadline, ask).await?.count)
     }
 
+    /// Waits until the member has applied all that a quorum confirms as committed. It adds no Raft entry.
+    pub(super) async fn catch_up(&self, deadline: Duration) -> Result<(), CallFailed> {
+        let ask = |connection| async move {
+            let key = b"quorate/verify/".to_vec();
+            let one = RangeRequest { key, count_only: true, ..RangeRequest::default() };
+            KvClient::new(connection).range(one).await
+        };
+        self.call(deadline, ask).await.map(drop)
+    }
+
     /// Reads each of `keys` from this member's own data at `revision`, or at the newest for 0.
     pub(super) async fn get(
         &self,

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::EtcdAdapter;
+use super::lineage::Lineage;
 use crate::action::Adapter;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -64,5 +65,12 @@ pub(crate) fn build(
         .map_err(|wrong| table.refuse(wrong.key, wrong.value, wrong.why))?;
     let restore_program = restore_program.map(|program| site.path(&program));
     let repository = crate::remediations::data::repository_beside(site, &table)?;
-    Ok(Arc::new(EtcdAdapter { restore_program, repository, checks_command: true, ..adapter }))
+    let lineage = Lineage::new(table.guarded().agent);
+    Ok(Arc::new(EtcdAdapter {
+        restore_program,
+        repository,
+        lineage,
+        checks_command: true,
+        ..adapter
+    }))
 }

@@ -19,9 +19,9 @@ use tonic::Code;
 
 use super::act::Declaration;
 use super::client::CallFailed;
-use super::measure::{KeyspaceSummary, MemberState};
+use super::measure::{KeyspaceSummary, MemberState, revision_of};
 use super::survivor::copy_time;
-use super::{EtcdAdapter, Liveness};
+use super::{EtcdAdapter, Liveness, wal};
 use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
 use crate::remediations::declare::survivor::Survivor;
 use crate::toolkit::service::Service;
@@ -50,6 +50,8 @@ impl EtcdAdapter {
             Err(why) => return Execution::refused(why),
         };
         let survivor = Survivor { service, copies: &self.copies, permits: &self.permits };
+        let cluster = wal::cluster_id(&self.wal_dir().await).unwrap_or(0);
+        let kept = self.data_at(cluster, revision_of(&prepared.witness).unwrap_or(0));
         let recover = async {
             let silent = self.silent(declared.ended().collect(), ASK);
             let start = |end| async move {
@@ -62,7 +64,9 @@ impl EtcdAdapter {
                     let done: Vec<String> =
                         [Some(done), log, moved].into_iter().flatten().collect();
                     let done = done.join("; ");
-                    match self.repair(service, declared, prepared, &alone, end).await {
+                    let repaired = self.repair(service, declared, prepared, &alone, end).await;
+                    self.note_fork(kept, order).await;
+                    match repaired {
                         Ok(more) => Execution::applied(format!("{done}{more}")),
                         Err(why) => Execution::failed(format!("{done}; {why}")),
                     }

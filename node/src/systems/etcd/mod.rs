@@ -12,6 +12,7 @@
 //!   start, the work after it, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
 //!   other members join the survivor.
 //! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
+//! * [`reading`], [`lineage`]: the member's readings, and the forks of its history.
 //! * [`member`]: membership and leadership changes. [`roster`]: their calls.
 
 mod act;
@@ -23,11 +24,13 @@ pub(super) mod init;
 mod intact;
 mod join;
 mod join_only;
+mod lineage;
 mod measure;
 mod member;
 mod names;
 mod peer_url;
 pub(super) mod profile;
+mod reading;
 mod repair;
 mod restart;
 mod restore;
@@ -55,6 +58,7 @@ use self::act::Act;
 use self::client::{CallFailed, Client, Contact};
 pub(crate) use self::config::build;
 pub use self::config::{EtcdConfig, EtcdConfigInvalid};
+use self::lineage::Lineage;
 use self::measure::{KeyspaceSummary, MemberState};
 use self::store::Store;
 use crate::action::role::{ClusterView, Roles};
@@ -78,6 +82,12 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
             .only_with("method", "restore"),
         Parameter::optional(Kind::DeclareDead, "unverified", "`yes` accepts an untested backup")
             .only_with("method", "restore"),
+        Parameter::optional(
+            Kind::DeclareDead,
+            "other-deployment",
+            "`yes` accepts a backup of another deployment",
+        )
+        .only_with("method", "restore"),
         Parameter::optional(Kind::DeclareDead, act::BUMP, "the number to add to the revision"),
         Parameter::required(Kind::AddMember, "peer-url", "http(s)://host:port of its peer URL"),
         Parameter::optional(Kind::RemoveMember, "peer-url", "the peer URL of an unstarted member"),
@@ -103,6 +113,7 @@ pub struct EtcdAdapter {
     /// The store of `[adapter.data]`.
     repository: Option<Repository>,
     progress: Progress,
+    lineage: Lineage,
     /// Whether the start command is checked. The caller of [`Self::new`] answers for its own.
     checks_command: bool,
 }
@@ -152,6 +163,7 @@ impl EtcdAdapter {
             restore_program: None,
             repository: None,
             progress: Progress::default(),
+            lineage: Lineage::default(),
             checks_command: false,
         })
     }
@@ -261,7 +273,7 @@ impl Adapter for EtcdAdapter {
             judges: Act::KINDS.to_vec(),
             gaps: vec![
                 "after a compaction, keys are compared by count and by samples, not by hash".into(),
-                "a damaged write-ahead log is not found before the survivor is stopped".into(),
+                "only the newest file of the write-ahead log is checked before the survivor is stopped".into(),
             ],
         }
     }
@@ -271,7 +283,7 @@ impl Adapter for EtcdAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), ..Roles::default() }
+        Roles { cluster: Some(self), reader: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
@@ -325,7 +337,11 @@ impl Adapter for EtcdAdapter {
             let examined = self.examine_restore((&declared, action), dead, deadline / 3, true);
             Box::pin(examined).await?.preflight
         } else {
-            self.examine(&declared, dead, deadline / 3).await?.preflight
+            let mut preflight = self.examine(&declared, dead, deadline / 3).await?.preflight;
+            if declared.survivor == self.member {
+                Box::pin(self.add_kept(&mut preflight, deadline)).await;
+            }
+            preflight
         };
         if let (None, Some(service)) = (declared.bump, &self.service) {
             let launch = service.launch().await.unwrap_or_default();

@@ -13,6 +13,7 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::reading::Reading;
 use tokio::time::Instant;
 
 use super::EtcdAdapter;
@@ -94,6 +95,9 @@ impl EtcdAdapter {
         let conditions = repository.conditions(&backup, action, thorough).await;
         preflight.preconditions.extend(conditions);
         (preflight.position, preflight.replaces_data) = (backup.manifest.position, true);
+        if is_thorough {
+            preflight.kept = Some(self.lineage.of_backup(&backup).await);
+        }
         let bytes = backup.manifest.data_bytes.saturating_mul(2).saturating_add(LOG_BYTES);
         let room = self.directory().room(bytes, &mut preflight);
         preflight.estimate = Some(data::estimate(bytes));
@@ -165,7 +169,13 @@ impl EtcdAdapter {
             Err(why) => Err(why.to_string()),
         };
         let execution = match staged {
-            Ok(()) => Box::pin(self.start_restored(declared, service, &swap, order)).await,
+            Ok(kept) => {
+                let started = Box::pin(self.start_restored(declared, service, &swap, order)).await;
+                if started.answer == Answer::Applied {
+                    self.note_fork(kept, order).await;
+                }
+                started
+            }
             Err(why) => {
                 swap.discard();
                 Execution::refused(format!("{why}; nothing was changed"))
@@ -175,7 +185,8 @@ impl EtcdAdapter {
         execution
     }
 
-    /// Checks the preconditions again and builds the new data directory. The member is not touched.
+    /// Checks the preconditions again and builds the new data directory, whose data it returns. The member
+    /// is not touched.
     async fn stage(
         &self,
         declared: &Declaration,
@@ -183,7 +194,7 @@ impl EtcdAdapter {
         service: &Service,
         swap: &Swap,
         end: Instant,
-    ) -> Result<(), String> {
+    ) -> Result<Reading, String> {
         let (action, ended) = (&prepared.action, declared.ended().collect());
         let examined = self.examine_restore((declared, action), ended, ASK, false).await;
         let conditions = examined.map_err(|why| why.to_string())?.preflight.preconditions;
@@ -217,7 +228,8 @@ impl EtcdAdapter {
         run(&command, end.saturating_duration_since(Instant::now())).await?;
         let sealing = swap.clone();
         let sealed = tokio::task::spawn_blocking(move || remove_tree(&fetched).and(sealing.seal()));
-        sealed.await.unwrap_or_else(|stopped| Err(stopped.into())).map_err(failed)
+        sealed.await.unwrap_or_else(|stopped| Err(stopped.into())).map_err(failed)?;
+        Ok(self.lineage.of_backup(&backup).await)
     }
 
     /// Exchanges the data and starts the member with the gate's permission.

@@ -141,8 +141,14 @@ impl EtcdAdapter {
         each: Duration,
     ) -> Result<(MemberState, Option<Arc<Scan>>), String> {
         let scan = match (&own.served, &own.stored) {
-            // The declaration is refused, and a store that takes writes cannot be scanned.
-            (Ok(served), _) if served.leader != 0 => return Ok((served.clone(), None)),
+            // The declaration is refused, and a store that takes writes cannot be scanned. A full one
+            // takes none, and the rehearsal needs its size.
+            (Ok(served), stored) if served.leader != 0 => {
+                let is_full =
+                    stored.as_ref().is_ok_and(|it| it.alarms.contains(&AlarmType::Nospace));
+                let scan = if is_full { self.store.scan().await.ok() } else { None };
+                return Ok((served.clone(), scan));
+            }
             (_, Ok(stored)) if own.has_leader == Ok(true) => {
                 return Ok((MemberState::stored(&self.member, stored), None));
             }
@@ -318,7 +324,11 @@ impl EtcdAdapter {
     async fn usable(&self, own: &OwnState, measured: &MemberState) -> Result<String, String> {
         let path = self.store.path.display();
         let other = "choose another survivor, or restore it with `etcdutl snapshot restore`";
-        if measured.members.iter().any(|member| member.id == measured.id && member.is_learner) {
+        // A member with a leader is only rehearsing, and may be stopped by the time of a declaration.
+        let is_rehearsal = self.checks_command && own.has_leader == Ok(true);
+        let on_disk = own.stored.iter().filter(|_| is_rehearsal).flat_map(|it| &it.members);
+        let mut listed = measured.members.iter().chain(on_disk);
+        if listed.any(|member| member.id == measured.id && member.is_learner) {
             return Err(format!(
                 "{} is a learner, which etcd cannot start alone; {other}",
                 self.member
@@ -341,8 +351,13 @@ impl EtcdAdapter {
                     stored.revision, served.revision
                 ))
             }
-            (Err(why), _) if self.checks_command && !self.store.path.is_file() => {
-                Err(format!("{why}; check [adapter.etcd] data_dir"))
+            (_, Ok(served)) if is_rehearsal && id.is_some_and(|id| id != served.id) => {
+                Err(format!("{path} is another member's store; check [adapter.etcd] data_dir"))
+            }
+            (Err(why), _)
+                if is_rehearsal || (self.checks_command && !self.store.path.is_file()) =>
+            {
+                Err(format!("{why}; check [adapter.etcd] data_dir and its permissions"))
             }
             (Ok(_) | Err(_), _) => Ok(path.to_string()),
         }

@@ -1,4 +1,5 @@
-//! Records in a stopped member's write-ahead log that the entries in its store are committed.
+//! Reads the writes in a member's write-ahead log that its store lacks, and records in a stopped member's
+//! log that the entries in its store are committed.
 //!
 //! etcd applies an entry before its log records the commit, and a killed member never catches up on
 //! that. `force-new-cluster` then drops the entry from the log, while the store keeps it. Members that
@@ -8,7 +9,7 @@
 //! A log is a series of files of frames. Each frame is a length and a [`Record`], whose checksum
 //! continues that of the one before. The last file begins with the checksum and the Raft state so far.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, BufReader, Read as _};
 use std::os::unix::fs::FileExt as _;
@@ -55,6 +56,9 @@ struct HardState {
 
 #[derive(Clone, PartialEq, prost::Message)]
 struct Entry {
+    /// 0 for a request; anything else changes the members.
+    #[prost(int32, tag = "1")]
+    kind: i32,
     #[prost(uint64, tag = "3")]
     index: u64,
     #[prost(bytes = "vec", tag = "4")]
@@ -64,8 +68,44 @@ struct Entry {
 /// The data of an entry.
 #[derive(Clone, PartialEq, prost::Message)]
 struct Request {
+    #[prost(message, optional, tag = "4")]
+    put: Option<Put>,
+    #[prost(bytes = "vec", optional, tag = "5")]
+    delete: Option<Vec<u8>>,
+    #[prost(bytes = "vec", optional, tag = "6")]
+    transaction: Option<Vec<u8>>,
     #[prost(bytes = "vec", optional, tag = "8")]
     lease_grant: Option<Vec<u8>>,
+}
+
+/// The fields by which a put can fail.
+#[derive(Clone, Copy, PartialEq, prost::Message)]
+struct Put {
+    #[prost(int64, tag = "3")]
+    lease: i64,
+    #[prost(bool, tag = "5")]
+    keeps_value: bool,
+    #[prost(bool, tag = "6")]
+    keeps_lease: bool,
+}
+
+/// The effect of an entry on the store.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Change {
+    /// It adds one revision.
+    Put,
+    /// It adds one or none, depending on the keys.
+    Conditional,
+    LeaseGrant,
+}
+
+/// The writes in a log that its member's store lacks.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub(super) struct Unapplied {
+    /// The entries that may add a revision.
+    pub(super) writes: u64,
+    /// Those of them that a start alone keeps and that are sure to add one.
+    pub(super) committed_puts: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -78,6 +118,8 @@ struct Snapshot {
 struct Metadata {
     #[prost(uint64, tag = "1")]
     member_id: u64,
+    #[prost(uint64, tag = "2")]
+    cluster_id: u64,
 }
 
 /// The log after its last whole record.
@@ -85,21 +127,26 @@ struct Metadata {
 struct Tail {
     offset: u64,
     checksum: u32,
-    member_id: Option<u64>,
+    owner: Option<Metadata>,
     state: Option<HardState>,
     last_index: u64,
-    /// The indexes of the entries that grant a lease.
-    grants: BTreeSet<u64>,
+    /// The entries that change the store, by index.
+    changes: BTreeMap<u64, Change>,
 }
 
 impl Tail {
     /// An entry replaces the one at its index, and all later ones.
-    fn append(&mut self, Entry { index, data }: Entry) {
+    fn append(&mut self, Entry { kind, index, data }: Entry) {
         self.last_index = index;
-        drop(self.grants.split_off(&index));
-        if Request::decode(data.as_slice()).is_ok_and(|it| it.lease_grant.is_some()) {
-            self.grants.insert(index);
-        }
+        drop(self.changes.split_off(&index));
+        let request = Request::decode(data.as_slice()).ok().filter(|_| kind == 0);
+        let change = match request.unwrap_or_default() {
+            Request { put: Some(put), .. } if put == Put::default() => Change::Put,
+            Request { lease_grant: Some(_), .. } => Change::LeaseGrant,
+            Request { put: None, delete: None, transaction: None, .. } => return,
+            Request { .. } => Change::Conditional,
+        };
+        self.changes.insert(index, change);
     }
 }
 
@@ -109,10 +156,40 @@ pub(super) fn open(folder: &Path) -> io::Result<(File, u64)> {
     Ok((File::options().read(true).write(true).open(path)?, index))
 }
 
-/// Returns the id of the member that owns the log in `folder`. Every file names it in its first sector.
+/// Returns the id of the member that owns the log in `folder`.
 pub(super) fn member_id(folder: &Path) -> Option<u64> {
+    Some(owner(folder)?.member_id)
+}
+
+/// Returns the id of that member's cluster.
+pub(super) fn cluster_id(folder: &Path) -> Option<u64> {
+    Some(owner(folder)?.cluster_id)
+}
+
+/// Every file names its owner in its first sector.
+fn owner(folder: &Path) -> Option<Metadata> {
     let file = File::open(last_file(folder).ok()?.0).ok()?;
-    read(&file, file.metadata().ok()?.len().min(SECTOR.into()), 0).ok()?.member_id
+    read(&file, file.metadata().ok()?.len().min(SECTOR.into()), 0).ok()?.owner
+}
+
+/// Counts the writes after the entry `applied`. It takes no lock and reads only the last file.
+pub(super) fn beyond(folder: &Path, applied: u64) -> io::Result<Unapplied> {
+    let attempt = || {
+        let (path, first_index) = last_file(folder)?;
+        let file = File::open(path)?;
+        io::Result::Ok((read(&file, file.metadata()?.len(), first_index)?, first_index))
+    };
+    // A running etcd may be in the middle of a record.
+    let (tail, first_index) = attempt().or_else(|_| attempt())?;
+    let commit = tail.state.map_or(0, |state| state.commit);
+    let next = applied.saturating_add(1);
+    // Any entry in an earlier file may be a write.
+    let mut found = Unapplied { writes: first_index.saturating_sub(next), committed_puts: 0 };
+    for (index, change) in tail.changes.range(next..) {
+        found.writes = found.writes.saturating_add((*change != Change::LeaseGrant).into());
+        found.committed_puts += u64::from(*change == Change::Put && *index <= commit);
+    }
+    Ok(found)
 }
 
 fn last_file(folder: &Path) -> io::Result<(PathBuf, u64)> {
@@ -137,7 +214,7 @@ pub(super) fn commit_up_to(folder: &Path, applied: u64) -> io::Result<u64> {
     // etcd 3.4 stores a lease without advancing the store's index. If it had not come to that, the
     // lease has no keys and expires.
     let mut applied = applied.max(state.commit);
-    while tail.grants.contains(&applied.wrapping_add(1)) {
+    while tail.changes.get(&applied.wrapping_add(1)) == Some(&Change::LeaseGrant) {
         applied += 1;
     }
     if applied == state.commit {
@@ -181,7 +258,7 @@ fn read(file: &File, length: u64, first_index: u64) -> io::Result<Tail> {
         };
         let data = record.data.as_slice();
         match record.kind {
-            METADATA => tail.member_id = Some(Metadata::decode(data)?.member_id),
+            METADATA => tail.owner = Some(Metadata::decode(data)?),
             ENTRY => tail.append(Entry::decode(data)?),
             SNAPSHOT => tail.last_index = tail.last_index.max(Snapshot::decode(data)?.index),
             STATE => tail.state = Some(HardState::decode(data)?),
@@ -214,12 +291,17 @@ mod tests {
 
     const NAME: &str = "0000000000000001-0000000000000005.wal";
 
-    /// Writes a second log file with the entries 5 to 8, and then `rest`. 5 is committed, and 8 a lease.
+    /// Writes a second log file with the entries 5 to 8, and then `rest`. 5 is committed; 7 is a
+    /// deletion, 8 a lease, and the others are puts.
     fn log(rest: &[u8]) -> tempfile::TempDir {
         let state = (STATE, HardState { term: 2, vote: 0, commit: 5 }.encode_to_vec());
-        let data = |index| Request { lease_grant: (index == 8).then(Vec::new) }.encode_to_vec();
-        let entries =
-            (5..=8).map(|index| (ENTRY, Entry { index, data: data(index) }.encode_to_vec()));
+        let data = |index| {
+            let (delete, lease_grant) = ((index == 7).then(Vec::new), (index == 8).then(Vec::new));
+            let put = (index < 7).then(Put::default);
+            Request { put, delete, transaction: None, lease_grant }.encode_to_vec()
+        };
+        let entries = (5..=8)
+            .map(|index| (ENTRY, Entry { kind: 0, index, data: data(index) }.encode_to_vec()));
         let mut checksum = 1234;
         let mut bytes = frame(&Record { kind: CHECKSUM, checksum, data: Vec::new() });
         for (kind, data) in entries.chain([state]) {
@@ -244,6 +326,15 @@ mod tests {
         let log = log(&[]);
         let raised = [4, 6, 6, 7].map(|index| commit_up_to(log.path(), index).expect("a log"));
         assert_eq!(raised, [0, 1, 0, 2]);
+    }
+
+    #[test]
+    fn only_committed_puts_are_sure_to_add_a_revision() {
+        let log = log(&[]);
+        for (applied, writes, committed_puts) in [(2, 5, 1), (4, 3, 1), (5, 2, 0), (7, 0, 0)] {
+            let found = beyond(log.path(), applied).expect("a log");
+            assert_eq!(found, Unapplied { writes, committed_puts }, "{applied}");
+        }
     }
 
     #[test]

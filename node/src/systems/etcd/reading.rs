@@ -1,0 +1,177 @@
+//! The member's readings, from its API while it runs and from its disk otherwise.
+//!
+//! The history is the cluster id and the position is the revision. [`super::lineage`] adds the forks.
+
+use std::io;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::id::Word;
+use quorate_attest::reading::{Reading, Role};
+use quorate_proto::foreign::etcd::StatusResponse;
+use tokio::time::Instant;
+
+use super::client::{CallFailed, Contact};
+use super::store::Summary;
+use super::{EtcdAdapter, POSITION, wal};
+use crate::action::{MemberReader, Preflight};
+
+const UNREADABLE: &str = "cannot read the write-ahead log";
+
+/// Returns the name of the history of the cluster `id`, in hexadecimal.
+pub(super) fn history(id: u64) -> Option<Word> {
+    format!("{id:x}").parse().ok().filter(|_| id != 0)
+}
+
+#[async_trait]
+impl MemberReader for EtcdAdapter {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        let end = Instant::now() + deadline.mul_f32(0.9);
+        let status = match self.own.status(deadline / 2).await {
+            Ok(status) => status,
+            Err(failed) => return self.unanswered(&failed).await,
+        };
+        let absence = self.absence(&status, end).await;
+        if absence.is_none() {
+            self.own
+                .try_password(POSITION.min(end.saturating_duration_since(Instant::now())))
+                .await;
+        }
+        let header = status.header.unwrap_or_default();
+        let leads = status.leader != 0 && status.leader == header.member_id;
+        let alarm = ["NOSPACE", "CORRUPT"]
+            .into_iter()
+            .find(|alarm| status.errors.iter().any(|error| error.contains(alarm)));
+        let mut reading = self.data_at(header.cluster_id, header.revision);
+        reading.role = Some(if leads { Role::Writer } else { Role::Follower });
+        reading.participating = Some(absence.is_none());
+        reading.serving = match (&absence, alarm) {
+            (None, None) => Some(true),
+            // A slow member may still acknowledge writes.
+            (Some(_), None) if status.leader != 0 && !status.is_learner => None,
+            (Some(_), _) | (None, Some(_)) => Some(false),
+        };
+        reading.problem = absence.or(alarm.map(|alarm| {
+            format!("etcd refuses writes because of its {alarm} alarm; see `etcdctl alarm list`")
+        }));
+        Ok(reading)
+    }
+
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+        let Some(stored) = self.stored_data().await? else {
+            let mut empty = Reading::at(Some(0));
+            empty.role = Some(Role::Follower);
+            return Ok(empty);
+        };
+        let folder = self.wal_dir().await;
+        let (path, applied) = (folder.clone(), stored.applied);
+        let read = tokio::task::spawn_blocking(move || wal::beyond(&path, applied));
+        let log = read.await.unwrap_or_else(|stopped| Err(io::Error::from(stopped)));
+        let cluster = wal::cluster_id(&folder).unwrap_or(0);
+        let mut reading = self.data_at(cluster, stored.revision);
+        reading.role = Some(Role::Follower);
+        match log {
+            Ok(log) => {
+                // A permission or an alarm can make etcd refuse a committed write.
+                let all_apply = stored.administrators.is_none() && stored.alarms.is_empty();
+                let kept = if all_apply { log.committed_puts } else { 0 };
+                reading.position = reading.position.map(|at| at.saturating_add(kept));
+                let more = log.writes - kept;
+                reading.problem = (more > 0).then(|| {
+                    format!(
+                        "its log has {more} more entries that may be acknowledged writes; a start \
+                         with a quorum keeps them, a start alone may not"
+                    )
+                });
+            }
+            Err(error) => {
+                reading.problem = Some(format!(
+                    "{UNREADABLE} in {}: {error}; if it is damaged, choose another survivor, or \
+                     else check etcd's wal-dir and the agent's permissions",
+                    folder.display()
+                ));
+            }
+        }
+        Ok(reading)
+    }
+}
+
+impl EtcdAdapter {
+    /// Returns the history, forks and position of this member's data.
+    pub(super) fn data_at(&self, cluster: u64, revision: i64) -> Reading {
+        let mut reading = Reading::at(u64::try_from(revision).ok());
+        reading.history = history(cluster);
+        reading.forks = self.lineage.forks_of(reading.history.as_ref());
+        reading
+    }
+
+    /// Reads the store; `None` if there is none, or only that of a start which the cluster turned away.
+    async fn stored_data(&self) -> Result<Option<Summary>, String> {
+        if matches!(self.store.path.try_exists(), Ok(false)) {
+            return Ok(None);
+        }
+        let next = "check [adapter.etcd] data_dir and its permissions";
+        let stored = self.store.summary().await.map_err(|why| format!("{why}; {next}"))?;
+        Ok(Some(stored).filter(|it| !it.members.is_empty() || it.revision > 1))
+    }
+
+    /// Returns why a member that answers is not part of the quorum.
+    async fn absence(&self, status: &StatusResponse, end: Instant) -> Option<String> {
+        if status.leader == 0 {
+            return Some("it knows no leader; start or reconnect the other members".to_owned());
+        }
+        if status.is_learner {
+            return Some("it is a learner; it votes once it is promoted".to_owned());
+        }
+        match self.own.catch_up(end.saturating_duration_since(Instant::now())).await {
+            Err(failed) if failed.may_pass() && !failed.is_denied() => Some(format!(
+                "it does not keep up with a quorum ({failed}); check its disk and its peer links"
+            )),
+            Ok(()) | Err(_) => None,
+        }
+    }
+
+    /// Reads a member that gives no status. One that was started without a quorum never does, so its
+    /// store is read instead.
+    async fn unanswered(&self, failed: &CallFailed) -> Result<Reading, String> {
+        let next = match failed {
+            CallFailed::Silent { contact: Contact::None, .. } => "start it, or check",
+            CallFailed::Silent { .. }
+            | CallFailed::Answered { .. }
+            | CallFailed::LoginPending(_) => "check",
+        };
+        let why = format!(
+            "cannot read etcd's status at {}: {failed}; {next} [adapter.etcd] url, tls and auth",
+            self.own.server
+        );
+        if !matches!(failed, CallFailed::Silent { contact: Contact::Stalled, .. }) {
+            return Err(why);
+        }
+        let Ok(Some(stored)) = self.stored_data().await else { return Err(why) };
+        let cluster = wal::cluster_id(&self.wal_dir().await).unwrap_or(0);
+        let mut reading = self.data_at(cluster, stored.revision);
+        // The store of a paused member lacks its last writes, which must not look like a loss.
+        let last = self.lineage.last().filter(|last| last.history == reading.history);
+        reading.position = reading.position.max(last.and_then(|last| last.position));
+        reading.participating = Some(false);
+        reading.problem = Some(
+            "it accepts connections and answers none; it waits for a quorum, or hangs".to_owned(),
+        );
+        Ok(reading)
+    }
+
+    /// Adds the data that a start alone keeps to the survivor's preflight.
+    pub(super) async fn add_kept(&self, preflight: &mut Preflight, deadline: Duration) {
+        let mut kept = self.read_disk(deadline).await.unwrap_or_default();
+        // A cluster that works always has writes on their way.
+        if let Some(problem) = kept.problem.take()
+            && (problem.starts_with(UNREADABLE)
+                || self.own.has_leader(POSITION.min(deadline)).await != Ok(true))
+        {
+            preflight.warnings.push(format!("{}: {problem}", self.member));
+        }
+        kept.position = kept.position.max(preflight.position);
+        kept.role = Some(Role::Writer);
+        preflight.kept = Some(kept);
+    }
+}
