@@ -78,7 +78,7 @@ fn member(
             "command": adapter,
             "kinds": ["declare-dead", "force-view-change"],
             "finds": ["force-view-change"],
-            "position": true,
+            "readings": true,
             "start_alone": { "forensic_dir": "data/copies" },
         } },
     });

@@ -1,13 +1,17 @@
 //! The `exec` adapter: what a program of an operator's says, and what of it counts.
 
 use std::fs;
+use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use crate::common::adapter::{order, try_prepare};
+use crate::common::adapter::{action_with, configured, order, try_prepare};
 use crate::common::program::{exec, quiesce, script};
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Adapter, ExecAdapter, ExecConfig, PrepareRefused, Prepared};
+use quorate_node::plan::plan_of;
 
 const SOON: Duration = Duration::from_secs(5);
 
@@ -120,4 +124,77 @@ esac"#,
     ));
     let executed = silent.execute(&quiesce(), &order(SOON)).await;
     assert_eq!(executed.answer, Answer::Failed, "nobody can tell: {executed:?}");
+}
+
+/// A fake program that logs each call and runs the file of that name, if there is one.
+fn answering(directory: &Path, settings: &str, answers: &[(&str, &str)]) -> Arc<dyn Adapter> {
+    let body =
+        r#"call=$(sed 's/.*"call":"\([a-z_]*\)".*/\1/'); echo "$call" >> calls; . "./$call""#;
+    let program = script(directory, "program", body);
+    for (call, answer) in answers {
+        fs::write(directory.join(call), answer).expect("write");
+    }
+    let table =
+        format!("command = [{program:?}]\ndirectory = {directory:?}\nkinds = [\"declare-dead\"]");
+    configured(Kind::DeclareDead, &format!("[adapter.exec]\n{table}\n{settings}"))
+}
+
+#[tokio::test]
+async fn a_program_without_readings_is_asked_only_for_its_position() {
+    let directory = tempfile::tempdir().expect("directory");
+    let answers = [("position", r#"echo '{"position": 7, "role": "primary"}'"#)];
+    let adapter = answering(directory.path(), "position = true", &answers);
+    assert!(adapter.roles().reader.is_none());
+    assert_eq!(adapter.position(SOON).await, Some(7));
+    assert_eq!(fs::read_to_string(directory.path().join("calls")).expect("a log"), "position\n");
+}
+
+#[tokio::test]
+async fn a_program_reads_the_running_member_and_only_a_stopped_ones_disk() {
+    let directory = tempfile::tempdir().expect("directory");
+    let running = r#"echo '{"participating": true, "serving": true, "role": "writer", "history": "b",
+        "forks": [{"history": "a", "position": 3}], "position": 7, "copies": 2, "problem": null}'"#;
+    let answers = [("read", running), ("read_disk", r#"echo '{"position": 9}'"#)];
+    let adapter = answering(directory.path(), "readings = true", &answers);
+    let reader = adapter.roles().reader.expect("a reader");
+    let now = reader.read_running(SOON).await.expect("a reading");
+    assert_eq!(
+        (now.participating, now.role, now.copies),
+        (Some(true), Some(Role::Writer), Some(2))
+    );
+    assert_eq!(now.forks, ["a 3".parse().expect("a fork")]);
+    assert_eq!(adapter.position(SOON).await, Some(7));
+    reader.read_disk(SOON).await.expect_err("the member runs");
+    assert!(!fs::read_to_string(directory.path().join("calls")).expect("a log").contains("disk"));
+
+    for (answer, cause) in [
+        (r#"echo '{"role": "primary"}'"#, "writer, follower or none"),
+        (r#"echo '{"history": "a b"}'"#, "without spaces"),
+        (r#"echo '{"postion": 1}'"#, "postion"),
+        (r#"echo '{"copies": 0}'"#, "at least 1"),
+        ("echo it is down >&2; exit 1", "it is down"),
+    ] {
+        fs::write(directory.path().join("read"), answer).expect("write");
+        let why = reader.read_running(SOON).await.expect_err(answer);
+        assert!(why.contains(cause), "{why}");
+    }
+    assert_eq!(reader.read_disk(SOON).await.expect("a reading").position, Some(9));
+}
+
+#[tokio::test]
+async fn prepare_may_outlast_a_probe_and_marks_the_conditions_of_an_outage() {
+    let directory = tempfile::tempdir().expect("directory");
+    let prepare = r#"sleep 0.5; echo '{"witness": {"a": "1"}, "changes": ["a"],
+        "kept": {"history": "a", "position": 7},
+        "preconditions": [{"name": "no-primary", "held": false, "outage": true}]}'"#;
+    let action = action_with(Kind::DeclareDead, "cluster:demo", &["survivor n1"]);
+    let plan = plan_of(&"exec".parse().expect("a name"), &action);
+    for (settings, kept) in [("readings = true", Some(7)), ("", None)] {
+        let adapter = answering(directory.path(), settings, &[("prepare", prepare)]);
+        let probe = Duration::from_millis(100);
+        let preflight = adapter.preflight(&action, &plan, probe).await.expect("a preflight");
+        assert_eq!(preflight.kept.and_then(|kept| kept.position), kept);
+        let prepared = adapter.prepare(&action, &plan, probe).await.expect("prepared");
+        assert_eq!(prepared.unmet().expect("a condition").name, "outage:no-primary");
+    }
 }

@@ -66,11 +66,22 @@ pub(crate) fn run(args: &AdapterArgs, env: &Env) -> CommandResult {
 }
 
 async fn answer(args: &AdapterArgs, request: &Request) -> Result<Value, String> {
+    if request.call == "read_disk" {
+        let blocks = read_blocks(&args.data).map_err(|why| why.to_string())?;
+        return Ok(json!({ "role": "none", "position": blocks.len() }));
+    }
     let now = status(args.member).await?;
     let primary = format!("member:{}", now.primary);
     let height = now.height.to_string();
     Ok(match (request.call.as_str(), request.kind.as_str()) {
         ("position", _) => json!({ "position": now.height }),
+        // Members take turns, and with a quorum the chain may still be stalled.
+        ("read", _) => json!({
+            "participating": now.has_quorum,
+            "serving": (!now.has_quorum).then_some(false),
+            "role": "none",
+            "position": now.height,
+        }),
         ("probe", _) => json!({ "signals": witness(args, &now)? }),
         ("evidence", _) => match double_signed_height(request, &now) {
             Ok(height) => json!({

@@ -26,6 +26,9 @@ struct ServerConfig {
     /// Those of them for which it is asked what trouble there is.
     #[serde(default)]
     finds: Vec<String>,
+    /// Whether it answers `read` and `read_disk`.
+    #[serde(default)]
+    readings: bool,
 }
 
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
@@ -49,5 +52,5 @@ fn of(
     let address = table.http_url(&config.url, &access)?;
     let adapter = ExecAdapter::by(caller(address), &config.kinds, &config.finds)
         .map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
-    Ok(Arc::new(adapter))
+    Ok(Arc::new(adapter.configured(config.readings)))
 }

@@ -5,9 +5,11 @@ use std::iter;
 
 use quorate_attest::id::Word;
 use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 
-use crate::action::{Action, Finding, Measure, Witness};
+use crate::action::{Action, ConditionResult, Finding, Measure, Precondition, Witness};
 
 #[derive(Serialize)]
 pub(super) struct Request<'a> {
@@ -70,6 +72,8 @@ pub(super) struct PrepareJson {
     pub(super) changes: Vec<String>,
     pub(super) preconditions: Vec<PreconditionJson>,
     pub(super) position: Option<u64>,
+    /// A reading. It is parsed only for a program that gives readings.
+    pub(super) kept: Option<Value>,
     pub(super) free_bytes: Option<u64>,
     pub(super) needed_bytes: Option<u64>,
     pub(super) estimate_ms: Option<u64>,
@@ -88,6 +92,21 @@ pub(super) struct PreconditionJson {
     pub(super) held: Option<bool>,
     #[serde(default)]
     pub(super) fact: String,
+    /// `true` if it holds only in an outage. Any other value is ignored, like an unknown field.
+    #[serde(default)]
+    outage: Value,
+}
+
+impl PreconditionJson {
+    pub(super) fn read(self) -> Precondition {
+        let held = match self.held {
+            Some(true) => ConditionResult::Yes,
+            Some(false) => ConditionResult::No,
+            None => ConditionResult::Unknown,
+        };
+        let prefix = if self.outage == true { "outage:" } else { "" };
+        Precondition { name: format!("{prefix}{}", self.name), held, fact: self.fact }
+    }
 }
 
 #[derive(Deserialize)]
@@ -116,6 +135,18 @@ pub(super) fn request<'a>(call: &'static str, action: &'a Action) -> Request<'a>
         kind: action.kind.as_str(),
         target: action.target.as_str(),
         params,
+        order: None,
+        witness: None,
+    }
+}
+
+/// Returns a request that concerns no action.
+pub(super) fn untargeted(call: &'static str, kind: Kind) -> Request<'static> {
+    Request {
+        call,
+        kind: kind.as_str(),
+        target: "",
+        params: Vec::new(),
         order: None,
         witness: None,
     }

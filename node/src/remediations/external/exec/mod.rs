@@ -9,6 +9,7 @@
 //! | `find` | | `{"findings": [{"signal", "target", "params": {name: value}, "evidence": [digest]}]}` |
 //! | `prepare` | | `{"witness": {..}, "changes": [name, ..], "preconditions": [{"name", "held", "fact"}]}` |
 //! | `position` | | `{"position": number or null}` |
+//! | `read`, `read_disk` | | a [reading](reading) of the running member, or of the stopped one's disk |
 //! | `execute`, `rollback` | `"order": {"proposal", "token", "deadline_ms"}`, `witness` | `{"answer": .., "detail": ..}` |
 //! | `verify` | `witness` | `{"effect": .., "witness": {..}, "difference": ..}` |
 //!
@@ -18,9 +19,9 @@
 //! *inconclusive* for `verify`, and no witness for `prepare`. At the deadline, and when operators
 //! abandon the action, the whole process group is killed.
 //!
-//! For the preflight, the answer to `prepare` may also have `position`, `free_bytes`,
-//! `needed_bytes`, `estimate_ms` and `warnings`. `position` has no target, and is called only with
-//! `position = true`.
+//! For the preflight, the answer to `prepare` may also have `position`, `kept`, `free_bytes`,
+//! `needed_bytes`, `estimate_ms` and `warnings`, and a precondition `"outage": true`. `position` has no
+//! target, and is called only with `position = true`; `read` and `read_disk` only with `readings = true`.
 //!
 //! The adapters `http` and `jsonrpc` send the same documents to a server ([`http`](super::http)).
 //!
@@ -34,6 +35,7 @@
 mod caller;
 mod changes;
 mod document;
+mod reading;
 mod start_alone;
 
 use std::collections::BTreeMap;
@@ -54,16 +56,19 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::caller::Caller;
 use self::changes::Subject;
 use self::document::{
-    ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PrepareJson, ProbeJson, Request,
-    VerifyJson, request, witness_json, witness_of,
+    ExecuteJson, FindJson, FindingJson, OrderJson, PositionJson, PreconditionJson, PrepareJson,
+    ProbeJson, Request, VerifyJson, request, untargeted, witness_json, witness_of,
 };
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
-    Action, Adapter, ConditionResult, Description, Execution, Finding, Measure, Observation, Order,
+    Action, Adapter, Description, Execution, Finding, Measure, MemberReader, Observation, Order,
     Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
 use crate::host::program::{CallFailed, Program};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The time limit of a configured program's `prepare`, just under the agent's limit for a whole preflight.
+const PREPARE_MAX: Duration = Duration::from_secs(115);
 
 /// The table `[adapter.exec]`.
 #[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
@@ -94,22 +99,27 @@ struct ExecTable {
     /// Whether the program answers the call `position`.
     #[serde(default)]
     position: bool,
+    /// Whether it answers `read` and `read_disk`.
+    #[serde(default)]
+    readings: bool,
     /// Lets the agent execute `declare-dead` through the gate.
     start_alone: Option<start_alone::StartAloneTable>,
 }
 
 pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
-    let ExecTable { command, kinds, finds, directory, position, start_alone } =
+    let ExecTable { command, kinds, finds, directory, position, readings, start_alone } =
         table.clone().read()?;
     let config = ExecConfig { command, kinds, finds, directory };
     if config.command.is_empty() {
         return Err(table.refuse("command", "[]", "it names no program"));
     }
     let directory = config.directory.as_deref().map(|directory| site.path(directory));
+    let program = Program { directory: directory.clone(), ..Program::new(&config.command) };
+    table.note_program("command", &program);
     let adapter = ExecAdapter::new(ExecConfig { directory, ..config });
     let adapter =
         adapter.map_err(|refused| table.refuse("kinds", &refused.word, refused.to_string()))?;
-    let adapter = ExecAdapter { has_position: position, ..adapter };
+    let adapter = ExecAdapter { has_position: position, ..adapter.configured(readings) };
     match start_alone {
         Some(config) => start_alone::build(site, &table, &config, adapter),
         None => Ok(Arc::new(adapter)),
@@ -123,6 +133,9 @@ pub struct ExecAdapter {
     kinds: Vec<Kind>,
     finds: Vec<Kind>,
     has_position: bool,
+    has_readings: bool,
+    /// The time that `prepare` gets even if its caller's deadline is shorter.
+    prepare_time: Duration,
 }
 
 impl ExecAdapter {
@@ -145,7 +158,20 @@ impl ExecAdapter {
             kinds.contains(&kind).then_some(kind).ok_or(UnknownKind { word: word.clone() })
         });
         let finds = finds.collect::<Result<_, _>>()?;
-        Ok(Self { caller, kinds, finds, has_position: false })
+        Ok(Self {
+            caller,
+            kinds,
+            finds,
+            has_position: false,
+            has_readings: false,
+            prepare_time: Duration::ZERO,
+        })
+    }
+
+    /// Returns it as an agent runs it. The agent's deadlines suit a probe, but `prepare` may have to read
+    /// a disk. A caller that cannot wait, such as a voter, drops the call, which kills the program.
+    pub(crate) fn configured(self, has_readings: bool) -> Self {
+        Self { has_readings, prepare_time: PREPARE_MAX, ..self }
     }
 
     async fn call<T: DeserializeOwned>(
@@ -179,23 +205,16 @@ impl ExecAdapter {
         }
         let request = request("prepare", action);
         let answered = self
-            .ask::<PrepareJson>(&request, deadline)
+            .ask::<PrepareJson>(&request, deadline.max(self.prepare_time))
             .await
             .map_err(PrepareRefused::no_witness)?;
         let witness = witness_of(answered.witness);
         let changes =
             changes::promised(&answered.changes, &witness).map_err(PrepareRefused::no_witness)?;
-        let mut preconditions: Vec<Precondition> = answered
-            .preconditions
-            .into_iter()
-            .map(|condition| Precondition {
-                name: condition.name,
-                held: condition.held.map_or(ConditionResult::Unknown, |held| {
-                    if held { ConditionResult::Yes } else { ConditionResult::No }
-                }),
-                fact: condition.fact,
-            })
-            .collect();
+        let mut preconditions: Vec<Precondition> =
+            answered.preconditions.into_iter().map(PreconditionJson::read).collect();
+        let kept = answered.kept.filter(|_| self.has_readings).map(reading::parse).transpose();
+        let kept = kept.map_err(PrepareRefused::no_witness)?;
         // A program that measured nothing gets no precondition, so the action is not executed.
         if !preconditions.is_empty() {
             preconditions.push(changes);
@@ -206,8 +225,10 @@ impl ExecAdapter {
             needed_bytes: answered.needed_bytes,
             estimate: answered.estimate_ms.map(Duration::from_millis),
             position: answered.position,
-            replaces_data: false,
+            replaces_data: kept.is_some() && replaces_data(action),
+            kept,
             warnings: answered.warnings,
+            ..Preflight::default()
         };
         Ok((witness, preflight))
     }
@@ -277,6 +298,12 @@ impl ExecAdapter {
     }
 }
 
+/// Returns whether `action` puts other data in the place of its member's own.
+fn replaces_data(action: &Action) -> bool {
+    let keeps_a_members_data = [Kind::DeclareDead, Kind::Failover, Kind::ActivateRegion];
+    action.param("backup").is_some() || !keeps_a_members_data.contains(&action.kind)
+}
+
 /// A kind that does not exist.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
 #[error("{word:?} is not a kind of remediation")]
@@ -301,7 +328,8 @@ impl Adapter for ExecAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), detector: Some(self), ..Roles::default() }
+        let reader = self.has_readings.then_some::<&dyn MemberReader>(self);
+        Roles { cluster: Some(self), detector: Some(self), reader, ..Roles::default() }
     }
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
@@ -372,11 +400,9 @@ impl Adapter for ExecAdapter {
 impl ClusterView for ExecAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         if !self.has_position {
-            return None;
+            return self.roles().reader?.read_running(deadline).await.ok()?.position;
         }
-        let (call, kind) = ("position", Kind::DeclareDead.as_str());
-        let request =
-            Request { call, kind, target: "", params: Vec::new(), order: None, witness: None };
+        let request = untargeted("position", Kind::DeclareDead);
         self.ask::<PositionJson>(&request, deadline).await.ok()?.position
     }
 }
@@ -387,14 +413,7 @@ impl Detector for ExecAdapter {
         if !self.finds.contains(&kind) {
             return Vec::new();
         }
-        let request = Request {
-            call: "find",
-            kind: kind.as_str(),
-            target: "",
-            params: Vec::new(),
-            order: None,
-            witness: None,
-        };
+        let request = untargeted("find", kind);
         match self.ask::<FindJson>(&request, deadline).await {
             Ok(found) => found.findings.into_iter().filter_map(FindingJson::read).collect(),
             Err(failure) => {

@@ -13,6 +13,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -52,6 +53,8 @@ struct StartAlone {
     service: Service,
     copies: Copies,
     permits: PermitOffers,
+    /// The duration of the program's last `prepare`.
+    prepare_took: watch::Sender<Duration>,
 }
 
 /// Wraps `program`, or names the setting that a start alone lacks.
@@ -84,6 +87,7 @@ pub(super) fn build(
         service,
         copies: Copies::new(data_dir, forensic_dir),
         permits: site.permit_offers(),
+        prepare_took: watch::Sender::default(),
     }))
 }
 
@@ -164,13 +168,24 @@ impl StartAlone {
         Ok(())
     }
 
+    /// Repeats the program's checks, unless they would use up the time for the start. They have then
+    /// just passed, before the claim.
+    async fn prepare_again(&self, prepared: &Prepared, order: &Order) -> Result<Prepared, String> {
+        if *self.prepare_took.borrow() > order.deadline / 4 {
+            return Ok(prepared.clone());
+        }
+        let again = self.program.prepare(&prepared.action, &prepared.plan, order.deadline);
+        let again = order.within(order.deadline, again).await;
+        again.map_err(|why| format!("the call `prepare`: {why}"))?.map_err(|why| why.to_string())
+    }
+
     async fn declare(&self, prepared: &Prepared, order: &Order) -> Execution {
         const ENDED: &[&str] = &["dead", "fenced"];
         let action = &prepared.action;
         if !self.survives(action) {
             return Execution::refused(format!("{} is not the survivor", self.member));
         }
-        let mut again = match self.program.prepare(action, &prepared.plan, order.deadline).await {
+        let mut again = match self.prepare_again(prepared, order).await {
             Ok(again) => again,
             Err(why) => return Execution::refused(why),
         };
@@ -210,7 +225,9 @@ impl Adapter for StartAlone {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
+        let begun = Instant::now();
         let mut prepared = self.program.prepare(action, plan, deadline).await?;
+        self.prepare_took.send_replace(begun.elapsed());
         // A program that checks nothing stays refused.
         if !prepared.preconditions.is_empty() {
             prepared.preconditions.extend(self.conditions(action, &["dead"]).await);
