@@ -260,7 +260,7 @@ impl<'a> Cluster<'a> {
         )
     }
 
-    /// The tip that more    /// The tip that more than half of all configured nodes agree on.
+    /// The tip that more than half of all configured nodes agree on.
     pub(super) fn agreed(&self, vault: Vault) -> Option<Tip> {
         let mut counts: BTreeMap<&Tip, usize> = BTreeMap::new();
         for tip in self.live().filter_map(|(_, says)| says.tips.get(&vault)) {

@@ -123,6 +123,7 @@ fn declare(
     let sample =
         |one: SampleConfig| Sample { vault: vault(one.organization, one.vault), key: one.key };
     let procedure = config.procedure.map(|command| {
+        table.note_program("declare.procedure", &Program::new(&command));
         ExecAdapter::new(ExecConfig {
             command,
             kinds: Vec::new(),
@@ -164,6 +165,7 @@ pub(crate) fn build(
     access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     let directory = declare.as_ref().map(|declare| declare.copies.data_dir.clone());
     let program = config.forensic_copy.map(Program::new);
+    let program = program.inspect(|it| table.note_program("forensic_copy", it));
     let own = declare.as_ref().filter(|_| copies_itself).map(|declare| declare.copies.clone());
     Ok(Arc::new(LedgerAdapter {
         directory: directory.or_else(|| site.gate.directory.clone()),

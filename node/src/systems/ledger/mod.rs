@@ -20,6 +20,7 @@ pub(super) mod init;
 mod judge;
 mod preflight;
 pub(super) mod profile;
+mod reading;
 mod recover;
 mod replica;
 mod restart;
@@ -358,7 +359,7 @@ impl Adapter for LedgerAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), ..Roles::default() }
+        Roles { cluster: Some(self), reader: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {

@@ -16,11 +16,7 @@ const ESTIMATE: Duration = Duration::from_secs(30);
 impl LedgerAdapter {
     /// Sums the heights of the own node's vaults. A node that holds no data has no position.
     pub(super) async fn own_position(&self, deadline: Duration) -> Option<u64> {
-        let node = self.nodes.iter().find(|node| node.member == self.member)?;
-        let says = quorate_proto::resolve::timeout(deadline, node.tips(self.caller, deadline))
-            .await
-            .ok()?
-            .ok()?;
+        let says = self.own_status(deadline).await.ok()?;
         (says.is_member() && says.emptied().is_none()).then(|| says.position())
     }
 

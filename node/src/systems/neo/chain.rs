@@ -63,6 +63,16 @@ pub(super) struct NodeStatus {
     pub(super) block_ms: u64,
 }
 
+/// A node's newest block, and the chain that it belongs to.
+#[derive(Debug)]
+pub(super) struct Tip {
+    pub(super) height: u64,
+    pub(super) age: Duration,
+    pub(super) block_time: Duration,
+    /// The network's magic.
+    pub(super) network: Option<u64>,
+}
+
 /// The status of all nodes, in the order of the configuration; `None` for one that does not respond.
 #[derive(Debug, Clone)]
 pub(super) struct Chain<'a> {
@@ -85,8 +95,24 @@ impl Node {
         resolve::lookup(address).await.into_iter().flatten().flat_map(with_ports).collect()
     }
 
+    pub(super) async fn height(&self) -> Option<u64> {
+        self.ask("getblockcount", json!([])).await?.as_u64()?.checked_sub(1)
+    }
+
+    pub(super) async fn tip(&self) -> Option<Tip> {
+        let version = self.ask("getversion", json!([])).await?;
+        let height = self.height().await?;
+        let header = self.ask("getblockheader", json!([height, true])).await?;
+        Some(Tip {
+            height,
+            age: age(header["time"].as_u64()?),
+            block_time: Duration::from_millis(version["protocol"]["msperblock"].as_u64()?),
+            network: version["protocol"]["network"].as_u64(),
+        })
+    }
+
     pub(super) async fn says(&self) -> Option<NodeStatus> {
-        let height = self.ask("getblockcount", json!([])).await?.as_u64()?.checked_sub(1)?;
+        let height = self.height().await?;
         let header = self.ask("getblockheader", json!([height, true])).await?;
         let peers = self.ask("getpeers", json!([])).await?;
         let version = self.ask("getversion", json!([])).await?;
@@ -113,10 +139,14 @@ impl Node {
     }
 }
 
+fn age(made_ms: u64) -> Duration {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    now.saturating_sub(Duration::from_millis(made_ms))
+}
+
 impl NodeStatus {
     pub(super) fn age(&self) -> Duration {
-        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        now.saturating_sub(Duration::from_millis(self.made_ms))
+        age(self.made_ms)
     }
 
     fn is_connected_to(&self, other: &Self) -> bool {

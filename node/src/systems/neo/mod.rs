@@ -17,6 +17,7 @@ pub(crate) mod evidence;
 pub(super) mod init;
 mod neo_go;
 pub(super) mod profile;
+mod reading;
 mod validators;
 
 use std::path::PathBuf;
@@ -149,7 +150,10 @@ pub(crate) fn build(
         process: ProcessAdapter::new(cluster, member, process.clone(), own),
         program: config.program,
         nodes,
-        committed: config.committed.map(Program::new),
+        committed: config
+            .committed
+            .map(Program::new)
+            .inspect(|it| table.note_program("committed", it)),
         saves_context: config.saves_context,
         stall: config.stall_ms.map(Duration::from_millis),
         verify: config.verify_ms.map(Duration::from_millis),
@@ -363,7 +367,12 @@ impl Adapter for NeoAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), detector: Some(self), ..self.process.roles() }
+        Roles {
+            cluster: Some(self),
+            detector: Some(self),
+            reader: Some(self),
+            ..self.process.roles()
+        }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {

@@ -40,6 +40,13 @@ fn distinct(nodes: &[String]) -> BTreeSet<&str> {
 }
 
 impl Contents {
+    pub(super) fn objects(&self) -> u64 {
+        match self {
+            Self::Counted { counts } => counts.objects,
+            Self::Listed { objects, .. } => objects.len() as u64,
+        }
+    }
+
     pub(super) fn held(&self) -> BTreeMap<&str, u64> {
         match self {
             Self::Counted { counts } => {

@@ -27,6 +27,7 @@ mod contents;
 pub(super) mod init;
 mod judge;
 pub(super) mod profile;
+mod reading;
 mod state;
 
 use std::path::PathBuf;
@@ -41,10 +42,12 @@ use serde_json::{Value, json};
 
 use self::conditions::conditions;
 use self::judge::judge;
+use self::reading::OwnNode;
 use self::state::{State, Status};
+use crate::action::role::Roles;
 use crate::action::{
     Action, Adapter, Description, Execution, Observation, Order, Parameter, Parameters, Plan,
-    Precondition, PrepareRefused, Prepared, Verdict,
+    Precondition, Preflight, PrepareRefused, Prepared, Verdict,
 };
 use crate::host::program::{CallFailed, Output, Program};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -96,8 +99,10 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     }
     let directory = config.directory.as_deref().map(|directory| site.path(directory));
     let program = Program { directory, ..Program::new(config.command) };
+    table.note_program("command", &program);
     let kinds = KINDS.into_iter().filter(|kind| config.promotes || *kind != Kind::PromoteReplay);
-    Ok(Arc::new(QfsAdapter { program, kinds: kinds.collect(), snapshot_ms: config.snapshot_ms }))
+    let (kinds, snapshot_ms) = (kinds.collect(), config.snapshot_ms);
+    Ok(Arc::new(QfsAdapter { program, kinds, snapshot_ms, own: OwnNode::of(site) }))
 }
 
 #[derive(Debug)]
@@ -105,6 +110,7 @@ struct QfsAdapter {
     program: Program,
     kinds: Vec<Kind>,
     snapshot_ms: u64,
+    own: OwnNode,
 }
 
 #[derive(Deserialize)]
@@ -164,6 +170,7 @@ impl QfsAdapter {
         let program =
             self.program.with_input(self.input(op, &prepared.action, Some(order)).to_string());
         let output = program.run(Some(&order.proposal), order.deadline, &order.stop).await;
+        self.own.forget();
         let answered = match output.and_then(Output::answer) {
             Ok(answer) => serde_json::from_slice::<Response>(&answer).map_err(|e| e.to_string()),
             Err(failure) if failure.nothing_ran() => {
@@ -200,6 +207,10 @@ impl Adapter for QfsAdapter {
         PARAMETERS
     }
 
+    fn roles(&self) -> Roles<'_> {
+        Roles { reader: Some(self), ..Roles::default() }
+    }
+
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {
         let witness = self.state(action, deadline).await.map(|state| state.witness());
         Observation::of(&witness.unwrap_or_default())
@@ -223,6 +234,20 @@ impl Adapter for QfsAdapter {
         let preconditions = conditions(action, &state, self.snapshot_ms)?;
         let witness = state.witness();
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+    }
+
+    async fn preflight(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<Preflight, PrepareRefused> {
+        let prepared = self.prepare(action, plan, deadline).await?;
+        let mut preflight = Preflight::new(prepared.preconditions);
+        if let (Kind::PromoteReplay, Some(state)) = (action.kind, State::of(&prepared.witness)) {
+            self.own.add_promotion(&state, &mut preflight);
+        }
+        Ok(preflight)
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

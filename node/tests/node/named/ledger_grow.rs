@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
+use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Action, Adapter, Adapters, Verdict};
 use quorate_node::gate::{GateConfig, Permits};
@@ -220,4 +221,25 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
     assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Effective);
     dead.world.lock().await.empty(1);
     assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Harmful);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_is_the_writer_only_with_a_majority() {
+    let read = async |dead: &DeadCluster| {
+        let adapter = dead.beside("n1", &Permits::default(), "");
+        adapter.roles().reader.expect("a reader").read_running(SOON).await.expect("a reading")
+    };
+    let dead = DeadCluster::new(RESTS).await;
+    dead.world.lock().await.leader = 1;
+    let alone = read(&dead).await;
+    assert_eq!((alone.participating, alone.serving), (Some(false), Some(false)));
+    assert_eq!((alone.role, alone.position), (Some(Role::Follower), Some(15)));
+
+    let pair = two_nodes().await;
+    pair.world.lock().await.leader = 1;
+    let leader = read(&pair).await;
+    assert_eq!((leader.participating, leader.role), (Some(true), Some(Role::Writer)));
+    pair.world.lock().await.empty(1);
+    let emptied = read(&pair).await;
+    assert_eq!((emptied.participating, emptied.position), (Some(false), None));
 }

@@ -476,3 +476,20 @@ async fn peers_are_recognized_by_host_name_or_without_a_p2p_address() {
         assert_eq!(unmet, wanted.map(|()| "validators-connected"), "{host:?}");
     }
 }
+
+/// The fake chain's newest block is a minute old, as in a stall.
+#[tokio::test]
+async fn a_validator_of_a_stalled_chain_participates_unless_it_is_behind() {
+    let site = site("").await;
+    let reader = site.adapter.roles().reader.expect("a reader");
+    for (behind, silent, wanted) in
+        [(0, vec![], Some(true)), (10, vec![], Some(false)), (0, vec![1, 2, 3], None)]
+    {
+        let mut net = site.net.lock().await;
+        (net.behind, net.silent) = (behind, silent.into_iter().collect());
+        drop(net);
+        let reading = reader.read_running(SOON).await.expect("a reading");
+        assert_eq!((reading.participating, reading.serving), (wanted, None), "{reading:?}");
+        assert_eq!(reading.position, Some(HEIGHT - behind));
+    }
+}

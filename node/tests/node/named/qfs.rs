@@ -9,6 +9,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
 use quorate_harness::process::write_executable;
 use quorate_node::adapters::{Adapter, PrepareRefused};
+use quorate_node::plan::plan_of;
 use serde_json::{Value, json};
 
 use crate::common::adapter::{SOON, action_with, configured, order, try_prepare};
@@ -287,4 +288,33 @@ async fn an_epoch_is_forced_only_if_the_snapshots_are_of_no_use() {
     let mut next = stale.clone();
     next["epoch"] = json!(5);
     assert_eq!(verdict(Kind::AdvanceEpoch, &params, &stale, &next).await.1, Effect::Effective);
+}
+
+#[tokio::test]
+async fn a_node_participates_while_the_live_engine_has_it_active() {
+    let (mut inactive, mut crashed) = (state(), state());
+    inactive["nodes"]["n1"]["status"] = json!("inactive");
+    crashed["engine"] = json!("not reachable");
+    for (state, wanted) in [(state(), Some(true)), (inactive, Some(false)), (crashed, None)] {
+        let site = site(&state, &state);
+        let reading = site.adapter.roles().reader.expect("a reader").read_running(SOON).await;
+        let found = reading.ok().map(|it| (it.participating, it.position, it.serving));
+        assert_eq!(found, wanted.map(|is| (Some(is), Some(2), None)));
+    }
+}
+
+#[tokio::test]
+async fn a_promotion_loses_the_live_objects_that_the_replay_lacks() {
+    let action = action_with(Kind::PromoteReplay, "archive:main", &["state-hash aa"]);
+    let plan = plan_of(&"qfs".parse().expect("a name"), &action);
+    for lacks in 0..=2 {
+        let mut state = state();
+        state["replay"] = json!({ "replayed": 9, "total": 9, "hash": "aa", "lacks": lacks });
+        let command = ["/bin/sh", "-c", "cat > /dev/null; echo \"$0\"", &state.to_string()];
+        let table = format!("[adapter.qfs]\npromotes = true\ncommand = {command:?}");
+        let adapter = configured(Kind::PromoteReplay, &table);
+        let preflight = adapter.preflight(&action, &plan, SOON).await.expect("a preflight");
+        let live = preflight.members.values().next().expect("the own node");
+        assert_eq!(live.ahead_of(&preflight.kept.expect("kept data")).known, lacks);
+    }
 }

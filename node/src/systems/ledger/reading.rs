@@ -1,0 +1,78 @@
+//! The node's readings. The position is the sum of its vaults' heights; the API shows no history.
+//!
+//! A leader that has lost its majority still names itself, so the other voters must confirm it. Only a
+//! write proves that a node serves, so `serving` is never yes.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::join_all;
+use quorate_attest::reading::{Reading, Role};
+use quorate_proto::resolve;
+
+use super::LedgerAdapter;
+use super::cluster::{NodeStatus, Version};
+use crate::action::MemberReader;
+
+/// The time that the other nodes get to name their leader.
+const OTHERS: Duration = Duration::from_secs(1);
+
+#[async_trait]
+impl MemberReader for LedgerAdapter {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        let own = self.own_status(deadline.mul_f32(0.7)).await.map_err(|why| {
+            format!("{why}; start the node, or check it in `nodes` of [adapter.inferadb-ledger]")
+        })?;
+        let has_quorum = self.has_quorum(&own, OTHERS.min(deadline / 4)).await;
+        let problem = match own.emptied() {
+            Some(vault) => Some(format!("a restart has emptied its vault {vault}; rejoin it")),
+            None if own.members.get(&own.id) != Some(&true) => {
+                Some("it is not a voter; add it, or wait until it is promoted".to_owned())
+            }
+            None => (has_quorum == Some(false)).then(|| {
+                "no majority of the voters follows its leader; start or reconnect them".to_owned()
+            }),
+        };
+        let mut reading = Reading::at(own.emptied().is_none().then(|| own.position()));
+        reading.participating = if problem.is_some() { Some(false) } else { has_quorum };
+        reading.serving = has_quorum.filter(|has_quorum| !has_quorum);
+        reading.role = match (own.version, own.leader == own.id, has_quorum) {
+            // Each vault has a leader of its own.
+            (Version::B, _, _) => Some(Role::NotApplicable),
+            (Version::A, true, Some(true)) => Some(Role::Writer),
+            (Version::A, true, None) => None,
+            (Version::A, true, Some(false)) | (Version::A, false, _) => Some(Role::Follower),
+        };
+        reading.problem = problem;
+        Ok(reading)
+    }
+}
+
+impl LedgerAdapter {
+    /// Asks the own node for its members and its vaults' tips.
+    pub(super) async fn own_status(&self, deadline: Duration) -> Result<NodeStatus, String> {
+        let node = self.nodes.iter().find(|node| node.member == self.member);
+        let node = node.ok_or("its address is not configured")?;
+        let asked = resolve::timeout(deadline, node.tips(self.caller, deadline)).await;
+        asked.unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
+    }
+
+    /// Returns whether the node's leader answers and a majority of the voters names it.
+    async fn has_quorum(&self, own: &NodeStatus, deadline: Duration) -> Option<bool> {
+        let others = self.nodes.iter().filter(|node| node.member != self.member);
+        let asked = others.map(|node| async move {
+            let both = tokio::try_join!(node.client.node(deadline), node.client.cluster(deadline));
+            both.ok().map(|(node, cluster)| (node.node_id, cluster.leader_id))
+        });
+        let answers = join_all(asked).await.into_iter().flatten().chain([(own.id, own.leader)]);
+        let live: Vec<_> = answers.filter(|(id, _)| own.members.get(id) == Some(&true)).collect();
+        let voters = own.members.values().filter(|votes| **votes).count();
+        let following = live.iter().filter(|(_, leader)| *leader == own.leader).count();
+        if following * 2 > voters && live.contains(&(own.leader, own.leader)) {
+            return Some(true);
+        }
+        // A restarted node of version B may name no leader although it has one.
+        let may_have = own.version == Version::B && live.len() * 2 > voters;
+        (!may_have && voters <= self.nodes.len()).then_some(false)
+    }
+}
