@@ -255,7 +255,11 @@ impl Config {
                 verify_ms: site.verify_ms(),
             });
         }
-        let agent = AgentSettings { data_dir: self.data_dir.clone(), execute: self.execute };
+        let agent = AgentSettings {
+            data_dir: self.data_dir.clone(),
+            execute: self.execute,
+            charter: Some(self.charter.clone()),
+        };
         let adapters =
             adapters::build_for(&site, &agent, &self.adapter)?.with_gate(member.as_str(), gate);
         let adapters = match self.process_adapter() {

@@ -1,10 +1,10 @@
-//! `quorate data`: takes, lists and verifies backups of the guarded member on this host.
+//! `quorate data`: takes, lists, verifies and releases backups of the guarded member on this host.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use quorate_attest::id::Digest;
+use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::shell;
 use quorate_node::action::Permits;
 use quorate_node::adapters::data::{Backup, BackupError, Backups, Progress};
@@ -46,6 +46,12 @@ Examples:
   quorate data verify
   quorate data verify --config agent-n1/agent.toml -o json")]
     Verify(VerifyArgs),
+    /// Let the backups expire that are held since a member's data fell without a decision
+    #[command(after_help = "\
+Examples:
+  quorate data release
+  quorate data release --member n2 --config agent-n1/agent.toml")]
+    Release(ReleaseArgs),
 }
 
 /// Arguments of `data backup` and `data list`.
@@ -65,6 +71,19 @@ pub(crate) struct VerifyArgs {
     host: HostArgs,
 }
 
+/// Arguments of `data release`.
+#[derive(Debug, Args)]
+pub(crate) struct ReleaseArgs {
+    /// The member whose backups are released [default: this host's]
+    #[arg(long, value_name = "NAME")]
+    member: Option<MemberId>,
+    /// Also release its backups that name no deployment; no other deployment may have taken them
+    #[arg(long)]
+    unnamed: bool,
+    #[command(flatten)]
+    host: HostArgs,
+}
+
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 struct BackupView {
@@ -79,10 +98,17 @@ struct BackupView {
     archive_bytes: u64,
     archive: String,
     verified: bool,
+    held: bool,
+    deployment: Option<String>,
+    #[serde(serialize_with = "crate::output::value::text")]
+    sequence: u64,
+    role: Option<String>,
+    history: Option<String>,
 }
 
 impl BackupView {
     fn of(backup: Backup) -> Self {
+        let (held, deployment) = (backup.is_held(), backup.deployment().map(str::to_owned));
         let manifest = backup.manifest;
         Self {
             digest: backup.digest.to_string(),
@@ -93,7 +119,25 @@ impl BackupView {
             archive_bytes: manifest.archive_bytes,
             archive: manifest.archive,
             verified: backup.verified_ms.is_some(),
+            held,
+            deployment,
+            sequence: manifest.sequence,
+            role: manifest.role,
+            history: manifest.history,
         }
+    }
+
+    /// Adds its line to a list. A table could cut the digest, which is pasted into proposals.
+    fn row(&self, paper: &mut Paper, more: Option<&str>) {
+        let state = if self.verified { "verified" } else { "NOT VERIFIED" };
+        let role = self.role.as_deref().filter(|role| *role != "none");
+        let notes = [Some(state), role, self.held.then_some("held"), more];
+        let notes = notes.into_iter().flatten().collect::<Vec<_>>().join("  ");
+        let (taken, position) = (paper.time(self.created), self.position());
+        let Self { digest, member, data_bytes, .. } = self;
+        paper.line(format_args!(
+            "{digest}  {member}  {taken}  position {position}  {data_bytes} bytes  {notes}"
+        ));
     }
 
     fn position(&self) -> String {
@@ -115,25 +159,50 @@ impl View for BackupView {
 }
 
 #[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
 struct BackupList {
     store: String,
     backups: Vec<BackupView>,
+    other_deployments: Vec<BackupView>,
+    problems: Vec<String>,
+    suggested: Option<String>,
 }
 
 impl View for BackupList {
     fn draw(&self, paper: &mut Paper) {
         if self.backups.is_empty() {
-            return paper.line(format_args!("no backups in {}", self.store));
+            let whose = if self.other_deployments.is_empty() { "" } else { " of this deployment" };
+            paper.line(format_args!("no backups{whose} in {}", self.store));
         }
-        // A table could cut the digests, which are pasted into proposals.
         for backup in &self.backups {
-            let state = if backup.verified { "verified" } else { "NOT VERIFIED" };
-            let (taken, position) = (paper.time(backup.created), backup.position());
-            let BackupView { digest, member, data_bytes, .. } = backup;
-            paper.line(format_args!(
-                "{digest}  {member}  {taken}  position {position}  {data_bytes} bytes  {state}"
-            ));
+            backup.row(paper, backup.deployment.is_none().then_some("names no deployment"));
         }
+        if !self.other_deployments.is_empty() {
+            paper.heading("Of other deployments; a restore needs --param other-deployment=yes");
+        }
+        for backup in &self.other_deployments {
+            backup.row(paper, backup.deployment.as_deref());
+        }
+        for problem in &self.problems {
+            paper.line(format_args!("{} {problem}", paper.tone(Tone::Bad, "problem:")));
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct Released {
+    member: String,
+    released: Vec<String>,
+}
+
+impl View for Released {
+    fn draw(&self, paper: &mut Paper) {
+        let Self { member, released } = self;
+        if released.is_empty() {
+            return paper.line(format_args!("no backup of {member} is held"));
+        }
+        released.iter().for_each(|digest| paper.line(format_args!("released {digest}")));
+        paper.line(format_args!("the agent of {member} now expires them like its other backups"));
     }
 }
 
@@ -155,17 +224,13 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             };
             env.printer.print(&BackupView::of(backup))?;
         }
-        Verb::List(args) => {
-            let (config, backups) = open(&args.config)?;
-            let all = backups.list().await.map_err(failure)?;
-            let next =
-                all.iter().find(|it| it.verified_ms.is_some()).map(|it| restore(&config, it));
-            let listed = all.into_iter().map(BackupView::of).collect();
-            env.printer.print(&BackupList { store: backups.location(), backups: listed })?;
-            if let Some(next) = next {
-                env.printer.say("To see what a restore of the newest one would lose:");
-                env.printer.say(format!("  {next}"));
-            }
+        Verb::List(args) => Box::pin(list(&args, env)).await?,
+        Verb::Release(args) => {
+            let (config, backups) = open(&args.host.config)?;
+            let member = args.member.unwrap_or(config.member).to_string();
+            let released = backups.release(&member, args.unnamed).await.map_err(failure)?;
+            let released = released.iter().map(|it| it.digest.to_string()).collect();
+            env.printer.print(&Released { member, released })?;
         }
         Verb::Verify(args) => {
             let (_, backups) = open(&args.host.config)?;
@@ -183,6 +248,28 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
         }
     }
     Ok(Exit::Ok)
+}
+
+async fn list(args: &HostArgs, env: &Env) -> Result<(), Failure> {
+    let (config, backups) = open(&args.config)?;
+    let catalog = backups.catalog().await.map_err(failure)?;
+    let suggested = backups.suggest(&catalog).await;
+    let views = |all: &[Backup]| all.iter().cloned().map(BackupView::of).collect();
+    env.printer.print(&BackupList {
+        store: backups.location(),
+        backups: views(&catalog.backups),
+        other_deployments: views(&catalog.others),
+        problems: catalog.problems(),
+        suggested: suggested.as_ref().map(|(backup, _)| backup.digest.to_string()),
+    })?;
+    if let Some((backup, caveat)) = suggested {
+        let is_newest = catalog.backups.first() == Some(backup);
+        let which = if is_newest { "the newest one" } else { "the last good one for this member" };
+        env.printer.say(format!("To see what a restore of {which} would lose:"));
+        env.printer.say(format!("  {}", restore(&config, backup)));
+        caveat.iter().for_each(|caveat| env.printer.say(caveat));
+    }
+    Ok(())
 }
 
 fn open(path: &Path) -> Result<(Config, Backups), Failure> {

@@ -1,7 +1,10 @@
-//! Takes the scheduled backups and applies retention.
+//! Takes the scheduled backups, applies retention, and reports their state.
 //!
 //! A backup changes nothing in the guarded system, so it takes neither the slot nor budget. It
 //! yields instead: it is cancelled when a decision takes the slot, and repeated afterwards.
+
+mod facts;
+mod status;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,13 +13,15 @@ use std::time::Duration;
 use quorate_attest::history::Slot;
 use quorate_attest::id::{ClusterId, Digest, MemberId};
 use quorate_attest::remediation::Kind;
-use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until};
 
+use self::facts::Recorder;
+pub(super) use self::status::check;
 use super::Running;
 use super::shared::AgentHandles;
 use crate::config::Config;
+use crate::log::link::Link;
 use crate::log::quorum::Quorum;
 use crate::log::trust::View;
 use crate::remediations::data::{BackupError, Backups, Progress};
@@ -25,8 +30,6 @@ use crate::remediations::data::{BackupError, Backups, Progress};
 const RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
 /// The interval of retention where no backups are scheduled.
 const PRUNE_EVERY: Duration = Duration::from_secs(3_600);
-/// The time that `doctor` waits for the store.
-const INSPECTION: Duration = Duration::from_secs(5);
 
 struct Schedule {
     backups: Backups,
@@ -34,13 +37,21 @@ struct Schedule {
     member: MemberId,
     quorum: Arc<dyn Quorum>,
     view: watch::Receiver<View>,
+    recorder: Recorder,
+    /// The cause of the last round's failure. Each round renews it.
+    failure: watch::Sender<Option<String>>,
 }
 
 impl Running {
     /// Starts the schedule, if a store is configured.
-    pub(super) fn schedule_backups(&mut self, config: &Config, shared: &AgentHandles) {
+    pub(super) fn schedule_backups(&mut self, config: &Config, shared: &AgentHandles, link: Link) {
         let Some(backups) = shared.adapters.backups().cloned() else { return };
+        let (failure, failures) = watch::channel(None);
+        let report = status::report(backups.clone(), link.clone(), failures);
+        let (agent, view) = (shared.adapters.agent().clone(), shared.view.clone());
         let schedule = Schedule {
+            recorder: Recorder { backups: backups.clone(), agent, view, link },
+            failure,
             backups,
             cluster: config.cluster.clone(),
             member: config.member.clone(),
@@ -49,16 +60,17 @@ impl Running {
         };
         let stop = self.stop.clone();
         self.spawn("backups", async move {
-            stop.run_until_cancelled(Box::pin(schedule.run())).await;
+            let all = async { tokio::join!(schedule.recorder.run(), schedule.run(), report) };
+            stop.run_until_cancelled(Box::pin(all)).await;
             Ok(())
         });
     }
 }
 
 impl Schedule {
-    async fn run(self) {
+    async fn run(&self) {
         let (mut pause, every) = (RETRY.0, self.backups.every());
-        let last = self.backups.last_verified().await.ok().flatten().map(|backup| backup.age());
+        let last = self.backups.last_verified().await.ok().flatten().and_then(|it| it.known_age());
         let first = every.unwrap_or(PRUNE_EVERY).saturating_sub(last.unwrap_or(Duration::MAX));
         let mut due = after(first);
         loop {
@@ -75,6 +87,7 @@ impl Schedule {
                 }
                 done = Box::pin(self.round(is_wanted)) => done,
             };
+            self.failure.send_replace(done.as_ref().err().map(ToString::to_string));
             let interval = every.unwrap_or(PRUNE_EVERY);
             (due, pause) = match done {
                 Ok(()) => (after(interval), RETRY.0),
@@ -88,6 +101,7 @@ impl Schedule {
 
     /// Takes a backup if it `is_wanted`, and then deletes the expired ones.
     async fn round(&self, is_wanted: bool) -> Result<(), BackupError> {
+        self.recorder.record(None);
         let mut taken = Ok(());
         if is_wanted {
             taken = self.backups.take(&Progress::default()).await.map(|backup| {
@@ -145,24 +159,4 @@ impl Schedule {
 /// Returns the time `span` from now, but at most a year.
 fn after(span: Duration) -> Instant {
     Instant::now() + span.min(Duration::from_secs(365 * 86_400))
-}
-
-/// Checks for `doctor` that the store can be read and has a recent verified backup.
-pub(super) async fn check(backups: &Backups) -> HostCheck {
-    const NAME: &str = "member-backups";
-    let next = "run `quorate data backup` on that host, which names the cause";
-    let late = || BackupError::Failed(format!("{} does not answer", backups.location()));
-    match timeout(INSPECTION, backups.last_verified()).await.unwrap_or_else(|_| Err(late())) {
-        Err(why) => HostCheck::failed(NAME, why.to_string(), next),
-        Ok(None) => HostCheck::warning(NAME, "the member has no verified backup", next),
-        Ok(Some(backup)) => {
-            let age = humantime::format_duration(Duration::from_secs(backup.age().as_secs()));
-            let fact = format!("the last verified backup is {age} old");
-            if backups.every().is_some_and(|every| backup.age() > every.saturating_mul(2)) {
-                HostCheck::warning(NAME, fact, next)
-            } else {
-                HostCheck::passed(NAME, fact)
-            }
-        }
-    }
 }

@@ -17,6 +17,7 @@ use tar::{EntryType, Header};
 
 use super::BackupError;
 use super::error::disk;
+use super::links;
 use super::manifest::Manifest;
 use super::swap::ExcludedEntries;
 
@@ -38,17 +39,33 @@ pub(super) struct Entry {
     written: (u64, i64, i64),
 }
 
-/// Lists everything below `root` in order, except what is `fixed` or matches `exclude`.
+/// The entries that backups leave out, by relative path.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Exclusions {
+    pub(super) paths: Vec<Pattern>,
+    /// The links whose targets hold none of the member's data.
+    pub(super) links: Vec<Pattern>,
+}
+
+/// Lists everything below `root` in order, except what is `fixed` or excluded.
 pub(super) fn list(
     root: &Path,
     fixed: &ExcludedEntries,
-    exclude: &[Pattern],
+    exclude: &Exclusions,
 ) -> Result<Vec<Entry>, BackupError> {
     let relative = |path: &Path| path.strip_prefix(root).unwrap_or(path).to_owned();
     let is_wanted = |entry: &walkdir::DirEntry| {
         let path = relative(entry.path());
-        let is_fixed = entry.depth() == 1 && fixed.has(entry.file_name());
-        !is_fixed && !exclude.iter().any(|pattern| pattern.matches_path(&path))
+        let is_in = |patterns: &[Pattern]| patterns.iter().any(|it| it.matches_path(&path));
+        if entry.depth() == 1 && fixed.has(entry.file_name()) {
+            return false;
+        }
+        if !entry.path_is_symlink() {
+            return !is_in(&exclude.paths);
+        }
+        // A pattern that was meant for the link must not drop the data behind it.
+        let is_harmless = is_in(&exclude.paths) && links::outside(entry.path(), root).is_none();
+        !is_harmless && !is_in(&exclude.links)
     };
     let unreadable = |error: walkdir::Error| disk("read", root)(io::Error::other(error));
     let walk = walkdir::WalkDir::new(root).min_depth(1).sort_by_file_name();
@@ -61,9 +78,16 @@ pub(super) fn list(
         } else if about.is_dir() {
             (None, (0, 0, 0))
         } else {
+            let next = match fs::read_link(found.path()) {
+                Ok(target) => format!(
+                    "it is a link to {}. If the member's data is there, copy that in [adapter.data] \
+                     snapshot; if not, list the link in exclude_links",
+                    target.display()
+                ),
+                Err(_) => "list it in [adapter.data] exclude".to_owned(),
+            };
             return Err(BackupError::Failed(format!(
-                "{} is neither a file nor a folder, so a backup cannot hold it; list it in \
-                 [adapter.data] exclude, or copy its contents in the snapshot command",
+                "{} is neither a file nor a folder, so a backup cannot hold it; {next}",
                 found.path().display()
             )));
         };

@@ -3,23 +3,25 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, TryLockError};
 use std::io;
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use glob::Pattern;
 use quorate_attest::id::Digest;
+use quorate_attest::reading::{Reading, Role};
 use quorate_proto::file;
 use tokio::time::Instant;
 
-use super::archive::{self, Entry};
+use super::archive::{self, Entry, Exclusions};
+use super::deployment::Deployment;
 use super::error::{disk, on_a_thread};
+use super::fall::{self, Fall};
 use super::manifest::{FORMAT, Manifest, now_ms};
 use super::repository::Repository;
 use super::retention::Retention;
-use super::store::Store;
-use super::swap::{Directory, give_tree, remove_tree};
+use super::swap::{Directory, OWN, give_tree, remove_tree};
 use super::system::{System, run};
-use super::{Backup, BackupError, Progress};
+use super::{Backup, BackupError, Catalog, Progress, links, volume};
 use crate::host::place::REPLACING;
 use crate::toolkit::forensic;
 use crate::toolkit::forensic::SPARE_BYTES;
@@ -36,8 +38,10 @@ pub struct Backups {
     pub(super) repository: Repository,
     pub(super) member: String,
     pub(super) directory: Directory,
-    pub(super) exclude: Vec<Pattern>,
+    pub(super) exclude: Exclusions,
     pub(super) scratch: PathBuf,
+    /// Whether `scratch` is the default, which the owner of the data may be unable to enter.
+    pub(super) is_scratch_default: bool,
     pub(super) system: System,
     pub(super) retention: Retention,
     pub(super) every: Option<Duration>,
@@ -98,21 +102,69 @@ impl Backups {
         self.every
     }
 
-    /// Lists the backups of all members of the cluster, newest first.
+    pub(crate) const fn deployment(&self) -> &Deployment {
+        &self.repository.deployment
+    }
+
+    /// Lists this deployment's backups of all members, and those that name no deployment, newest first.
     pub async fn list(&self) -> Result<Vec<Backup>, BackupError> {
         Box::pin(self.repository.list()).await
     }
 
-    /// Returns the newest backup of this agent's member, or else of any member.
+    /// Lists the backups of all deployments that use the cluster's name in the store.
+    pub async fn catalog(&self) -> Result<Catalog, BackupError> {
+        Box::pin(self.repository.catalog()).await
+    }
+
+    /// Returns the names of the store's objects, which change with each new or expired backup.
+    pub(crate) async fn names(&self) -> Result<BTreeSet<String>, BackupError> {
+        Box::pin(self.repository.names()).await
+    }
+
+    /// Returns the newest backup of this agent's member, or else of any member. After an unexplained
+    /// fall in position, it is the last one from before.
     pub async fn latest(&self) -> Result<Option<Backup>, BackupError> {
-        let all = self.list().await?;
-        Ok(all.iter().find(|backup| self.is_own(backup)).or(all.first()).cloned())
+        let catalog = self.catalog().await?;
+        let sound = catalog.sound();
+        Ok(sound.iter().find(|backup| self.is_own(backup)).or(sound.first()).copied().cloned())
     }
 
     /// Returns the newest verified backup of this agent's member.
     pub async fn last_verified(&self) -> Result<Option<Backup>, BackupError> {
-        let mut all = self.list().await?.into_iter();
-        Ok(all.find(|backup| self.is_own(backup) && backup.verified_ms.is_some()))
+        Ok(self.state().await?.0)
+    }
+
+    /// Returns the member's newest verified backup, and the description of its unexplained fall.
+    pub(crate) async fn state(&self) -> Result<(Option<Backup>, Option<String>), BackupError> {
+        let catalog = self.catalog().await?;
+        let last = catalog.backups.iter().find(|it| self.is_own(it) && it.verified_ms.is_some());
+        Ok((last.cloned(), catalog.problem_of(&self.member)))
+    }
+
+    /// Chooses the backup of `catalog` to restore on this agent's member, and says what speaks against
+    /// it: the newest verified one that fits the member's role and precedes any unexplained fall.
+    pub async fn suggest<'a>(&self, catalog: &'a Catalog) -> Option<(&'a Backup, Option<String>)> {
+        let role = if self.system.snapshots().is_some() {
+            Some(Role::NotApplicable)
+        } else {
+            let last = catalog.of(&self.member).iter().find_map(|it| it.reading().role);
+            self.read().await.role.or(last)
+        };
+        catalog.suggest(&self.member, role)
+    }
+
+    /// Lets the held backups of `member` expire, and with `unnamed` also those that name no deployment.
+    /// Returns them. The member's agent deletes them by its usual rules.
+    pub async fn release(&self, member: &str, unnamed: bool) -> Result<Vec<Backup>, BackupError> {
+        let mut all = self.list().await?;
+        all.retain(|it| {
+            it.manifest.member == member && (it.is_held() || unnamed && it.deployment().is_none())
+        });
+        // The newest goes last, so that an interruption leaves the best one held.
+        for backup in all.iter().rev() {
+            self.repository.release(backup).await?;
+        }
+        Ok(all)
     }
 
     /// Reads the backup with `digest`.
@@ -164,17 +216,44 @@ impl Backups {
         pinned: impl Future<Output = Result<BTreeSet<Digest>, BackupError>>,
     ) -> Result<Vec<Digest>, BackupError> {
         let _scratch = self.lock(&Progress::default()).await?;
-        let all = self.list().await?;
-        self.repository.sweep(&self.member, &all).await?;
-        let own: Vec<&Backup> = all.iter().filter(|backup| self.is_own(backup)).collect();
-        let expired = self.retention.expired(own.into_iter(), &pinned.await?);
+        let catalog = self.catalog().await?;
+        if !catalog.backups.is_empty() {
+            self.note_store();
+        }
+        self.repository.sweep(&self.member, &catalog).await?;
+        let expired = self.retention.expired(&catalog.of(&self.member), &pinned.await?);
         for backup in &expired {
             self.repository.delete(backup).await?;
         }
         Ok(expired.iter().map(|backup| backup.digest).collect())
     }
 
+    fn note_store(&self) {
+        if let Some(folder) = self.repository.folder() {
+            volume::note_used(folder, &self.deployment().data_dir);
+        }
+    }
+
+    /// Returns the folder for one snapshot or test restore. A command may run as the owner of the data,
+    /// who cannot enter the private directory of a root agent; the folder is then beside the data.
+    fn scratch_folder(&self) -> PathBuf {
+        let owner = fs::metadata(&self.directory.path).ok().filter(|it| it.uid() != 0);
+        let is_shut_out = owner.is_some_and(|owner| {
+            let is_closed = |it: fs::Metadata| it.uid() != owner.uid() && it.mode() & 0o001 == 0;
+            self.scratch.ancestors().flat_map(fs::metadata).any(is_closed)
+        });
+        let has_command = self.system.has("snapshot") || self.system.has("check");
+        let is_root = rustix::process::geteuid().is_root();
+        if !(self.is_scratch_default && is_root && has_command && is_shut_out) {
+            return self.scratch.join("data");
+        }
+        let mut beside = self.directory.path.clone().into_os_string();
+        beside.push(format!("{OWN}scratch"));
+        beside.into()
+    }
+
     async fn lock(&self, progress: &Progress) -> Result<Scratch, BackupError> {
+        volume::check_mounted(&self.scratch)?;
         let (path, failed) = (self.scratch.join("lock"), disk("use", &self.scratch));
         if !self.scratch.exists() {
             fs::create_dir_all(&self.scratch).map_err(&failed)?;
@@ -185,7 +264,7 @@ impl Backups {
         file::give_to_owner(&lock, &self.scratch);
         loop {
             match lock.try_lock() {
-                Ok(()) => return Ok(Scratch { folder: self.scratch.join("data"), _lock: lock }),
+                Ok(()) => return Ok(Scratch { folder: self.scratch_folder(), _lock: lock }),
                 Err(TryLockError::WouldBlock) => progress.step("waiting for another backup"),
                 Err(TryLockError::Error(error)) => return Err(failed(error)),
             }
@@ -199,21 +278,83 @@ impl Backups {
         on_a_thread(move || archive::list(&root, &fixed, &exclude)).await
     }
 
+    async fn read(&self) -> Reading {
+        Box::pin(self.system.read(ASK)).await.unwrap_or_default()
+    }
+
+    /// Describes the member before the copy, as the backup that follows those of `catalog`.
+    async fn begin(&self, catalog: &Catalog) -> Result<Manifest, BackupError> {
+        let newest = catalog.backups.iter().chain(&catalog.others).map(|it| it.manifest.sequence);
+        let sequence = newest.max().unwrap_or(0).saturating_add(1);
+        // A new host may not have read the log yet, and an old decision must not look new later.
+        let decided = catalog.of(&self.member).first().map_or(0, |it| it.manifest.decision);
+        let (created_ms, reading) = (now_ms(), self.read().await);
+        Ok(Manifest {
+            format: FORMAT.to_owned(),
+            cluster: self.repository.cluster.clone(),
+            member: self.member.clone(),
+            created_ms,
+            version: self.system.version(ASK).await,
+            position: reading.position,
+            deployment: self.deployment().name()?,
+            sequence,
+            role: reading.role.map(|role| role.to_string()),
+            history: reading.history.map(|history| history.to_string()),
+            forks: reading.forks.iter().map(ToString::to_string).collect(),
+            decision: self.deployment().facts().decision.max(decided),
+            ..Manifest::default()
+        })
+    }
+
+    /// Completes `manifest` with the member's state after the copy in `root`, which has `entries`.
+    async fn measure(
+        &self,
+        manifest: &mut Manifest,
+        root: &Path,
+        entries: &[Entry],
+    ) -> Result<(), BackupError> {
+        let (before, after) = (manifest.reading(), self.read().await);
+        manifest.position_max = after.position;
+        if let Some(snapshots) = self.system.snapshots() {
+            let (position, facts) = snapshots.inspect(root).await.map_err(BackupError::Failed)?;
+            (manifest.position, manifest.position_max) = (Some(position), Some(position));
+            manifest.facts = facts;
+            return Ok(());
+        }
+        if before.role.zip(after.role).is_some_and(|(then, now)| then != now)
+            || before.history.zip(after.history).is_some_and(|(then, now)| then != now)
+        {
+            let why = "the member's role or history changed during the copy; repeat the backup";
+            return Err(BackupError::Failed(why.to_owned()));
+        }
+        let directory = self.directory.clone();
+        manifest.links = on_a_thread(move || Ok(links::of(&directory))).await?;
+        manifest.links.retain(|link, _| entries.iter().any(|it| it.path == Path::new(link)));
+        Ok(())
+    }
+
+    /// Holds the member's last backups if the data of `next` has fallen behind them.
+    async fn hold_before(&self, next: &Manifest, catalog: &Catalog) -> Result<(), BackupError> {
+        let record = Fall { position: next.position_max, decision: next.decision };
+        let is_unexplained = self.deployment().facts().has_fallen;
+        // The oldest goes first, so that the next attempt completes an interrupted one.
+        for backup in fall::to_hold(&catalog.of(&self.member), next, is_unexplained).iter().rev() {
+            self.repository.hold(&backup.digest, &record).await?;
+            tracing::warn!(digest = %backup.digest, "backup held: the data fell without a decision");
+        }
+        Ok(())
+    }
+
     /// Makes a consistent copy and stores it.
     async fn store(&self, scratch: &Scratch, progress: &Progress) -> Result<Backup, BackupError> {
         if self.directory.path.join(REPLACING).exists() {
             let why = "the member's data is being replaced; wait until that decision has ended";
             return Err(BackupError::Failed(why.to_owned()));
         }
-        let mut manifest = Manifest {
-            format: FORMAT.to_owned(),
-            cluster: self.repository.cluster.clone(),
-            member: self.member.clone(),
-            created_ms: now_ms(),
-            version: self.system.version(ASK).await,
-            position: self.system.position(ASK).await,
-            ..Manifest::default()
-        };
+        volume::check_mounted(&self.directory.path)?;
+        let catalog = self.catalog().await?;
+        self.repository.folder().map_or(Ok(()), volume::check_creatable)?;
+        let mut manifest = Box::pin(self.begin(&catalog)).await?;
         let is_copy = self.snapshot(scratch, progress).await?;
         let root = if is_copy { &scratch.folder } else { &self.directory.path };
         let entries = self.entries(root).await?;
@@ -224,13 +365,8 @@ impl Backups {
             )));
         }
         tokio::time::sleep(TICK).await;
-        manifest.position_max = self.system.position(ASK).await;
-        if let Some(snapshots) = self.system.snapshots() {
-            let (position, facts) = snapshots.inspect(root).await.map_err(BackupError::Failed)?;
-            (manifest.position, manifest.position_max) = (Some(position), Some(position));
-            manifest.facts = facts;
-        }
-        if let Store::Folder(folder) = &self.repository.store {
+        Box::pin(self.measure(&mut manifest, root, &entries)).await?;
+        if let Some(folder) = self.repository.folder() {
             check_room(folder, archive::total_bytes(&entries), "store")?;
         }
         let uploaded =
@@ -245,7 +381,10 @@ impl Backups {
             )));
         }
         uploaded?;
-        self.repository.publish(manifest).await
+        self.hold_before(&manifest, &catalog).await?;
+        let backup = self.repository.publish(manifest).await?;
+        self.note_store();
+        Ok(backup)
     }
 
     /// Has the system write a consistent copy into the scratch folder. Returns false if it cannot,

@@ -8,6 +8,8 @@ use glob::Pattern;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 
+use super::archive::Exclusions;
+use super::deployment::Deployment;
 use super::repository::Repository;
 use super::retention::Retention;
 use super::s3::{Bucket, S3Table};
@@ -42,11 +44,14 @@ struct DataTable {
     #[serde(default)]
     exclude: Vec<String>,
     #[serde(default)]
+    exclude_links: Vec<String>,
+    #[serde(default)]
     preserve: Vec<String>,
     kinds: Option<Vec<String>>,
     snapshot: Words,
     check: Words,
     position: Words,
+    role: Words,
     version: Words,
     repair: Words,
     resync: Words,
@@ -79,15 +84,31 @@ impl DataTable {
             (None, None) => Store::Folder(resolved(&site.path(Path::new(named))).join(cluster)),
         };
         let within = Duration::from_millis(self.verified_within_ms.unwrap_or(30 * 24 * HOUR_MS));
-        Ok(Some(Repository { store, cluster: cluster.to_owned(), verified_within: within }))
+        let agent = table.agent();
+        let deployment =
+            Deployment { data_dir: agent.data_dir.clone(), charter: agent.charter.clone() };
+        Ok(Some(Repository {
+            store,
+            cluster: cluster.to_owned(),
+            deployment,
+            verified_within: within,
+        }))
     }
 
-    fn system(&self, site: &Site<'_>, table: &Table) -> Result<System, AdapterConfigError> {
+    fn system(
+        &self,
+        site: &Site<'_>,
+        table: &Table,
+        directory: &Path,
+    ) -> Result<System, AdapterConfigError> {
+        let fixed = self.preserve.iter().map(|name| Pattern::escape(name));
+        let omitted = fixed.chain(self.exclude.iter().cloned()).collect::<Vec<_>>().join("\n");
         let mut commands = BTreeMap::new();
         for (key, words) in [
             ("snapshot", &self.snapshot),
             ("check", &self.check),
             ("position", &self.position),
+            ("role", &self.role),
             ("version", &self.version),
             ("repair", &self.repair),
             ("resync", &self.resync),
@@ -98,7 +119,9 @@ impl DataTable {
             ("state_hash", &self.state_hash),
         ] {
             if let Some(words) = words {
-                commands.insert(key, Program::configured(site, table, key, words)?);
+                let command = Program::configured(site, table, key, words)?;
+                let command = command.env("QUORATE_DATA_DIR", directory.display());
+                commands.insert(key, command.env("QUORATE_OMITTED", &omitted));
             }
         }
         for (key, needs) in [("repair", "check"), ("replay", "state_hash")] {
@@ -184,7 +207,8 @@ impl Data {
     /// Checks the table. It reads no file and makes no connection.
     pub(crate) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
         let read: DataTable = table.clone().read()?;
-        let (directory, system) = (read.directory(site, table)?, read.system(site, table)?);
+        let directory = read.directory(site, table)?;
+        let system = read.system(site, table, &directory.path)?;
         let scratch = read.scratch_dir.as_deref().map(|path| site.path(path));
         let scratch = resolved(&scratch.unwrap_or_else(|| table.agent().data_dir.join("scratch")));
         let repository = read.repository(site, table)?;
@@ -199,10 +223,16 @@ impl Data {
         if let Some(Repository { store: Store::Folder(folder), .. }) = &repository {
             apart("store", folder)?;
         }
-        let pattern = |text: &String| {
-            Pattern::new(text).map_err(|why| table.refuse("exclude", text, why.to_string()))
+        let patterns = |key, all: &[String]| {
+            let pattern = |text: &String| {
+                Pattern::new(text).map_err(|why| table.refuse(key, text, why.to_string()))
+            };
+            all.iter().map(pattern).collect::<Result<Vec<_>, _>>()
         };
-        let exclude = read.exclude.iter().map(pattern).collect::<Result<_, _>>()?;
+        let exclude = Exclusions {
+            paths: patterns("exclude", &read.exclude)?,
+            links: patterns("exclude_links", &read.exclude_links)?,
+        };
         let keep = read.keep.unwrap_or(24);
         if keep == 0 {
             return Err(table.refuse(
@@ -222,10 +252,15 @@ impl Data {
             directory: directory.clone(),
             exclude,
             scratch,
+            is_scratch_default: read.scratch_dir.is_none(),
             system: system.clone(),
             retention: Retention {
                 keep,
                 keep_for: Duration::from_millis(read.keep_ms.unwrap_or(0)),
+                step_max: Duration::from_millis(match every_ms {
+                    0 => 24 * HOUR_MS,
+                    every_ms => every_ms.saturating_mul(2).max(60_000),
+                }),
             },
             every: (every_ms > 0).then(|| Duration::from_millis(every_ms)),
             timeout: Duration::from_millis(read.timeout_ms.unwrap_or(HOUR_MS).min(168 * HOUR_MS)),

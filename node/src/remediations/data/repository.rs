@@ -1,6 +1,9 @@
 //! One cluster's backups in a store. Each is three objects, written in this order: the archive,
-//! the manifest `<digest>.json`, and `<digest>.verified` with the time of its last test restore.
+//! the manifest `<digest>.v2.json`, and `<digest>.verified` with the time of its last test restore.
+//!
+//! Versions of Quorate that read only `<digest>.json` neither list nor delete these objects.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
@@ -15,14 +18,19 @@ use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
 use super::archive::{self, CHUNK_BYTES, Entry};
+use super::deployment::Deployment;
 use super::error::{disk, on_a_thread};
-use super::manifest::{ARCHIVE, Backup, Manifest, now_ms, since, spoken};
+use super::fall::Fall;
+use super::manifest::{ARCHIVE, Backup, Manifest, known_since, now_ms, spoken};
 use super::store::{Download, PARTIAL, Store};
-use super::{BackupError, Progress};
+use super::{BackupError, Catalog, Progress, links, volume};
 use crate::action::{Action, Precondition, Preflight};
 
-const MANIFEST: &str = ".json";
+const MANIFEST: &str = ".v2.json";
+const MANIFEST_1: &str = ".json";
 const VERIFIED: &str = ".verified";
+const HELD: &str = ".held";
+const ADOPTED: &str = ".adopted";
 /// The largest archive that a preflight reads in full.
 const PREFLIGHT_BYTES_MAX: u64 = 256 << 20;
 /// The number of chunks between the network and the disk.
@@ -35,6 +43,7 @@ const FETCHES: usize = 8;
 pub(crate) struct Repository {
     pub(super) store: Store,
     pub(super) cluster: String,
+    pub(super) deployment: Deployment,
     /// The longest time since a backup's last test restore for which it may be restored.
     pub(super) verified_within: Duration,
 }
@@ -43,32 +52,91 @@ fn name(digest: &Digest, ending: &str) -> String {
     format!("{}{ending}", data_encoding::HEXLOWER.encode(digest.as_bytes()))
 }
 
+/// Returns the start of the names of the archives that `deployment` takes of `member`.
+fn archive_prefix(deployment: Option<&str>, member: &str) -> String {
+    let digest = Digest::of(deployment.unwrap_or_default().as_bytes());
+    format!("{}.{member}@", data_encoding::HEXLOWER.encode(&digest.as_bytes()[..8]))
+}
+
 impl Repository {
+    /// Returns the top of a store that is a folder.
+    pub(super) fn folder(&self) -> Option<&Path> {
+        match &self.store {
+            Store::Folder(folder) => folder.parent(),
+            Store::S3(_) => None,
+        }
+    }
+
+    /// Lists the store's objects. A folder that is not mounted is an error, not an empty store.
+    pub(super) async fn names(&self) -> Result<BTreeSet<String>, BackupError> {
+        self.check_mounted().await?;
+        Ok(self.store.names().await?.into_iter().collect())
+    }
+
+    async fn check_mounted(&self) -> Result<(), BackupError> {
+        let Some(folder) = self.folder().map(Path::to_owned) else { return Ok(()) };
+        let data_dir = self.deployment.data_dir.clone();
+        on_a_thread(move || volume::check_store(&folder, &data_dir)).await
+    }
+
+    /// Reads the backup with `digest`, which may be of another deployment.
     pub(crate) async fn find(&self, digest: &Digest) -> Result<Backup, BackupError> {
+        self.check_mounted().await?;
+        Box::pin(self.load(digest, None)).await
+    }
+
+    /// Reads a backup's objects, or those of them that are in `names`.
+    async fn load(
+        &self,
+        digest: &Digest,
+        names: Option<&BTreeSet<String>>,
+    ) -> Result<Backup, BackupError> {
+        let read = |ending| async move {
+            let name = name(digest, ending);
+            if names.is_some_and(|names| !names.contains(&name)) {
+                return Ok(None);
+            }
+            self.store.read(&name).await
+        };
         let missing = || BackupError::NotFound { store: self.store.to_string(), digest: *digest };
-        let bytes = self.store.read(&name(digest, MANIFEST)).await?.ok_or_else(missing)?;
+        let bytes = match read(MANIFEST).await? {
+            Some(bytes) => bytes,
+            None => read(MANIFEST_1).await?.ok_or_else(missing)?,
+        };
         let manifest = Manifest::parse(&bytes, digest)?;
         if manifest.cluster != self.cluster {
             let why = format!("it is a backup of the cluster {:?}", manifest.cluster);
             return Err(BackupError::Corrupt(why));
         }
-        let verified = self.store.read(&name(digest, VERIFIED)).await?;
-        let verified_ms = verified.and_then(|it| String::from_utf8(it).ok()?.trim().parse().ok());
-        Ok(Backup { digest: *digest, manifest, verified_ms })
+        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_owned();
+        Ok(Backup {
+            verified_ms: read(VERIFIED).await?.and_then(|it| text(it).parse().ok()),
+            // A damaged record still holds it.
+            held: read(HELD).await?.map(|it| serde_json::from_slice(&it).unwrap_or_default()),
+            adopted_by: read(ADOPTED).await?.map(text),
+            ..Backup::new(*digest, manifest)
+        })
     }
 
-    /// Lists the backups, newest first. A damaged manifest is logged and left out.
+    /// Lists the backups of this deployment and those that name none, newest first.
     pub(crate) async fn list(&self) -> Result<Vec<Backup>, BackupError> {
-        let names = self.store.names().await?;
-        let digest =
-            |name: &String| format!("sha256:{}", name.strip_suffix(MANIFEST)?).parse().ok();
-        let digests: Vec<Digest> = names.iter().filter_map(digest).collect();
-        let mut backups = Vec::new();
+        Ok(Box::pin(self.catalog()).await?.backups)
+    }
+
+    /// Lists all backups. A damaged manifest is logged and left out.
+    pub(super) async fn catalog(&self) -> Result<Catalog, BackupError> {
+        let (names, own) = (self.names().await?, self.deployment.name()?.unwrap_or_default());
+        let digest = |name: &String| {
+            let hex = name.strip_suffix(MANIFEST).or_else(|| name.strip_suffix(MANIFEST_1))?;
+            format!("sha256:{hex}").parse().ok()
+        };
+        let digests = Vec::from_iter(names.iter().filter_map(digest).collect::<BTreeSet<Digest>>());
+        let mut all = Vec::new();
         for batch in digests.chunks(FETCHES) {
-            let found = futures::future::join_all(batch.iter().map(|it| self.find(it))).await;
-            for (digest, found) in batch.iter().zip(found) {
+            let loads = batch.iter().map(|it| self.load(it, Some(&names)));
+            for (digest, found) in batch.iter().zip(futures::future::join_all(loads).await) {
                 match found {
-                    Ok(backup) => backups.push(backup),
+                    Ok(backup) => all.push(backup),
                     Err(BackupError::NotFound { .. }) => {}
                     Err(BackupError::Corrupt(why)) => {
                         tracing::warn!(%digest, why, "backup skipped")
@@ -77,8 +145,13 @@ impl Repository {
                 }
             }
         }
-        backups.sort_by_key(|backup| std::cmp::Reverse(backup.manifest.created_ms));
-        Ok(backups)
+        // Dates order only the backups of version 1, and those that members began at once.
+        all.sort_by_cached_key(|it| {
+            Reverse((it.manifest.sequence, it.known_age().is_some(), it.manifest.created_ms))
+        });
+        let (backups, others) =
+            all.into_iter().partition(|it| it.deployment().is_none_or(|name| name == own));
+        Ok(Catalog { backups, others })
     }
 
     /// Uploads `entries` of `root` as the archive of `manifest`, and completes the manifest.
@@ -90,7 +163,9 @@ impl Repository {
         progress: &Progress,
     ) -> Result<(), BackupError> {
         let total = archive::total_bytes(&entries);
-        manifest.archive = format!("{}@{}{ARCHIVE}", manifest.member, manifest.created_ms);
+        let prefix = archive_prefix(manifest.deployment.as_deref(), &manifest.member);
+        manifest.archive =
+            format!("{prefix}{}-{}{ARCHIVE}", manifest.sequence, manifest.created_ms);
         (manifest.data_bytes, manifest.entries) = (total, entries.len() as u64);
         let (send, content) = mpsc::channel(QUEUE);
         // A task of its own, so that it discards the upload even if this future is dropped.
@@ -131,7 +206,22 @@ impl Repository {
         bytes.push(b'\n');
         let digest = Digest::of(&bytes);
         self.store.write(&name(&digest, MANIFEST), bytes).await?;
-        Ok(Backup { digest, manifest, verified_ms: None })
+        Ok(Backup::new(digest, manifest))
+    }
+
+    /// Keeps a backup from expiring, because of `fall`.
+    pub(super) async fn hold(&self, digest: &Digest, fall: &Fall) -> Result<(), BackupError> {
+        let bytes = serde_json::to_vec(fall).map_err(|why| BackupError::Failed(why.to_string()))?;
+        self.store.write(&name(digest, HELD), bytes).await
+    }
+
+    /// Lets a backup that is held, or that names no deployment, expire like this deployment's others.
+    pub(super) async fn release(&self, backup: &Backup) -> Result<(), BackupError> {
+        if backup.deployment().is_some() {
+            return self.store.delete(&name(&backup.digest, HELD)).await;
+        }
+        let own = self.deployment.name()?.unwrap_or_default();
+        self.store.write(&name(&backup.digest, ADOPTED), format!("{own}\n").into_bytes()).await
     }
 
     /// Records a test restore that passed, and returns its time.
@@ -149,19 +239,25 @@ impl Repository {
     }
 
     pub(super) async fn delete(&self, backup: &Backup) -> Result<(), BackupError> {
-        self.store.delete(&name(&backup.digest, VERIFIED)).await?;
-        self.store.delete(&name(&backup.digest, MANIFEST)).await?;
+        let held = backup.held.as_ref().map(|_| HELD);
+        let adopted = backup.adopted_by.as_ref().map(|_| ADOPTED);
+        let manifest = if adopted.is_some() { MANIFEST_1 } else { MANIFEST };
+        for ending in [Some(VERIFIED), Some(manifest), held, adopted].into_iter().flatten() {
+            self.store.delete(&name(&backup.digest, ending)).await?;
+        }
         self.store.delete(&backup.manifest.archive).await
     }
 
-    /// Deletes the archives that interrupted backups of `member` have left. None may be under way.
-    pub(super) async fn sweep(&self, member: &str, listed: &[Backup]) -> Result<(), BackupError> {
-        let names = self.store.names().await?;
+    /// Deletes the archives that this deployment's interrupted backups of `member` have left. None may
+    /// be under way.
+    pub(super) async fn sweep(&self, member: &str, listed: &Catalog) -> Result<(), BackupError> {
+        let names = self.names().await?;
+        let listed: Vec<&Backup> = listed.backups.iter().chain(&listed.others).collect();
         let named: BTreeSet<&str> = listed.iter().map(|it| it.manifest.archive.as_str()).collect();
         // An archive may belong to a manifest that cannot be read just now.
         let is_listing_whole =
-            names.iter().filter(|name| name.ends_with(MANIFEST)).count() == listed.len();
-        let own = format!("{member}@");
+            names.iter().filter(|name| name.ends_with(MANIFEST_1)).count() == listed.len();
+        let own = archive_prefix(self.deployment.name()?.as_deref(), member);
         for name in names.iter().filter(|name| name.starts_with(&own)) {
             let is_orphan = is_listing_whole && !named.contains(name.as_str());
             if name.ends_with(PARTIAL) || (name.ends_with(ARCHIVE) && is_orphan) {
@@ -242,11 +338,15 @@ impl Repository {
         backup: &Backup,
         action: &Action,
         preflight: Option<&mut Preflight>,
-    ) -> [Precondition; 2] {
+    ) -> Vec<Precondition> {
         let mut intact = self.open(&backup.manifest).await.map(drop);
         if let Some(preflight) = preflight {
-            let age = spoken(backup.age());
-            preflight.warnings.push(format!("the backup is {age} old; later writes are lost"));
+            let age = backup.spoken_age();
+            preflight.warnings.push(format!("the backup is {age}; later writes are lost"));
+            if backup.deployment().is_none() {
+                let unnamed = "the backup names no deployment; check that it is of this one";
+                preflight.warnings.push(unnamed.to_owned());
+            }
             if backup.manifest.archive_bytes <= PREFLIGHT_BYTES_MAX {
                 intact = self.unpack(backup, None, &Progress::default()).await;
             } else {
@@ -257,18 +357,42 @@ impl Repository {
         }
         let verify = shell::quorate("data verify").argument(backup.digest);
         let next = format!("run `{verify}` on a member's host, or add --param unverified=yes");
-        let verified = match backup.verified_ms.map(since) {
-            Some(age) if age <= self.verified_within => {
+        let verified = match backup.verified_ms.map(known_since) {
+            Some(Some(age)) if age <= self.verified_within => {
                 Ok(format!("it passed a test restore {} ago", spoken(age)))
             }
             _ if action.param("unverified") == Some("yes") => {
                 Ok("the proposal accepts a backup without a recent test restore".to_owned())
             }
-            Some(age) => Err(format!("its last test restore was {} ago; {next}", spoken(age))),
+            Some(Some(age)) => {
+                Err(format!("its last test restore was {} ago; {next}", spoken(age)))
+            }
+            Some(None) => Err(format!("its last test restore is dated in the future; {next}")),
             None => Err(format!("it has passed no test restore; {next}")),
         };
         let intact = intact.map(|()| backup.summary()).map_err(String::from);
-        [Precondition::of("backup", intact), Precondition::of("backup-verified", verified)]
+        let all = [
+            ("backup", Some(intact)),
+            ("backup-verified", Some(verified)),
+            ("backup-deployment", self.foreign(backup, action)),
+            ("backup-links", links::accepted(&backup.manifest.links, action)),
+        ];
+        all.into_iter().filter_map(|(name, result)| Some(Precondition::of(name, result?))).collect()
+    }
+
+    /// Requires that `action` accepts `backup`, unless that is this deployment's or names none.
+    fn foreign(&self, backup: &Backup, action: &Action) -> Option<Result<String, String>> {
+        let named = backup.deployment()?;
+        let fact = match self.deployment.name() {
+            Ok(own) if own.as_deref().unwrap_or_default() == named => return None,
+            Ok(_) => format!("it is a backup of another deployment, {named}"),
+            Err(why) => why.to_string(),
+        };
+        Some(if action.param("other-deployment") == Some("yes") {
+            Ok(fact)
+        } else {
+            Err(format!("{fact}; to restore it anyway, add --param other-deployment=yes"))
+        })
     }
 }
 

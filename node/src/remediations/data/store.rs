@@ -18,9 +18,8 @@ use super::BackupError;
 use super::archive::CHUNK_BYTES;
 use super::error::{disk, on_a_thread};
 use super::s3::Bucket;
+use super::volume::MARKER;
 
-/// The file that marks a folder of backups, in which only retention may delete.
-const MARKER: &str = ".quorate-backups";
 /// The ending of an object that is still being written to a folder.
 pub(super) const PARTIAL: &str = ".partial";
 

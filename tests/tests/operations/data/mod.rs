@@ -19,6 +19,35 @@ fn backups_are_taken_listed_and_verified_and_the_frozen_one_still_opens() {
 }
 
 #[test]
+fn list_suggests_the_last_backup_before_a_fall_that_fits_the_role() {
+    run("backup_choice", "");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn backups_of_an_emptied_etcd_cluster_do_not_displace_the_good_ones() {
+    run("backup_retention", "");
+}
+
+#[test]
+#[ignore = "a minute; runs a deployment"]
+fn backups_stay_the_deployments_own_after_a_restore_of_the_coordinators() {
+    run("backup_identity", "");
+}
+
+#[test]
+#[ignore = "a minute; needs redis-server"]
+fn a_new_deployment_restores_its_predecessors_backup_of_a_busy_redis() {
+    run("backup_redis", "");
+}
+
+#[test]
+#[ignore = "two minutes; needs root and PostgreSQL"]
+fn postgresql_is_backed_up_behind_the_gate_and_links_are_refused_by_name() {
+    run("backup_postgresql", "");
+}
+
+#[test]
 #[ignore = "two minutes; needs etcd, etcdctl, weed and curl"]
 fn the_how_to_restores_a_lost_etcd_cluster_from_s3() {
     let place = tempfile::tempdir().unwrap();
@@ -27,6 +56,12 @@ fn the_how_to_restores_a_lost_etcd_cluster_from_s3() {
     let page = quorate_attest::shell::command(page);
     let (endpoint, credentials) = (&s3.endpoint, s3.credentials.display());
     run("etcd_restore", &format!("S3={endpoint} CREDENTIALS='{credentials}' PAGE=({page})"));
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn the_loss_of_a_backup_from_before_a_declaration_counts_from_the_fork() {
+    run("etcd_fork", "");
 }
 
 #[test]
@@ -63,4 +98,16 @@ fn a_busy_member_is_backed_up_during_a_quiesce() {
 #[ignore = "two minutes; needs root and PostgreSQL"]
 fn postgresql_is_rolled_back_to_a_position_and_its_standby_resynced() {
     run("postgresql", "");
+}
+
+#[test]
+#[ignore = "two minutes; needs redis-server"]
+fn a_repair_of_a_redis_primary_cuts_no_replica_unless_the_loss_is_accepted() {
+    run("redis_repair", "");
+}
+
+#[test]
+#[ignore = "two minutes; needs redis-server"]
+fn redis_is_read_and_restored_without_a_position_command() {
+    run("redis_readings", "");
 }

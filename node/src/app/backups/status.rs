@@ -1,0 +1,100 @@
+//! Judges whether the member's backups are there, for the coordinators and for `doctor`.
+
+use std::time::Duration;
+
+use quorate_attest::log_time::LogTime;
+use quorate_proto::pb::v1::{BackupStatus, HostCheck};
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+
+use crate::host::clock::Clock;
+use crate::log::link::Link;
+use crate::remediations::data::{Backup, BackupError, Backups};
+
+/// The interval at which the store is checked for changes by the command line.
+const INTERVAL: Duration = Duration::from_secs(15);
+/// The time that a backup may take beyond two intervals before it is overdue.
+const GRACE: Duration = Duration::from_secs(60);
+/// The time that `doctor` waits for the store.
+const INSPECTION: Duration = Duration::from_secs(5);
+/// The time that the status waits for the store.
+const READ: Duration = Duration::from_secs(60);
+const NEXT: &str = "run `quorate data backup` on that host, which names the cause";
+
+async fn within<T>(
+    limit: Duration,
+    backups: &Backups,
+    read: impl Future<Output = Result<T, BackupError>>,
+) -> Result<T, BackupError> {
+    let late = || BackupError::Failed(format!("{} does not answer", backups.location()));
+    timeout(limit, read).await.unwrap_or_else(|_| Err(late()))
+}
+
+fn is_overdue(backups: &Backups, age: Duration) -> bool {
+    backups.every().is_some_and(|every| age > every.saturating_mul(2).saturating_add(GRACE))
+}
+
+/// Describes the `last` verified backup; an error if there is none, or none that is recent.
+fn recency(backups: &Backups, last: Option<&Backup>) -> Result<String, String> {
+    let last = last.ok_or("the member has no verified backup")?;
+    let fact = format!("the last verified backup is {}", last.spoken_age());
+    if last.known_age().is_none_or(|age| is_overdue(backups, age)) { Err(fact) } else { Ok(fact) }
+}
+
+/// Keeps the status in the agent's check-ins current. `failures` changes after each round.
+pub(super) async fn report(
+    backups: Backups,
+    link: Link,
+    mut failures: watch::Receiver<Option<String>>,
+) {
+    let (started, mut since) = (Instant::now(), None);
+    let (mut names, mut last, mut fall) = (None, None, None);
+    loop {
+        let read = within(READ, &backups, async {
+            let now = Some(backups.names().await?);
+            if now != names {
+                (last, fall) = Box::pin(backups.state()).await?;
+                names = now;
+            }
+            Ok(())
+        });
+        let unreadable = read.await.err().map(|why| format!("the store cannot be read: {why}"));
+        let failed = failures.borrow().as_ref().map(|why| format!("the last backup failed: {why}"));
+        // The schedule of an agent that has just started takes a missing backup by itself.
+        let missing = recency(&backups, last.as_ref()).err().map(|fact| format!("{fact}; {NEXT}"));
+        let missing = missing.filter(|_| match last.as_ref().and_then(Backup::known_age) {
+            Some(_) => started.elapsed() > GRACE,
+            None => is_overdue(&backups, started.elapsed()),
+        });
+        let problems = [fall.clone(), failed.or(unreadable).or(missing)];
+        let problem = problems.into_iter().flatten().collect::<Vec<_>>().join(". Also, ");
+        since = (!problem.is_empty()).then(|| since.unwrap_or_else(|| Clock::system().now()));
+        let dated = last.as_ref().filter(|it| it.known_age().is_some());
+        let taken = dated.and_then(|it| LogTime::new(it.manifest.created_ms).ok());
+        link.set_backups(BackupStatus {
+            every: backups.every().map(Into::into),
+            last_verified: taken.map(Into::into),
+            problem,
+            problem_since: since.map(Into::into),
+        });
+        if let Ok(Err(_closed)) = timeout(INTERVAL, failures.changed()).await {
+            return;
+        }
+    }
+}
+
+/// Checks for `doctor` that the store can be read and has a recent verified backup, and that the
+/// member's data has not fallen.
+pub(in crate::app) async fn check(backups: &Backups) -> HostCheck {
+    const NAME: &str = "member-backups";
+    match within(INSPECTION, backups, Box::pin(backups.state())).await {
+        Err(why) => HostCheck::failed(NAME, why.to_string(), NEXT),
+        Ok((_, Some(fall))) => {
+            HostCheck::warning(NAME, fall, "run `quorate data list` on that host")
+        }
+        Ok((last, None)) => match recency(backups, last.as_ref()) {
+            Ok(fact) => HostCheck::passed(NAME, fact),
+            Err(fact) => HostCheck::warning(NAME, fact, NEXT),
+        },
+    }
+}

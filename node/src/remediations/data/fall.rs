@@ -1,0 +1,86 @@
+//! Detects data that has gone backwards between two backups, without a decision that explains it.
+//!
+//! The last backups from before such a fall are *held*: each gets a record in the store, which stays
+//! until an operator releases it. A later comparison could miss the fall, because an emptied member
+//! may pass its old position again.
+
+use quorate_attest::preflight::Loss;
+use serde::{Deserialize, Serialize};
+
+use super::{Backup, Manifest};
+
+/// The number of backups that are held for one fall.
+pub(super) const HELD: usize = 3;
+
+/// The record of a held backup, which describes the first backup after the fall.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Fall {
+    pub(super) position: Option<u64>,
+    pub(super) decision: u64,
+}
+
+/// Returns whether `later` lacks data that `earlier` has, or is of an unrelated history.
+pub(super) fn is_behind(later: &Manifest, earlier: &Manifest) -> bool {
+    let mut now = later.reading();
+    now.position = later.position_max.or(later.position);
+    now.position.and(earlier.position).is_some() && earlier.reading().ahead_of(&now) != Loss::NONE
+}
+
+/// Returns the backups to hold before `next` is stored. `own` are its member's, newest first.
+/// With `is_unexplained`, the agent has seen a fall after the newest decision.
+pub(super) fn to_hold<'a>(
+    own: &[&'a Backup],
+    next: &Manifest,
+    is_unexplained: bool,
+) -> Vec<&'a Backup> {
+    let Some(at) = own.iter().position(|it| it.manifest.position.is_some()) else {
+        return Vec::new();
+    };
+    let last = &own[at].manifest;
+    // An emptied member may have no position at all.
+    let is_emptied = at == 0 && next.position.is_none() && next.data_bytes < last.data_bytes / 2;
+    let is_explained = next.decision > last.decision && !is_unexplained;
+    if is_explained || !(is_emptied || is_behind(next, last)) {
+        return Vec::new();
+    }
+    let since_last_fall = own[at..].iter().copied().take_while(|it| it.held.is_none());
+    since_last_fall.filter(|it| it.verified_ms.is_some()).take(HELD).collect()
+}
+
+/// Returns the held backups of `all` whose member has not been brought back to their position by a
+/// decision.
+pub(super) fn unresolved(all: &[Backup]) -> Vec<&Backup> {
+    let is_restored = |held: &Backup, fall: &Fall| {
+        all.iter().map(|it| &it.manifest).any(|later| {
+            later.member == held.manifest.member
+                && later.sequence > held.manifest.sequence
+                && later.decision > fall.decision
+                && later.position >= held.manifest.position
+        })
+    };
+    all.iter().filter(|it| it.held.as_ref().is_some_and(|fall| !is_restored(it, fall))).collect()
+}
+
+/// Returns the backup of `held` with the most data, by preference a verified one.
+pub(super) fn best<'a>(held: impl IntoIterator<Item = &'a Backup>) -> Option<&'a Backup> {
+    let rank =
+        |it: &&Backup| (it.verified_ms.is_some(), it.manifest.position, it.manifest.sequence);
+    held.into_iter().max_by_key(rank)
+}
+
+/// Describes the fall after the `held` backup, with the next step.
+pub(super) fn describe(held: &Backup) -> String {
+    let Manifest { member, position, .. } = &held.manifest;
+    let (before, after) = (position.unwrap_or(0), held.held.as_ref().and_then(|it| it.position));
+    let change = match after {
+        Some(after) if after < before => format!("fell from position {before} to {after}"),
+        Some(_) => format!("changed to another history after position {before}"),
+        None => format!("shrank and has no position after {before}"),
+    };
+    format!(
+        "the data of {member} {change}, and no decision explains it; its last backups from before are \
+         held. Restore the backup that `quorate data list` suggests, or, if nothing is lost, run \
+         `quorate data release --member {member}` on a member's host"
+    )
+}

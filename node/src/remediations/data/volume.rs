@@ -1,0 +1,125 @@
+//! Recognises a folder whose volume is not mounted. Writing there would fill the disk beneath, and the
+//! files would vanish under the volume once it is mounted again.
+
+use std::ffi::OsString;
+use std::os::unix::ffi::OsStringExt as _;
+use std::path::{Path, PathBuf};
+
+use quorate_attest::shell;
+use quorate_proto::file;
+
+use super::BackupError;
+use crate::host::durable;
+use crate::host::place::resolved;
+
+const CONFIGURED: &str = "/etc/fstab";
+const MOUNTED: &str = "/proc/self/mounts";
+const TABLE_BYTES_MAX: u64 = 16 << 20;
+/// The file that marks a folder of backups, in which only retention may delete.
+pub(super) const MARKER: &str = ".quorate-backups";
+/// The file in the agent's data directory that names the folder to which it has written backups.
+const USED: &str = "backups.store";
+
+/// Returns the mount points of a table in the format of fstab(5).
+fn mount_points(table: &[u8]) -> Vec<PathBuf> {
+    let point = |line: &[u8]| {
+        let mut fields = line.split(u8::is_ascii_whitespace).filter(|field| !field.is_empty());
+        fields.next().filter(|device| !device.starts_with(b"#"))?;
+        let mut parts = fields.next().filter(|it| it.starts_with(b"/"))?.split(|it| *it == b'\\');
+        let mut path = parts.next()?.to_vec();
+        for part in parts {
+            let (octal, rest) = part.split_at_checked(3)?;
+            path.push(u8::from_str_radix(std::str::from_utf8(octal).ok()?, 8).ok()?);
+            path.extend(rest);
+        }
+        Some(PathBuf::from(OsString::from_vec(path)))
+    };
+    table.split(|byte| *byte == b'\n').filter_map(point).collect()
+}
+
+fn read(table: &str) -> Option<Vec<PathBuf>> {
+    file::read(table, TABLE_BYTES_MAX).ok().map(|table| mount_points(&table))
+}
+
+pub(super) fn is_mount_point(path: &Path) -> bool {
+    read(MOUNTED).is_some_and(|mounted| mounted.iter().any(|point| point == path))
+}
+
+/// Checks that each volume which `/etc/fstab` places at or above `path` is mounted.
+pub(super) fn check_mounted(path: &Path) -> Result<(), BackupError> {
+    // Resolving it first triggers an automatic mount.
+    let path = resolved(path);
+    let (Some(configured), Some(mounted)) = (read(CONFIGURED), read(MOUNTED)) else {
+        return Ok(());
+    };
+    // Other mount points are not touched, because a lost network volume would block.
+    let is_missing = |point: &&PathBuf| {
+        point.parent().is_some() && path.starts_with(point) && !mounted.contains(point)
+    };
+    configured.iter().find(is_missing).map_or(Ok(()), |point| {
+        Err(BackupError::Failed(format!(
+            "{} is on the volume {}, which is not mounted; mount it, or remove it from {CONFIGURED}",
+            path.display(),
+            point.display()
+        )))
+    })
+}
+
+/// Checks that the folder `store` is the one that the agent with `data_dir` has used, if it has.
+pub(super) fn check_store(store: &Path, data_dir: &Path) -> Result<(), BackupError> {
+    check_mounted(store)?;
+    let marker = store.join(MARKER);
+    if !is_used(store, data_dir) || marker.try_exists().unwrap_or(true) {
+        return Ok(());
+    }
+    let create = shell::command(["install", "-D", "/dev/null", &marker.display().to_string()]);
+    Err(BackupError::Failed(format!(
+        "the store {} held backups and has vanished; mount its volume, or, to begin a new store \
+         there, run `{create}` as the agent's user",
+        store.display()
+    )))
+}
+
+/// Checks that a new `store` may be created: only its last component may be missing.
+pub(super) fn check_creatable(store: &Path) -> Result<(), BackupError> {
+    let above = file::parent(store);
+    if above.try_exists().unwrap_or(true) {
+        return Ok(());
+    }
+    Err(BackupError::Failed(format!(
+        "the store {} cannot be created, because {} does not exist; mount its volume, or create it",
+        store.display(),
+        above.display()
+    )))
+}
+
+fn is_used(store: &Path, data_dir: &Path) -> bool {
+    let used = file::read(data_dir.join(USED), file::TEXT_BYTES_MAX);
+    used.is_ok_and(|used| used == store.as_os_str().as_encoded_bytes())
+}
+
+/// Remembers that `store` holds backups.
+pub(super) fn note_used(store: &Path, data_dir: &Path) {
+    if is_used(store, data_dir) || !store.join(MARKER).exists() {
+        return;
+    }
+    let path = data_dir.join(USED);
+    match durable::replace(&path, store.as_os_str().as_encoded_bytes()) {
+        // Root may run the command line for an agent with a user of its own.
+        Ok(()) => {
+            std::fs::File::open(&path).iter().for_each(|it| file::give_to_owner(it, data_dir))
+        }
+        Err(error) => tracing::warn!(path = %path.display(), %error, "cannot write it"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn mount_points_are_read_without_comments_swap_and_escapes() {
+        let table = b"# a /b\n\nUUID=1\t/mnt/my\\040disk/  ext4 noauto\n/dev/b none swap\nc /d\\9";
+        assert_eq!(mount_points(table), [Path::new("/mnt/my disk")]);
+    }
+}
