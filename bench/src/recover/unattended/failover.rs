@@ -9,7 +9,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result, ensure};
-use quorate_harness::postgres::{Guarded, Hosts, MEMBERS, PASSWORD};
+use quorate_harness::postgres::{Client, Guarded, Hosts, MEMBERS, PASSWORD};
 use quorate_harness::process::{Daemon, write_executable};
 use quorate_harness::{poll, ports};
 use serde_json::json;
@@ -67,7 +67,9 @@ fn with_quorate(quorate: &Path, dir: &Path, timeout: Option<u32>) -> Result<f64>
     }
     let mut guarded = Guarded::init(quorate, Hosts::new(dir), &options);
     guarded.start();
-    lose_primary(&guarded.hosts)
+    let (seconds, lost) = lose_primary(&guarded.hosts)?;
+    ensure!(lost.is_empty(), "the new primary lacks the acknowledged rows {lost:?}");
+    Ok(seconds)
 }
 
 fn with_patroni(dir: &Path, logs: &Path, timeout: Option<u32>) -> Result<f64> {
@@ -113,24 +115,27 @@ fn with_patroni(dir: &Path, logs: &Path, timeout: Option<u32>) -> Result<f64> {
         poll(TIMEOUT, || hosts.sql(&[at], "SELECT 1"))
             .with_context(|| format!("{name} is down"))?;
     }
-    lose_primary(&hosts)
+    // Patroni's default replication is asynchronous, so a loss is no fault of the run.
+    let (seconds, lost) = lose_primary(&hosts)?;
+    eprintln!("acknowledged rows that Patroni lost: {}", lost.len());
+    Ok(seconds)
 }
 
-/// Loses the first host, and returns the seconds until another one acknowledges a write.
-fn lose_primary(hosts: &Hosts) -> Result<f64> {
-    let create = "CREATE TABLE t AS SELECT 'before' AS note";
-    hosts.write(&[0], create).context("the first member takes no write")?;
+/// Loses the first host while a client writes to it. Returns the seconds until another one
+/// acknowledges a write, and the acknowledged rows that it lacks.
+fn lose_primary(hosts: &Hosts) -> Result<(f64, Vec<u64>)> {
+    hosts.write(&[0], Client::TABLE).context("the first member takes no write")?;
+    let before = Client::start(hosts, &[0]);
     std::thread::sleep(AGE);
+    ensure!(before.count() > 0, "the first member has acknowledged no row");
     hosts.network.set_connected(0, false).map_err(anyhow::Error::msg)?;
     let lost = Instant::now();
     hosts.power_off(0);
-    let write = || {
-        std::thread::sleep(Duration::from_millis(100));
-        hosts.write(&[1, 2], "INSERT INTO t VALUES ('after')")
-    };
-    poll(TIMEOUT, write).context("no member takes a write")?;
+    let after = Client::start(hosts, &[1, 2]);
+    poll(TIMEOUT, || (after.count() > 0).then_some(())).context("no member takes a write")?;
     let seconds = lost.elapsed().as_secs_f64();
-    let kept = hosts.write(&[1, 2], "SELECT count(*) FROM t WHERE note = 'before'");
-    ensure!(kept.as_deref() == Some("1"), "the write from before the loss is missing");
-    Ok(seconds)
+    eprintln!("rows acknowledged before the loss: {}", before.count());
+    let missing = before.lost(hosts, &[1, 2]).zip(after.lost(hosts, &[1, 2]));
+    let (before, after) = missing.context("cannot read the new primary's rows")?;
+    Ok((seconds, [before, after].concat()))
 }

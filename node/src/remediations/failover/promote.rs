@@ -246,9 +246,10 @@ impl Promote {
         self.is_cut_off(action, &lost, &survey).map_err(Execution::refused)?;
         self.fence.cut(&lost, order).await?;
         // Positions are final only now that the primary is off.
-        let survey = self.survey(&lost, ASK).await;
+        let mut survey = self.survey(&lost, ASK).await;
         let next = self.promotable(action, &lost, &survey).map_err(Execution::failed)?;
         if survey.standbys().contains(&&next) {
+            survey.catch_up(&self.group, &next).await;
             self.check_loss(action, &lost, (&survey, &next)).await?;
             self.is_at_rest.store(false, SeqCst);
             let promotion = self.group.driver.promote(&next, order).await;
@@ -333,14 +334,18 @@ impl Adapter for Promote {
         let lost = self.lost(action)?;
         // The executor computes the loss from the readings that it fetches after this.
         let _awaited = loss::final_readings((&self.group, &self.fence), &lost).await;
-        let (mut preconditions, survey) = self.examine(action, deadline).await?;
+        let (mut preconditions, mut survey) = self.examine(action, deadline).await?;
         let works = preconditions.iter().any(|it| it.name == PRIMARY_DOWN && !it.holds());
         for member in &lost {
             preconditions.push(Precondition::of("device", self.fence.can_fence(member).await));
         }
         let mut preflight = Preflight::new(preconditions);
+        let next = self.successor(action, &lost, &survey);
+        if let Ok(next) = &next {
+            survey.catch_up(&self.group, next).await;
+        }
         (preflight.position, preflight.members) = (survey.furthest(), survey.readings());
-        let Ok(next) = self.successor(action, &lost, &survey) else { return Ok(preflight) };
+        let Ok(next) = next else { return Ok(preflight) };
         let standbys = survey.standbys();
         if standbys.contains(&&next) {
             let primary = lost.first().filter(|_| works);

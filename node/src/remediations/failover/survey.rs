@@ -8,9 +8,13 @@ use quorate_attest::id::MemberId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::Reading;
 
-use super::fence::Fence;
+use super::fence::{Fence, POLL};
 use super::replication::{Group, Status};
 use crate::action::{Measure, Witness};
+use crate::toolkit::wait::Wait;
+
+/// How long a standby within `max_lag` may take to reach the most advanced one.
+const CATCH_UP: Duration = Duration::from_secs(5);
 
 /// The answers of all members that are neither fenced nor about to be.
 #[derive(Debug)]
@@ -34,6 +38,18 @@ impl Survey {
         }
         let answers = join_all(calls).await;
         Self(asked.into_iter().cloned().zip(answers).collect())
+    }
+
+    /// Gives a standby that is behind a moment to reach the others, as one that follows a chain does.
+    pub(super) async fn catch_up(&mut self, group: &Group, standby: &MemberId) {
+        let (wait, goal) = (Wait::at_most(CATCH_UP, POLL), self.furthest());
+        while self.status(standby).is_some_and(|it| it.reading.position < goal)
+            && wait.again().await
+        {
+            if let Ok(status) = group.driver.status(standby, CATCH_UP).await {
+                self.0.insert(standby.clone(), Ok(status));
+            }
+        }
     }
 
     fn answers(&self) -> impl Iterator<Item = (&MemberId, &Status)> {

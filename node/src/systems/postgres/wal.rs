@@ -203,3 +203,69 @@ impl Wal<'_> {
         Ok(self.payload(link) + length == self.payload(address))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const PAGE: usize = 1024;
+    const SIZE: usize = 4 * PAGE;
+
+    /// A fake `pg_wal` of timeline 1, as one run of bytes.
+    struct Fake(Vec<u8>);
+
+    #[async_trait]
+    impl WalFiles for Fake {
+        async fn names(&mut self) -> Result<Vec<String>, String> {
+            Ok((1..self.0.len() / SIZE).map(|at| format!("00000001{at:016X}")).collect())
+        }
+
+        async fn read(&mut self, name: &str, offset: u64, length: u64) -> Result<Vec<u8>, String> {
+            let segment = usize::from_str_radix(&name[16..], 16).unwrap();
+            let from = segment * SIZE + usize::try_from(offset).unwrap();
+            Ok(self.0[from..][..usize::try_from(length).unwrap()].to_vec())
+        }
+    }
+
+    /// Writes records of these lengths from the first segment on, and returns the ends of all.
+    fn write(lengths: impl Iterator<Item = usize>) -> (Vec<u8>, Vec<usize>) {
+        let (mut wal, mut ends, mut previous) = (vec![0; SIZE], Vec::new(), 0);
+        for length in lengths {
+            let mut record = vec![0xAB; length.next_multiple_of(8)];
+            record[..8].copy_from_slice(&length.to_le_bytes());
+            record[8..16].copy_from_slice(&usize::to_le_bytes(previous));
+            for (at, word) in record.chunks(8).enumerate() {
+                let address = wal.len();
+                if address.is_multiple_of(PAGE) {
+                    let rest = if at == 0 { 0 } else { length - at * 8 };
+                    let fields = [0, address, rest, 7, PAGE << 32 | SIZE];
+                    let count = if address.is_multiple_of(SIZE) { 5 } else { 3 };
+                    wal.extend(fields[..count].iter().flat_map(|it| it.to_le_bytes()));
+                }
+                previous = if at == 0 { wal.len() } else { previous };
+                wal.extend(word);
+            }
+            ends.push(wal.len());
+        }
+        (wal, ends)
+    }
+
+    #[tokio::test]
+    async fn the_end_is_that_of_the_last_complete_record_wherever_the_stream_broke_off() {
+        let lengths = || [24, 960, 50, 3 * SIZE, 101, 30, 2000, 700].into_iter().cycle().take(64);
+        let (wal, ends) = write(lengths());
+        let pages = (SIZE + PAGE..wal.len()).step_by(PAGE);
+        for cut in ends.iter().copied().chain(pages) {
+            for is_recycled in [false, true] {
+                // A recycled segment has the records of the one two before it.
+                let old = |at: usize| at.checked_sub(2 * SIZE).and_then(|at| wal.get(at)).copied();
+                let rest = (cut..cut.next_multiple_of(SIZE) + SIZE)
+                    .map(|at| old(at).filter(|_| is_recycled).unwrap_or(0));
+                let mut files = Fake(wal[..cut].iter().copied().chain(rest).collect());
+                let expected = ends.iter().rfind(|end| **end <= cut).unwrap();
+                let found = end(&mut files).await.unwrap();
+                assert_eq!((found.position, found.system), (*expected as u64, 7), "{cut}");
+            }
+        }
+    }
+}

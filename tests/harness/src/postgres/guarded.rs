@@ -53,11 +53,16 @@ impl Guarded {
             let role = if at == 0 { "primary" } else { "standby" };
             let output = self.hosts.command(at, &["sh", &script, role]).output().expect("sh runs");
             assert!(output.status.success(), "{script}: {output:?}");
-            let output = self.quorate_on(at, &["agent", "start-member"]);
-            let answers = || self.hosts.sql(&[at], "SELECT 1").is_some();
-            wait_until(&format!("{name} answers after {output:?}"), TIMEOUT, answers);
+            self.start_member(at);
         }
         wait_until("both standbys stream", TIMEOUT, || self.standbys_of(0) == "n2 n3");
+    }
+
+    /// Starts the member of a host through its agent, and waits until it answers.
+    pub fn start_member(&self, at: u8) {
+        let output = self.quorate_on(at, &["agent", "start-member"]);
+        let answers = || self.hosts.sql(&[at], "SELECT 1").is_some();
+        wait_until(&format!("host {at} answers after {output:?}"), TIMEOUT, answers);
     }
 
     /// Starts the agent of a host.

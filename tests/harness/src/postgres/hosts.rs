@@ -59,17 +59,21 @@ impl Hosts {
 
     /// Kills every process of a host.
     pub fn power_off(&self, at: u8) {
-        let namespace = self.network.name(at);
         // A process may fork between the listing and the signal.
         for _ in 0..100 {
-            let listed = Command::new("ip").args(["netns", "pids", &namespace]).output();
-            let listed = listed.map(|it| it.stdout).unwrap_or_default();
-            let listed = String::from_utf8_lossy(&listed);
-            let pids = listed.lines().filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
-            if pids.filter(|pid| kill_process(*pid, Signal::KILL).is_ok()).count() == 0 {
+            if self.signal(at, Signal::KILL) == 0 {
                 return;
             }
         }
+    }
+
+    /// Signals every process of a host, and returns their number.
+    pub fn signal(&self, at: u8, signal: Signal) -> usize {
+        let listed = Command::new("ip").args(["netns", "pids", &self.network.name(at)]).output();
+        let listed = listed.map(|it| it.stdout).unwrap_or_default();
+        let listed = String::from_utf8_lossy(&listed);
+        let pids = listed.lines().filter_map(|pid| Pid::from_raw(pid.parse().ok()?));
+        pids.filter(|pid| kill_process(*pid, signal).is_ok()).count()
     }
 
     /// Returns the connection string of the first of these hosts that answers.
@@ -92,7 +96,7 @@ impl Hosts {
         Self::psql(&format!("{connection} target_session_attrs=read-write"), statement)
     }
 
-    fn psql(connection: &str, statement: &str) -> Option<String> {
+    pub(super) fn psql(connection: &str, statement: &str) -> Option<String> {
         let mut psql = Command::new("timeout");
         psql.args(["10", &Self::program("psql"), "-XAtqw", "-d", connection, "-c", statement]);
         let output = psql.env("PGPASSWORD", PASSWORD).stdin(Stdio::null()).output().ok()?;

@@ -3,9 +3,11 @@
 //! [`Hosts`] are network namespaces whose processes run as the user `postgres`, so they need root.
 //! [`Guarded`] adds what `quorate init --adapter postgres` writes.
 
+mod client;
 mod guarded;
 mod hosts;
 
+pub use self::client::Client;
 pub use self::guarded::Guarded;
 pub use self::hosts::{Hosts, PASSWORD};
 

@@ -9,10 +9,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use quorate_harness::poll;
-use quorate_harness::postgres::{Guarded, Hosts, MEMBERS, PASSWORD};
+use quorate_harness::postgres::{Client, Guarded, Hosts, MEMBERS, PASSWORD};
 use quorate_harness::process::Daemon;
 use quorate_tests::binary;
 use quorate_tests::manual::transcript;
+use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 pub(super) const TIMEOUT: Duration = Duration::from_secs(180);
@@ -45,6 +46,14 @@ pub(super) struct Site {
 
 impl Site {
     pub(super) fn start() -> Self {
+        Self::start_with(|_| Vec::new(), Guarded::start)
+    }
+
+    /// Gives `init` further options, and lets `start` bring up the agents and their members.
+    pub(super) fn start_with(
+        more: impl FnOnce(&Hosts) -> Vec<String>,
+        start: fn(&mut Guarded),
+    ) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
         for name in MEMBERS {
             std::fs::write(dir.path().join(format!("{name}.power")), "on").expect("a file");
@@ -57,7 +66,10 @@ impl Site {
         );
         std::fs::write(hosts.dir.join("sql.sh"), sql).expect("a file");
         let status_file = format!("status_file={}/{{member}}.power", hosts.dir.display());
-        let options = ["--fence-agent", "/usr/sbin/fence_dummy", "--fence-option", &status_file];
+        let more = more(&hosts);
+        let mut options =
+            vec!["--fence-agent", "/usr/sbin/fence_dummy", "--fence-option", &status_file];
+        options.extend(more.iter().map(String::as_str));
         let mut guarded = Guarded::init(&binary::quorate(), hosts, &options);
         for name in MEMBERS {
             let file = guarded.deployment.agent_config(name).with_file_name("postgres.toml");
@@ -66,7 +78,7 @@ impl Site {
             let text = text.replace("\nagent = ", "\ntimeout_ms = 10000\nagent = ");
             std::fs::write(file, text + TABLES).expect("postgres.toml");
         }
-        guarded.start();
+        start(&mut guarded);
         let has_ended = Arc::<AtomicBool>::default();
         let (hosts, ended) = (Arc::clone(&guarded.hosts), Arc::clone(&has_ended));
         let power = Some(std::thread::spawn(move || supply_power(&hosts, &ended)));
@@ -88,6 +100,73 @@ impl Site {
 
     pub(super) fn read(&self, name: &str) -> String {
         std::fs::read_to_string(self.path(name)).unwrap_or_default().trim().to_owned()
+    }
+
+    /// Runs statements on a host, and returns their rows.
+    #[track_caller]
+    pub(super) fn sql(&self, at: u8, statements: &str) -> String {
+        self.hosts()
+            .sql(&[at], statements)
+            .unwrap_or_else(|| panic!("{statements}\n{}", self.logs()))
+    }
+
+    pub(super) fn set(&self, at: u8, name: &str, value: &str) {
+        self.sql(at, &format!("ALTER SYSTEM SET {name} = '{value}'"));
+        self.sql(at, "SELECT pg_reload_conf()");
+    }
+
+    pub(super) fn signal(pid: &str, signal: Signal) {
+        let pid = pid.parse().ok().and_then(Pid::from_raw).expect("a process id");
+        kill_process(pid, signal).expect("the process runs");
+    }
+
+    /// Shuts down a host's server behind its agent's back.
+    pub(super) fn stop_server(&self, at: u8) {
+        let data = format!("-Dquorate/agent-{}/member", MEMBERS[usize::from(at)]);
+        let output = self.hosts().command(at, &[&Hosts::program("pg_ctl"), "stop", &data]).output();
+        assert!(output.expect("pg_ctl runs").status.success());
+    }
+
+    /// Ends a host without a packet.
+    pub(super) fn lose_host(&self, at: u8) {
+        self.hosts().network.set_connected(at, false).expect("a link");
+        self.hosts().power_off(at);
+    }
+
+    pub(super) fn server_log(&self, member: &str) -> String {
+        self.read(&format!("quorate/agent-{member}/data/member.log"))
+    }
+
+    /// Starts a client that follows the primary, and waits for its first rows.
+    pub(super) fn client(&self) -> Client {
+        self.sql(0, Client::TABLE);
+        let client = Client::start(self.hosts(), &[1, 2, 0]);
+        self.wait("the client writes", || client.count() > 5);
+        client
+    }
+
+    /// Asserts that the new primary takes writes, and has every row that `client` knows of.
+    pub(super) fn assert_keeps(&self, client: Client) {
+        let before = client.count();
+        self.wait("the client writes again", || client.count() > before);
+        assert_eq!(client.lost(self.hosts(), &[1, 2]), Some(Vec::new()));
+    }
+
+    /// Shows the newest decision of `kind`; nothing if there is none.
+    pub(super) fn newest(&self, kind: &str) -> String {
+        let list = self.guarded.deployment.json(&["decision", "list", "--kind", kind]);
+        let token = list["decisions"][0]["token"].as_str();
+        token.map(|token| self.quorate(&format!("decision show {token}")).1).unwrap_or_default()
+    }
+
+    /// Waits until the newest decision of `kind` is effective and has its record, and shows it.
+    pub(super) fn effective(&self, kind: &str) -> String {
+        self.wait(&format!("an effective {kind}"), || {
+            let shown = self.newest(kind);
+            shown.lines().any(|line| line.split_whitespace().take(2).eq(["state", "effective"]))
+                && shown.contains("data loss")
+        });
+        self.newest(kind)
     }
 
     fn sample(&mut self, at: u8) {
