@@ -58,6 +58,7 @@ mod stops;
 mod truncated_facts;
 mod two_recoveries;
 mod vote_reversal;
+mod whole_cluster;
 mod wrong_clocks;
 
 use crate::seed::Seed;
@@ -119,6 +120,8 @@ pub const ALL: &[Scene] = &[
     scene("mid-swap", "a member starts while its data is being exchanged", replacement::mid_swap),
     scene("mid-upgrade",
         "a resync is decided, and a rolling upgrade begins before it starts", replacement::mid_upgrade),
+    scene("whole-cluster",
+        "an adapter claims success on clusters that split, stop serving or lose data", whole_cluster::play),
     scene("readmission", "a readmitted member's first start command runs", readmission::play),
     scene("failover", "a fenced primary starts at each moment of a failover and its return", offline::failover::play),
     scene("slow-device", "a device is told to power off, and still reports on", offline::failover::slow_device),
