@@ -3,40 +3,14 @@
 use std::collections::BTreeMap;
 
 use quorate_attest::{
-    charter::AgentLine,
     id::{ClusterId, MemberId},
     log_time::LogTime,
-    position::Position,
     reading::{ClusterReadings, ReadingNote, Role, Source},
-    signed::Signed,
 };
 use quorate_core::{Bar, Machine};
 use quorate_proto::pb::v1::{self as pb, MemberRole, ReadingSource};
 
 use crate::tasks::{presence::Presence, readings::Backups};
-
-/// The newest notes of one agent.
-pub(crate) struct AgentNotes {
-    pub(crate) reading: Option<Signed<ReadingNote>>,
-    /// Only if no reading is as new.
-    pub(crate) position: Option<Signed<Position>>,
-    role_since: Option<LogTime>,
-}
-
-impl AgentNotes {
-    pub(crate) fn new(machine: &Machine, presence: &Presence, line: &AgentLine) -> Self {
-        let (reading, role_since) = presence.readings.of(line).unzip();
-        let position = presence.last_position(machine, line.key.name()).filter(|position| {
-            reading.as_ref().is_none_or(|it| it.statement.observed < position.statement.observed)
-        });
-        Self { reading, position, role_since }
-    }
-
-    fn newest(self) -> Option<ReadingNote> {
-        let position = self.position.map(|signed| ReadingNote::from(&signed.statement));
-        position.or(self.reading.map(|signed| signed.statement))
-    }
-}
 
 /// Describes every cluster, or the one that is named.
 pub(crate) fn describe(
@@ -62,9 +36,14 @@ fn of_cluster(
     let mut all = ClusterReadings::new(names().cloned(), now);
     let (mut role_since, mut backups) = (BTreeMap::new(), BTreeMap::new());
     for line in charter.agents(cluster) {
-        let notes = AgentNotes::new(machine, presence, line);
-        role_since.insert(&line.member, notes.role_since);
-        if let Some(note) = notes.newest() {
+        let (reading, since) = presence.readings.of(line).unzip();
+        let position = presence.last_position(machine, line.key.name());
+        role_since.insert(&line.member, since);
+        let note = match (reading.map(|it| it.statement), position) {
+            (note, Some(last)) => Some(ReadingNote::merged(note, &last.statement)),
+            (note, None) => note,
+        };
+        if let Some(note) = note {
             all.insert(&line.member, note);
         }
         if let Backups::Reported(status) = presence.readings.backups(line.key.name()) {

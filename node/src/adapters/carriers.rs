@@ -78,6 +78,11 @@ impl Adapters {
         self.guarded.programs.all().into_iter().chain(hook).collect()
     }
 
+    /// Returns the member's data directory, if the gate knows it.
+    pub(crate) fn data_directory(&self) -> Option<&std::path::Path> {
+        self.remains.directory.as_deref()
+    }
+
     /// Returns whether the member is known to be stopped, by its manager or by its closed addresses.
     pub(crate) async fn is_member_stopped(&self) -> bool {
         match Service::leaving(self.remains.clone()) {

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 
 use super::act::PrepareError;
 use super::preflight::{Discard, Forecast};
-use super::verdict::Baseline;
+use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
 use crate::action::{Adapter, Prepared, measure_preflight};
 use crate::reading::Readings;
@@ -66,7 +66,7 @@ impl Executor {
             let loss =
                 Loss { has_unknown: forecast.loss.has_unknown && !is_binding, ..forecast.loss };
             let accepted = AcceptedLoss::of(proposal);
-            // The released charter of version 1 has no way to accept a loss.
+            // A charter of version 1 has no way to accept a loss.
             if charter.is_v2() && !accepted.covers(loss) && !mutant::is("loss-unchecked-at-start") {
                 let other = match discard {
                     _ if proposal.single("backup").is_some() => "a newer backup",
@@ -84,7 +84,8 @@ impl Executor {
             }
             prepared.preconditions.extend(forecast.one_writer.clone());
         }
-        let baseline = Baseline::of(all, &readings, forecast);
+        let ended = ended_by(charter, proposal, &order.action);
+        let baseline = Baseline::of(all, (&readings, &ended), forecast);
         prepared.witness = baseline.add_to(std::mem::take(&mut prepared.witness));
         Ok(())
     }

@@ -78,6 +78,9 @@ impl Memory {
         let readmitted = standing.zip(member).and_then(|(it, member)| it.readmitted.get(member));
         let tokens = [survivor.map(|it| it.token), readmitted.map(|it| it.token)];
         let tokens = tokens.into_iter().chain([on_data.map(|slot| slot.token)]).flatten();
+        // A restore of the coordinators may take the numbers back.
+        let number = known.and_then(|known| known.number).map_or(0, |number| number.get());
+        self.data_decision = self.data_decision.min(number);
         let newest = tokens.map(|token| token.number.get()).fold(self.data_decision, u64::max);
         self.may_fall |= on_data.is_some() || newest > self.data_decision;
         self.data_decision = newest;
@@ -87,10 +90,13 @@ impl Memory {
         else {
             return;
         };
+        if note.joined > number {
+            note.joined = 0;
+        }
         let takes_part =
             note.source == Source::Running && note.reading.participating != Some(false);
         if takes_part {
-            note.decided = known.and_then(|known| known.number).map_or(0, |number| number.get());
+            note.decided = number;
             let as_survivor = survivor.filter(|it| Some(&it.member) == member).map(|it| it.token);
             let rejoined = readmitted.map(|it| it.token).filter(|_| on_data.is_none());
             let tokens = as_survivor.into_iter().chain(rejoined);

@@ -78,7 +78,12 @@ impl Forecast {
                 } else if is_own_data && !mutant::is("stopped-survivor-has-no-position") {
                     kept = all.of(own).map_or(kept, |last| last.reading.clone());
                 }
-                declared_loss((proposal, ended), (own, is_own_data), &kept, counted)
+                let loss = declared_loss((proposal, ended), (own, is_own_data), &kept, counted);
+                // Positions do not compare across a declaration: both sides count on from where they parted.
+                let view = readings.view.borrow();
+                let is_behind =
+                    view.history().is_some_and(|it| it.is_left_behind(&proposal.cluster, own));
+                if is_behind { loss.or(Loss::UNKNOWN) } else { loss }
             }
             Discard::Promotion => {
                 readings.drop_given_up(&mut counted);

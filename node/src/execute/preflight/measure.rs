@@ -9,7 +9,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
-use quorate_attest::preflight::{Check, CheckResult, Loss, Preflight, Purpose, REQUEST_CHECK};
+use quorate_attest::preflight::{Check, CheckResult, Preflight, Purpose, REQUEST_CHECK};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ClusterReadings;
 use quorate_attest::signed::Signed;
@@ -67,12 +67,10 @@ impl Measurer {
             Span::from_millis(u64::try_from(estimate.as_millis()).unwrap_or(u64::MAX))
         });
         preflight.warning = measured.warnings;
-        // Positions do not compare across a declaration: both sides count on from where they parted.
-        if let Some(loss) = &mut preflight.loss
+        if preflight.loss.is_some()
             && Declaration::declares(proposal)
             && history.is_left_behind(&proposal.cluster, member)
         {
-            *loss = loss.or(Loss::UNKNOWN);
             preflight.warning.insert(0, left_behind(member));
         }
         self.signer.signed(preflight.bounded())

@@ -1,8 +1,10 @@
 //! Reads the agent's own member once a second, remembers the result and signs it.
 
-use std::path::PathBuf;
+use std::collections::BTreeMap;
+use std::ffi::OsString;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
@@ -44,6 +46,9 @@ impl Notes {
     }
 }
 
+/// The entries of the data directory, with the time of each one's last change.
+type Stamp = BTreeMap<OsString, SystemTime>;
+
 /// The reading of the disk since the member last stopped.
 #[derive(Default)]
 enum Disk {
@@ -51,7 +56,8 @@ enum Disk {
     Unread,
     /// Dropping the set ends the reading.
     Reading(JoinSet<Result<Reading, String>>),
-    Read(Reading),
+    /// With the state of the data directory after it.
+    Read(Reading, Stamp),
     Failed {
         retry: Instant,
     },
@@ -87,7 +93,7 @@ impl Poller {
             let Some(history) = view.history() else { continue };
             let slot = history.cluster(cluster).and_then(|known| known.slot());
             let is_acting = slot.is_some_and(|slot| slot.executors.contains(name));
-            if was_acting && !is_acting || is_acting && !matches!(disk, Disk::Read(_)) {
+            if was_acting && !is_acting || is_acting && !matches!(disk, Disk::Read(..)) {
                 disk = Disk::Unread;
             }
             was_acting = is_acting;
@@ -139,7 +145,7 @@ impl Poller {
             self.advance(disk).await;
         }
         match disk {
-            Disk::Read(reading) => Attempt::Disk(reading.clone()),
+            Disk::Read(reading, _) => Attempt::Disk(reading.clone()),
             Disk::Unread | Disk::Reading(_) | Disk::Failed { .. } => {
                 Attempt::Failed { why: Some(why), is_stopped }
             }
@@ -148,6 +154,11 @@ impl Poller {
 
     /// Starts the reading of the disk if it is due, and waits for it for part of an interval.
     async fn advance(&self, disk: &mut Disk) {
+        if let Disk::Read(_, stamp) = disk
+            && *stamp != self.stamp().await
+        {
+            *disk = Disk::Unread;
+        }
         if matches!(disk, Disk::Unread)
             || matches!(disk, Disk::Failed { retry } if *retry <= Instant::now())
         {
@@ -164,12 +175,26 @@ impl Poller {
             return;
         };
         *disk = match joined.unwrap_or_else(|failure| Err(failure.to_string())) {
-            Ok(reading) => Disk::Read(reading),
+            Ok(reading) => Disk::Read(reading, self.stamp().await),
             Err(why) => {
                 tracing::debug!(why, "cannot read the stopped member's disk");
                 Disk::Failed { retry: Instant::now() + DISK_RETRY }
             }
         };
+    }
+
+    /// Returns what changes when somebody empties or replaces the data directory, if that is known.
+    async fn stamp(&self) -> Stamp {
+        let Some(directory) = self.adapters.data_directory().map(Path::to_owned) else {
+            return Stamp::new();
+        };
+        let stamp = quorate_proto::blocking::run(move || {
+            let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+            entries
+                .filter_map(|it| Some((it.file_name(), it.metadata().ok()?.modified().ok()?)))
+                .collect()
+        });
+        stamp.await.unwrap_or_default()
     }
 
     /// Signs `note` if it has changed or is due, which it always is while a decision holds the slot.

@@ -53,16 +53,7 @@ impl ClusterReadings {
             if held(&all, &old.agent).is_some_and(|it| it.is_none_or(|it| it.1 < old.observed))
                 && let Some(member) = signed.verified_member(charter)
             {
-                let note = match all.of(member).filter(|note| note.observed >= old.observed) {
-                    // An agent that has restarted remembers a position from a few seconds earlier.
-                    Some(note) if note.source == Source::Memory => {
-                        let reading =
-                            Reading { position: Some(old.position), ..note.reading.clone() };
-                        ReadingNote { measured: old.observed, reading, ..note.clone() }
-                    }
-                    Some(_) | None => old.into(),
-                };
-                all.insert(member, note);
+                all.insert(member, ReadingNote::merged(all.of(member).cloned(), old));
             }
         }
         all
@@ -213,17 +204,30 @@ impl ClusterReadings {
         if may_lead && !mutant::is("followers-not-counted") {
             return self.loss(source, None);
         }
-        let own = self.of(member).map(|note| &note.reading);
-        let others = self.current().filter(|(other, _)| *other != member);
-        let beside = others.map(|(_, note)| {
-            let is_related = own.is_none_or(|own| own.is_related_to(&note.reading));
-            let is_complete = note.reading.serving == Some(true) && is_related;
-            if is_complete { Loss::NONE } else { self.ahead(member, &note.reading) }
+        let Some(own) = self.of(member) else {
+            let is_served = self.current().any(|(_, note)| note.reading.serving == Some(true));
+            return if is_served { Loss::NONE } else { Loss::UNKNOWN };
+        };
+        let is_copy = |(other, note): &(&MemberId, &ReadingNote)| {
+            *other != member
+                && note.reading.position.is_some()
+                && own.reading.is_related_to(&note.reading)
+        };
+        let beside = self.current().filter(is_copy).map(|(_, note)| {
+            let Reading { participating, serving, role, .. } = note.reading;
+            let leads = serving == Some(true)
+                || participating == Some(true) && role != Some(Role::Follower);
+            let ahead = self.ahead(member, &note.reading);
+            // Two members that move on are not read at the same moment.
+            let moves = own.source == Source::Running && own.reading.participating != Some(false);
+            match (leads, participating) {
+                (true, _) if moves || ahead.known == 0 => Loss::NONE,
+                (false, None) if moves && note.measured < own.measured => Loss::UNKNOWN,
+                _ => ahead,
+            }
         });
         let all = beside.chain([self.ahead(member, source)]);
-        // A known amount says more than an unknown one.
-        all.min_by_key(|loss| (*loss == Loss::UNKNOWN, loss.known, loss.has_unknown))
-            .unwrap_or(Loss::UNKNOWN)
+        all.min_by_key(|loss| (loss.known, loss.has_unknown)).unwrap_or(Loss::UNKNOWN)
     }
 
     /// Returns how far `member` may be ahead of `kept` by now.

@@ -74,6 +74,24 @@ impl ReadingNote {
         }
     }
 
+    /// Combines an agent's newest reading and position. A restarted agent remembers a position from a few seconds
+    /// before its last one, and a released agent signs only positions.
+    pub fn merged(note: Option<Self>, last: &Position) -> Self {
+        match note {
+            Some(note) if note.measured >= last.observed => note,
+            Some(mut note) if note.source == Source::Memory && note.observed >= last.observed => {
+                (note.measured, note.reading.position) = (last.observed, Some(last.position));
+                note
+            }
+            Some(_) | None => last.into(),
+        }
+    }
+
+    /// Returns whether it stands for a position, and not for a signed reading.
+    pub const fn is_position(&self) -> bool {
+        self.decided == u64::MAX
+    }
+
     /// Returns whether its role, history and position describe the member at `now`.
     pub fn is_current(&self, now: LogTime) -> bool {
         self.source != Source::Memory && self.is_fresh(now)

@@ -112,6 +112,7 @@ fn replacing_a_member_loses_the_others_data_only_if_they_would_follow_it() {
     assert_eq!(loss("50", standby("1000"), Role::Writer), "950");
     assert_eq!(loss("1000", standby("1000"), Role::Follower), "0");
     assert_eq!(loss("1000", standby("900"), Role::Follower), "100");
+    assert_eq!(loss("1000", note(Source::Running, Role::Writer, "900"), Role::Follower), "100");
     assert_eq!(loss("1000", note(Source::Memory, Role::Writer, "1000"), Role::Follower), "950");
 }
 

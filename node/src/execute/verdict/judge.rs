@@ -1,0 +1,267 @@
+//! The generic checks after an action: one writer, service and loss.
+
+use std::time::Duration;
+
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::charter::Charter;
+use quorate_attest::declaration::Declaration;
+use quorate_attest::id::MemberId;
+use quorate_attest::mutant;
+use quorate_attest::preflight::{AcceptedLoss, Loss};
+use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
+use quorate_attest::remediation::Kind;
+
+use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
+use crate::action::{Measure, Verdict};
+use crate::execute::preflight::{Discard, declared_loss};
+use crate::log::trust::{Isolation, Succession};
+use crate::reading::Readings;
+use crate::toolkit::text::list;
+
+/// The time that live agents get to send a reading from after the action.
+const RENEWAL: Duration = Duration::from_secs(4);
+const SERVES: &str = "cluster.serves";
+
+/// The cluster after an action.
+#[derive(Debug, Default)]
+pub(super) struct Findings {
+    writers: Option<Vec<MemberId>>,
+    serves: Option<bool>,
+    loss: Option<Loss>,
+    /// Each failed check, with the effect that it implies.
+    pub(super) faults: Vec<(Effect, String)>,
+    /// Whether the action suspends the cluster's service on purpose.
+    suspends: bool,
+}
+
+impl Findings {
+    pub(super) fn add_to(self, mut verdict: Verdict, may_worsen: bool) -> Verdict {
+        let mut said: Vec<String> = self.faults.iter().map(|(_, why)| why.clone()).collect();
+        for (effect, _) in self.faults.iter().filter(|_| may_worsen) {
+            if verdict.effect != Effect::Harmful {
+                verdict.effect = *effect;
+            }
+        }
+        said.push(std::mem::take(&mut verdict.difference));
+        said.push(format!(
+            "data loss {}",
+            self.loss.map_or("not measured".into(), |it| it.to_string())
+        ));
+        if self.suspends {
+            said.push("the action suspends the service".to_owned());
+        } else if self.serves.is_none() {
+            said.push("the cluster's service was not checked".to_owned());
+        } else if self.serves == Some(false) && self.faults.is_empty() {
+            said.push("the cluster does not serve".to_owned());
+        }
+        let measure = |found: Option<Measure>| found.unwrap_or(Measure::Unreachable);
+        let after = verdict
+            .after
+            .with(WRITERS, measure(self.writers.as_deref().map(names)))
+            .with(SERVES, measure(self.serves.map(|is| value(if is { "yes" } else { "no" }))))
+            .with(LOSS, measure(self.loss.map(value)));
+        Verdict { effect: verdict.effect, after, difference: said.join("; ") }
+    }
+}
+
+/// One executor's judgement of one action.
+pub(super) struct Judge<'a> {
+    pub(super) readings: &'a Readings,
+    pub(super) charter: &'a Charter,
+    pub(super) proposal: &'a Proposal,
+    pub(super) own: &'a MemberId,
+    pub(super) before: Baseline,
+    /// The members that the action fences or declares dead.
+    pub(super) ended: Vec<MemberId>,
+    /// Whether the adapter found its step effective, so that the data which it was to keep is in place.
+    pub(super) has_worked: bool,
+}
+
+impl Judge<'_> {
+    pub(super) fn findings(&self, all: &ClusterReadings) -> Findings {
+        let writers: Vec<MemberId> = all.writers().into_iter().cloned().collect();
+        let mut rest = all.clone();
+        self.readings.drop_given_up(&mut rest);
+        let loss = self.loss(all, &rest);
+        rest.retain(|member| !self.ended.contains(member) && self.isolation(member).is_none());
+        let kind = self.proposal.kind;
+        let stops_writer = kind == Kind::IsolateMember
+            && !self.before.servers.is_empty()
+            && self.before.servers.iter().all(|member| self.ended.contains(member));
+        let suspends = matches!(kind, Kind::Halt | Kind::Quiesce) || stops_writer;
+        let mut faults = Vec::new();
+        if writers.len() > 1 && !mutant::is("verdict-ignores-writers") {
+            let is_new = writers.len() > self.before.writers.len();
+            let why = format!("{} all write as the only one; isolate all but one", list(&writers));
+            faults.push((if is_new { Effect::Harmful } else { Effect::Ineffective }, why));
+        }
+        if !suspends && !mutant::is("verdict-ignores-service") {
+            faults.extend(self.outage(&rest));
+        }
+        let accepted = AcceptedLoss::of(self.proposal);
+        // The vote and the check before the start have judged what is unknown.
+        if let Some(loss) = loss.filter(|it| !accepted.covers(Loss { has_unknown: false, ..*it }))
+            && self.charter.is_v2()
+            && !mutant::is("verdict-ignores-loss")
+        {
+            // A declaration's rollback would discard the survivor's new writes as well.
+            let declares = Declaration::declares(self.proposal);
+            let why = format!("the data loss is {loss}, and the proposal accepts {accepted}");
+            faults.push((if declares { Effect::Ineffective } else { Effect::Harmful }, why));
+        }
+        let has_roles = all.current().any(|(_, note)| note.reading.role.is_some());
+        let writers = (has_roles || !writers.is_empty()).then_some(writers);
+        Findings { writers, serves: rest.serves(), loss, faults, suspends }
+    }
+
+    /// Returns the fault of a cluster that does not serve although it should.
+    fn outage(&self, rest: &ClusterReadings) -> Option<(Effect, String)> {
+        if rest.serves() == Some(true) {
+            return None;
+        }
+        let has_stopped = |member: &MemberId| {
+            rest.renewed(member).is_some_and(|note| note.reading.serving != Some(true))
+        };
+        let cause = rest.iter().find_map(|(member, _)| {
+            Some(format!(" ({member}: {})", rest.renewed(member)?.reading.problem.as_ref()?))
+        });
+        let cause = cause.unwrap_or_default();
+        let is_complete = rest.iter().all(|(member, _)| rest.renewed(member).is_some());
+        if self.restores_service() {
+            let is_down = is_complete && rest.serves() == Some(false);
+            return is_down
+                .then(|| (Effect::Ineffective, format!("the cluster does not serve{cause}")));
+        }
+        // A host that has fallen silent is not this action's doing, and may still serve.
+        let Baseline { servers, .. } = &self.before;
+        let mut former = servers.iter().filter(|member| !self.ended.contains(member)).peekable();
+        // A released agent does not say whether its member serves.
+        let may_serve = |(member, note): (&MemberId, Option<&ReadingNote>)| {
+            !servers.contains(member)
+                && note.is_some_and(|it| it.is_position() && it.is_fresh(rest.now()))
+        };
+        let is_down = former.peek().is_some()
+            && former.all(has_stopped)
+            && !rest.iter().any(may_serve)
+            && !self.is_partial();
+        is_down.then(|| (Effect::Harmful, format!("the cluster has stopped serving{cause}")))
+    }
+
+    /// Returns whether a reading that the verdict needs may still arrive, `waited` after the adapter's.
+    pub(super) fn awaits(&self, all: &ClusterReadings, waited: Duration) -> bool {
+        let is_missing =
+            |member: &MemberId| !self.ended.contains(member) && all.renewed(member).is_none();
+        // The agent of a member that hangs renews its reading only when its call has timed out.
+        let awaits_server =
+            all.serves() != Some(true) && self.before.servers.iter().any(is_missing);
+        // A released agent renews its position no sooner for a decision.
+        let is_live = |it: &ReadingNote| !it.is_position() && all.now().since(it.observed) <= LIVE;
+        let awaits_any =
+            all.iter().any(|(member, it)| it.is_some_and(is_live) && is_missing(member));
+        awaits_server || awaits_any && waited < RENEWAL
+    }
+
+    /// Returns whether the action can change what the readings tell. A ban on a chain without writers cannot.
+    pub(super) fn needs_new_readings(&self) -> bool {
+        let Baseline { writers, servers, forecast, .. } = &self.before;
+        self.proposal.kind.disturbs() || forecast.is_some() || writers.len() + servers.len() > 0
+    }
+
+    /// Returns the isolation that an earlier decision has ordered, unless this one ends it.
+    fn isolation(&self, member: &MemberId) -> Option<Isolation> {
+        let returns = self.proposal.kind == Kind::UnisolateMember
+            && self.proposal.target_member().as_ref() == Some(member);
+        self.readings
+            .view
+            .borrow()
+            .isolations()
+            .of(&self.readings.cluster, member)
+            .filter(|_| !returns)
+    }
+
+    fn restores_service(&self) -> bool {
+        let promotes = matches!(self.proposal.kind, Kind::Failover | Kind::ActivateRegion);
+        promotes || Declaration::declares(self.proposal) && !self.is_partial()
+    }
+
+    /// Returns whether another executor completes the action only after this one has reported.
+    fn is_partial(&self) -> bool {
+        let declaration = Declaration::of(self.charter, self.proposal).ok().flatten();
+        declaration.is_some_and(|it| it.readmits.is_some() && it.survivor == *self.own)
+    }
+
+    /// Returns the loss at the action's fork, or without one the fall of the best position.
+    fn loss(&self, all: &ClusterReadings, rest: &ClusterReadings) -> Option<Loss> {
+        let discard =
+            Discard::of(self.charter, self.proposal, self.own).filter(|_| self.has_worked);
+        let Some((discard, (kept, forecast))) = discard.zip(self.before.forecast.as_ref()) else {
+            // Only the agent of a survivor that has started can measure the loss of a declaration.
+            return self.fall(rest).filter(|_| !Declaration::declares(self.proposal));
+        };
+        Some(match discard {
+            Discard::Replacement => forecast.or(self.fall(rest).unwrap_or(Loss::UNKNOWN)),
+            Discard::Declaration(ended) => {
+                let at_fork =
+                    declared_loss((self.proposal, &ended), (self.own, true), kept, all.clone());
+                let own = all.renewed(self.own).filter(|note| note.is_current(all.now()));
+                let own = own.filter(|note| note.reading.is_related_to(kept));
+                let fall =
+                    Loss::between(own.and_then(|it| it.reading.position), [kept.position]).known;
+                forecast.or(Loss { known: at_fork.known.saturating_add(fall), has_unknown: false })
+            }
+            Discard::Promotion => match self.loss_at_promotion(all) {
+                Some((loss, true)) => loss,
+                Some((loss, false)) => forecast.or(loss),
+                None => forecast.or(Loss::UNKNOWN),
+            },
+        })
+    }
+
+    /// Returns how far the other members are beyond the new writer, and whether its reading has the fork.
+    fn loss_at_promotion(&self, all: &ClusterReadings) -> Option<(Loss, bool)> {
+        let is_successor = |(member, note): &(&MemberId, &ReadingNote)| {
+            note.reading.role == Some(Role::Writer) && !self.ended.contains(member)
+        };
+        let (writer, kept) = all.current().find(is_successor)?;
+        if self.before.writers.contains(writer) {
+            // An earlier failover has promoted it, and this one only completes that.
+            return Some((Loss::NONE, false));
+        }
+        let mut counted = all.clone();
+        let is_replaced = |member: &_| {
+            self.isolation(member).is_some_and(|it| it.succession == Succession::Replaced)
+        };
+        counted.retain(|member| self.ended.contains(member) || !is_replaced(member));
+        // One that follows the new writer holds nothing beyond it, even if it was read a moment later. The
+        // new writer counts as such too, because the former one's number of copies applies.
+        for (member, note) in all.current() {
+            let Reading { role, participating, .. } = note.reading;
+            if member == writer || role == Some(Role::Follower) && participating == Some(true) {
+                let mut follower = note.clone();
+                (follower.reading.role, follower.reading.position) =
+                    (Some(Role::Follower), Some(0));
+                counted.insert(member, follower);
+            }
+        }
+        Some((counted.loss(&kept.reading, Some(writer)), !kept.reading.forks.is_empty()))
+    }
+
+    /// Returns how far the data has fallen behind the best copy from before the action.
+    fn fall(&self, rest: &ClusterReadings) -> Option<Loss> {
+        let best = Some(&self.before.best).filter(|best| best.position.is_some())?;
+        let leading = &rest.leading()?.1.reading;
+        if leading.role == Some(Role::Writer) || leading.serving == Some(true) {
+            return Some(fall(best, leading));
+        }
+        // No member has gone on, so every copy still counts, also that of a silent host.
+        let falls = rest.iter().filter_map(|(_, note)| Some(fall(best, &note?.reading)));
+        falls.min_by_key(|loss| (loss.has_unknown, loss.known))
+    }
+}
+
+/// Returns how far the data has fallen. A system may count anew in a new history, which says nothing.
+fn fall(before: &Reading, after: &Reading) -> Loss {
+    let compares = before.is_related_to(after) || after.position == Some(0);
+    if compares { before.ahead_of(after) } else { Loss::UNKNOWN }
+}
