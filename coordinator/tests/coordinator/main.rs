@@ -8,6 +8,7 @@ mod hosts;
 mod http;
 mod joining;
 mod overload;
+mod readings;
 mod records;
 mod reflection;
 mod refusals;

@@ -9,6 +9,7 @@ use quorate_attest::offline_start::StartRequest;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::{Reading, ReadingNote};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
@@ -123,6 +124,13 @@ pub(crate) fn check_in(RequestInputs { agent, open, .. }: &RequestInputs<'_>) ->
     };
     let position = agent.signer().signed(position).to_bytes();
     pb::CheckInRequest { position, ..Default::default() }.encode_to_vec()
+}
+
+pub(crate) fn reading(RequestInputs { agent, open, .. }: &RequestInputs<'_>) -> Vec<u8> {
+    let names = (open.origin.clone(), open.cluster.clone(), agent.name.clone());
+    let note = ReadingNote::new(names, now(), Reading::at(Some(7)));
+    let reading = agent.signer().signed(note).to_bytes();
+    pb::CheckInWithReadingRequest { reading, ..Default::default() }.encode_to_vec()
 }
 
 pub(crate) fn inspection(_: &RequestInputs<'_>) -> Vec<u8> {

@@ -12,6 +12,7 @@ mod outage;
 mod peers;
 mod proposals;
 mod raw;
+mod readings;
 mod reads;
 mod roles;
 mod silence;

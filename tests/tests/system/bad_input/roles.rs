@@ -123,6 +123,9 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Proposals/WatchProposals", Read),
     ("quorate.v1.Quorum/ListCoordinators", Read),
     ("quorate.v1.Quorum/TransferLeader", Operators),
+    ("quorate.v1.Readings/CheckInWithReading", Agents(messages::reading)),
+    ("quorate.v1.Readings/ListClusterReadings", Read),
+    ("quorate.v1.Readings/ListReadings", Read),
     ("quorate.v1.Status/GetStatus", Read),
     ("quorate.v1.Votes/SubmitVote", Validators(messages::vote)),
 ];
