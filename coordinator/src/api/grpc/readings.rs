@@ -14,11 +14,7 @@ use super::{
     Context, caller, own_text, parse, parse_optional,
     size_limit::{self, Room},
 };
-use crate::{
-    api::readings::{self, AgentNotes},
-    notify,
-    replica::verify,
-};
+use crate::{api::readings, notify, replica::verify};
 
 /// The most bytes of a backup's problem.
 const PROBLEM_BYTES_MAX: usize = 600;
@@ -54,9 +50,10 @@ impl Readings for Context {
         let mut answer = pb::ListReadingsResponse::default();
         self.machine(|machine| {
             for line in in_force.charter.agents(&cluster) {
-                let notes = AgentNotes::new(machine, &self.presence, line);
-                answer.readings.extend(notes.reading.map(|signed| signed.to_bytes()));
-                answer.positions.extend(notes.position.map(|signed| signed.to_bytes()));
+                let reading = self.presence.readings.of(line);
+                let position = self.presence.last_position(machine, line.key.name());
+                answer.readings.extend(reading.map(|(signed, _)| signed.to_bytes()));
+                answer.positions.extend(position.map(|signed| signed.to_bytes()));
             }
         })?;
         size_limit::whole(answer, "cluster", "split the cluster")
