@@ -41,6 +41,13 @@ sql "create tablespace fast location '$PWD/pg/space'"
 refused "tablespaces are not supported.* fast at $PWD/pg/space" data backup
 sql 'drop tablespace fast'
 
+# The floors allow a restore only while the other members work.
+for n in 2 3; do
+    "${AS_OWNER[@]}" "$BIN/pg_basebackup" -p "$(port 1)" -D "pg/n$n" -c fast -R --no-sync
+    echo "port = $(port "$n")" >> "pg/n$n/postgresql.conf"
+    eventually start_member "$n"
+done
+
 # The restore keeps the directory's present marker, and not the one from the time of the backup.
 sed -i 's/^marker .*/&0/' pg/n1/.quorate-identity
 cp pg/n1/.quorate-identity marker

@@ -32,6 +32,7 @@ eventually grep 'backup expired' prod/agent-n1.log
 lists "(.otherDeployments | length == 2) and .suggested != \"$BACKUP\" and .problems == []"
 
 start_agents 2 3
+start_members 2 3
 restore=(restore-backup member:n1 --param "backup=$BACKUP" --accept-loss any)
 eventually refused 'another deployment.* --param other-deployment=yes' quorate proposal create "${restore[@]}" \
     --reason test --dry-run

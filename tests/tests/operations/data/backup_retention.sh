@@ -30,9 +30,12 @@ eventually tells doctor
 
 # The restore ends the problem, and the held backups stay until they are released.
 for n in 2 3; do quorate agent hold --reason test --wait --config "$(config "$n")"; done
-propose declare-dead --survivor n1 --dead n2=stop --dead n3=stop --param "backup=$BACKUP" --accept-loss any
+# A stop counts only once nobody has seen the member for a while.
+eventually says . confirmed quorate proposal create declare-dead --survivor n1 --dead n2=stop --dead n3=stop \
+    --param "backup=$BACKUP" --accept-loss any --reason test --approve
+last_id
 says effective decide
-holds_all
+holds_all 1
 eventually lists 'all(.problems[]; contains("of n1") | not)'
 lists 'any(.backups[]; .member == "n1" and .held)'
 for n in n1 n2 n3; do says released quorate data release --member "$n" --config "$(config 1)"; done
