@@ -72,4 +72,20 @@ propose resync member:n2 --param source=n1
 says effective decide
 [ "$(sql 2 'select count(*), pg_is_in_recovery() from rows')" = '151|t' ]
 grep "version:n3 value $(sql 3 'show server_version_num')" prod/agent-n2/data/evidence/kv/2-resync.json
+
+# The primary's backup would make the standby a second primary, whatever loss is accepted.
+back_up 1
+kill_member 2 QUIT
+propose restore-backup member:n2 --param "backup=$BACKUP" --accept-loss any
+eventually says 'preflight .*one-writer' quorate proposal show "$ID"
+confirmed quorate proposal withdraw "$ID" --reason test
+
+# Without a role in the manifest, the unpacked data shows it.
+jq 'del(.role)' "store/kv/${BACKUP#sha256:}.v2.json" > roleless
+ROLELESS=$(sha256sum roleless | cut -c 1-64)
+cp roleless "store/kv/$ROLELESS.v2.json"
+propose restore-backup member:n2 --param "backup=sha256:$ROLELESS" --param unverified=yes --accept-loss any
+refused 'second writer beside n1.*nothing was changed' decide
+refused . sql 2 'insert into rows values (-2)'
+sql 1 'insert into rows values (152)'
 echo passed

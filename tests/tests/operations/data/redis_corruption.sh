@@ -41,7 +41,7 @@ eventually listed 'position 7 .* verified'
 is_expired() { ! listed 'position 6'; }
 eventually is_expired
 listed 'position 5' | grep "$PINNED"
-[ "$(listed 'position 5' | wc -l)" = 1 ]
+[ "$(listed 'position 5 .* verified' | wc -l)" = 1 ]
 
 # A resync without a command starts the member empty, and it copies its primary's data.
 propose resync member:n2 --param height=7
@@ -59,7 +59,7 @@ refused 'the data is unchanged' decide
 [ "$(cat redis1/appendonlydir/* | sha256sum)" = "$DAMAGED" ]
 
 # A truncated archive changes nothing whatever the votes, and once mended it must be verified again.
-ARCHIVE=store/kv/$(jq -r .archive "store/kv/${PINNED#sha256:}.json")
+ARCHIVE=store/kv/$(jq -r .archive "store/kv/${PINNED#sha256:}.v2.json")
 cp "$ARCHIVE" whole
 truncate -s -1 "$ARCHIVE"
 propose restore-backup member:n1 --playbook "$PLAYBOOK" --param "backup=$PINNED" --accept-loss 2

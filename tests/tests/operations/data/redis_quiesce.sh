@@ -13,7 +13,7 @@ redis-cli -p "$(port 1)" -r -1 -i 0.005 incr height > /dev/null &
 # shellcheck disable=SC2034 # stop_all reads it.
 PIDS['client']=$!
 eventually refused 'changed during the copy' quorate data backup --config "$(config 1)"
-rm -rf store
+rm -rf store/kv
 
 propose quiesce member:n1 --playbook "$PLAYBOOK" --param for-ms=300000
 says effective decide
