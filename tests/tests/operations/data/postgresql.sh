@@ -77,7 +77,7 @@ grep "version:n3 value $(sql 3 'show server_version_num')" prod/agent-n2/data/ev
 back_up 1
 kill_member 2 QUIT
 propose restore-backup member:n2 --param "backup=$BACKUP" --accept-loss any
-eventually says 'preflight .*one-writer' quorate proposal show "$ID"
+eventually says 'failed: one-writer' quorate proposal show "$ID"
 confirmed quorate proposal withdraw "$ID" --reason test
 
 # Without a role in the manifest, the unpacked data shows it.
