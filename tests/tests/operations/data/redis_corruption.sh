@@ -62,7 +62,7 @@ refused 'the data is unchanged' decide
 ARCHIVE=store/kv/$(jq -r .archive "store/kv/${PINNED#sha256:}.v2.json")
 cp "$ARCHIVE" whole
 truncate -s -1 "$ARCHIVE"
-propose restore-backup member:n1 --playbook "$PLAYBOOK" --param "backup=$PINNED" --accept-loss 2
+propose restore-backup member:n1 --playbook "$PLAYBOOK" --param "backup=$PINNED" --accept-loss 2+unknown
 has 'the backup is [0-9a-z ]+ old'
 confirmed quorate proposal withdraw "$PIN" --reason test
 for who in ben chen; do confirmed quorate vote approve "$ID" --context "$who"; done
