@@ -52,7 +52,13 @@ impl Rehearsal<'_> {
             declaration
         );
         inspection.checks.extend([restart, failover, readings].concat());
-        if let Some((checks, estimate)) = declaration {
+        if let Some((mut checks, estimate)) = declaration {
+            // The operator's own program names its preconditions.
+            if self.adapters.carrier(Kind::DeclareDead).is_some_and(|it| it.parameters.hands_on) {
+                for check in checks.iter_mut().filter(|it| it.result() == HostCheckResult::Failed) {
+                    check.fix += "; if a precondition holds only in an outage, name it outage:NAME";
+                }
+            }
             inspection.checks.extend(checks.into_iter().chain(self.once_open()));
             inspection.declaration_estimate = estimate.map(Into::into);
         } else if carrier_of(self.system.as_str(), Kind::DeclareDead).is_some() {

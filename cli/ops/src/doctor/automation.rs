@@ -98,7 +98,7 @@ fn floors(
     let (size, left) = (members.len(), (members.len() - out.len()).saturating_sub(1));
     let down = out.iter().filter(|it| it.health() != MemberState::Up).count();
     let is_storm = |percent| down > 0 && (down + 1) * 100 > size.saturating_mul(percent);
-    let floor = |rule| format!("{rule} refuses a restart or switchover of a working member");
+    let floor = |rule| format!("{rule} refuses to stop a working member");
     let refusals = [
         (left < charter.quorum_kind(name).of(size)).then(|| floor("quorum-floor")),
         amendment::min_healthy(charter, name, size)

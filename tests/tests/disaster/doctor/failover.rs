@@ -2,12 +2,11 @@
 
 use std::fs;
 
-use quorate_harness::namespaces::End;
 use quorate_harness::postgres::{Guarded, Hosts, MEMBERS};
-use quorate_tests::{binary, manual, wait};
+use quorate_tests::binary;
 use tempfile::TempDir;
 
-use super::faults::{WITHIN, reports};
+use super::faults::reports;
 
 /// Starts the cluster. Its fencing devices are files, which switch nothing.
 fn start(dir: &TempDir) -> Guarded {
@@ -51,32 +50,6 @@ async fn a_standby_that_does_not_stream_and_a_refused_login_are_found() {
     reports(|| doctor(&guarded), 3, &expected).await;
 
     sql(0, "ALTER ROLE postgres PASSWORD 'another'");
-    let expected =
-        [("reading:agent/n3", "warning", "cannot read n3"), ("failover:agent/n2", "failed", "")];
+    let expected = [("failover:agent/n2", "failed", "password authentication failed")];
     reports(|| doctor(&guarded), 3, &expected).await;
-}
-
-#[tokio::test(flavor = "multi_thread")]
-#[ignore = "2 min; needs root, PostgreSQL, fence-agents and nftables"]
-async fn a_bar_is_found_until_it_is_acknowledged() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let guarded = start(&dir);
-    reports(|| doctor(&guarded), 0, &[("failover:agent/n2", "passed", "")]).await;
-    guarded.hosts.network.lose(End::Machine(1), End::Machine(0)).expect("nftables");
-    let alarm = wait::until_or(WITHIN, async || {
-        let list = guarded.deployment.json(&["proposal", "list", "--kind", "failover"]);
-        list["proposals"][0]["id"].as_str().map(str::to_owned)
-    });
-    let alarm = alarm.await.expect("n2 proposes a failover");
-    let run = |arguments: &[&str]| {
-        let output = guarded.deployment.quorate(arguments);
-        assert!(output.status.success(), "{}", manual::transcript(&output));
-    };
-    run(&["proposal", "withdraw", &alarm, "--reason", "n1 is fine"]);
-    let ack = format!("quorate decision ack {alarm}");
-    reports(|| doctor(&guarded), 3, &[("bar:db", "warning", &ack)]).await;
-
-    guarded.hosts.network.heal();
-    run(&["decision", "ack", &alarm, "--comment", "n1 is fine"]);
-    reports(|| doctor(&guarded), 0, &[("bar:db", "passed", "")]).await;
 }

@@ -188,6 +188,33 @@ async fn a_pause_a_spent_budget_and_a_blocking_charter_are_found() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "half a minute: it waits for an automatic proposal"]
+async fn a_bar_is_found_until_it_is_acknowledged() {
+    let mut deployment = Options::of(3).build();
+    deployment.start().await;
+    let (run, bar) = (|| doctor(&deployment, &[]), format!("bar:{}", deployment.cluster));
+    let key = |id: &str| format!("--key={}/operators/{id}/key.pem", deployment.root.display());
+    let (confirm, hold) =
+        (format!("--confirm={}", deployment.network), format!("{}/hold=90s", deployment.cluster));
+    succeeds(&deployment, &["charter", "set", &hold, &key("o1"), &key("o2"), &confirm]);
+    let members = format!("members:{}", deployment.cluster);
+    reports(run, 0, &[(&bar, "passed", ""), (&members, "passed", "")]).await;
+    deployment.members["n1"].process.signal(Signal::KILL);
+    let proposed = wait::until_or(WITHIN, async || {
+        let list = deployment.stdout("o1", &["proposal", "list", "-o", "json"]);
+        let list: Value = serde_json::from_slice(&list).expect("JSON");
+        let restart =
+            list["proposals"].as_array()?.iter().find(|it| it["target"] == "member:n1")?;
+        restart["id"].as_str().map(str::to_owned)
+    });
+    let id = proposed.await.expect("an agent proposes a restart");
+    succeeds(&deployment, &["proposal", "withdraw", &id, "--reason", "test"]);
+    reports(run, 0, &[(&bar, "warning", &format!("quorate decision ack {id}"))]).await;
+    succeeds(&deployment, &["decision", "ack", &id, "--comment", "test"]);
+    reports(run, 0, &[(&bar, "passed", "")]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 #[ignore = "a minute: it waits for each lost daemon"]
 async fn doctor_keeps_reporting_while_the_daemons_are_lost_one_by_one() {
     let mut deployment = build(&Options::of(3));

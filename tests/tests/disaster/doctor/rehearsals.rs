@@ -75,6 +75,7 @@ async fn only_a_precondition_that_is_marked_for_an_outage_is_excused() {
     let expected = [
         ("declare-dead:agent/n1", "passed", ""),
         ("declare-dead:agent/n2", "failed", "no-primary: as measured"),
+        ("declare-dead:agent/n2", "failed", "name it outage:NAME"),
         ("declare-dead:agent/n3", "failed", "measured no precondition"),
     ];
     reports(|| site.doctor(), 3, &expected).await;
@@ -129,9 +130,9 @@ async fn a_missing_program_and_an_overdue_undo_are_found() {
 #[ignore = "a minute; needs etcd"]
 async fn a_restore_that_would_be_refused_is_found() {
     let mut site = Site(Options { adapter: Adapter::Etcd, ..Options::of(3) }.build());
-    let (data, store) = (site.0.members["n1"].data.clone(), site.0.root.join("store"));
+    let store = site.0.root.join("store");
     fs::create_dir(&store).expect("a store");
-    site.table("n1", "data", &format!("directory = {data:?}\nstore = {store:?}\nevery_ms = 0"));
+    site.table("n1", "data", &format!("store = {store:?}\nevery_ms = 0"));
     site.0.start_etcd().await;
     let config = site.path("n1", "agent.toml").display().to_string();
     let backup = binary::run(&["data", "backup", "--config", &config], None);
