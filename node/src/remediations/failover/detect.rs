@@ -39,8 +39,8 @@ impl Promote {
         seen.iter().cloned().collect()
     }
 
-    /// Finds the primary by elimination: one member fails its probe, and all others are standbys that
-    /// hear nothing from it. The error says why a member that fails its probe may not be replaced.
+    /// Finds the primary by elimination: one member fails its probe, all others are standbys, and this
+    /// agent's hears nothing from it. The error says why a member that fails its probe may not be replaced.
     async fn lost_primary(&self, deadline: Duration) -> Result<Option<MemberId>, String> {
         let began = tokio::time::Instant::now();
         let (mut members, mut probes) = (Vec::new(), Vec::new());
@@ -66,7 +66,9 @@ impl Promote {
         }
         survey.is_complete()?;
         survey.successor(None, 0)?;
-        survey.is_silent(SILENCE)?;
+        // This agent reports what its own member sees. Each voter asks every standby.
+        let own = &self.fence.own;
+        survey.is_silent(SILENCE, |standby| standby == own || survey.status(own).is_none())?;
         Ok(Some(lost.clone()))
     }
 }

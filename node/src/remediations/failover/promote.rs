@@ -150,7 +150,7 @@ impl Promote {
         if action.kind != Kind::Failover || is_fenced || survey.primary() != Ok(None) {
             return Ok(());
         }
-        survey.is_silent(SILENCE)
+        survey.is_silent(SILENCE, |_| true)
     }
 
     /// Checks that the promotion of `next` loses no more than `action` accepts.

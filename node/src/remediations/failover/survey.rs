@@ -93,9 +93,14 @@ impl Survey {
         }
     }
 
-    /// Checks that no standby has heard from a primary for `time`.
-    pub(super) fn is_silent(&self, time: Duration) -> Result<(), String> {
-        match self.answers().find(|(_, status)| status.silence.is_some_and(|it| it < time)) {
+    /// Checks that no standby that `counts` has heard from a primary for `time`.
+    pub(super) fn is_silent(
+        &self,
+        time: Duration,
+        counts: impl Fn(&MemberId) -> bool,
+    ) -> Result<(), String> {
+        let mut counted = self.answers().filter(|(member, _)| counts(member));
+        match counted.find(|(_, status)| status.silence.is_some_and(|it| it < time)) {
             Some((member, _)) => Err(format!(
                 "{member} still receives the primary's log; to replace a primary that works, \
                  isolate it first"

@@ -209,7 +209,7 @@ fn a_member_that_its_agent_cannot_stop_is_powered_off_and_on_by_its_device() {
     site.wait("the isolation does not take", || {
         site.guarded.deployment.agent_log("n3").contains("\"reported\"")
     });
-    assert!(site.logs().contains("the address of n3 still accepts connections"), "{}", site.logs());
+    assert!(site.logs().contains("its address still accepts connections"), "{}", site.logs());
     assert_eq!((site.count(EFFECTIVE), rows(&site, 2)), (0, Some(0)));
 
     site.decide(&format!("{isolate} --executor n1"), &[]);
