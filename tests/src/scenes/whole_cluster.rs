@@ -108,7 +108,7 @@ impl Case {
             replicas.power_off("n1");
             replicas.dark.remove("n1");
         }
-        replicas.live(Span::from_secs(30));
+        replicas.live(Span::from_secs(if replicas.down.is_empty() { 1 } else { 30 }));
         let target = if declares { "cluster:east" } else { "member:n1" };
         let draft = Draft { by: "ana", kind, target, executors: &["n1"], params: &params };
         let proposal = replicas.draft(&draft, Span::from_secs(600));
@@ -116,9 +116,9 @@ impl Case {
         while replicas.decisions.is_empty() && replicas.now < proposal.expires {
             replicas.live(Span::from_secs(4));
         }
-        let (_, decision) =
-            replicas.decisions.last().unwrap_or_else(|| panic!("{kind} is decided"));
-        replicas.live(decision.not_before.since(replicas.now).saturating_add(Span::from_secs(1)));
+        assert!(!replicas.decisions.is_empty(), "{kind} is decided");
+        // A survivor waits until the heads from before its declaration have aged.
+        replicas.live(Span::from_secs(if declares { 15 } else { 1 }));
         let sign = |members: Members| -> Vec<Signed<ReadingNote>> {
             let note = |(label, (source, reading))| {
                 let signer = replicas.genesis.signer(label);
