@@ -111,6 +111,6 @@ fn a_recovery_ends_the_declaration_that_was_waiting() {
 
 #[test]
 #[ignore = "two minutes; needs etcd and etcdctl"]
-fn a_plan_names_the_loss_from_the_newest_readings_after_a_power_loss() {
+fn a_plan_never_takes_old_positions_for_no_loss() {
     run("old_positions");
 }
