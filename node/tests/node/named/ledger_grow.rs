@@ -225,21 +225,21 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_is_the_writer_only_with_a_majority() {
-    let read = async |dead: &DeadCluster| {
-        let adapter = dead.beside("n1", &Permits::default(), "");
+    let read = async |dead: &DeadCluster, member: &str| {
+        let adapter = dead.beside(member, &Permits::default(), "");
         adapter.roles().reader.expect("a reader").read_running(SOON).await.expect("a reading")
     };
     let dead = DeadCluster::new(RESTS).await;
     dead.world.lock().await.leader = 1;
-    let alone = read(&dead).await;
+    let alone = read(&dead, "n1").await;
     assert_eq!((alone.participating, alone.serving), (Some(false), Some(false)));
     assert_eq!((alone.role, alone.position), (Some(Role::Follower), Some(15)));
 
     let pair = two_nodes().await;
-    pair.world.lock().await.leader = 1;
-    let leader = read(&pair).await;
-    assert_eq!((leader.participating, leader.role), (Some(true), Some(Role::Writer)));
+    let both = [read(&pair, "n1").await, read(&pair, "n2").await];
+    assert!(both.iter().all(|it| it.participating == Some(true)), "{both:?}");
+    assert_eq!(both.iter().filter(|it| it.role == Some(Role::Writer)).count(), 1, "{both:?}");
     pair.world.lock().await.empty(1);
-    let emptied = read(&pair).await;
+    let emptied = read(&pair, "n1").await;
     assert_eq!((emptied.participating, emptied.position), (Some(false), None));
 }
