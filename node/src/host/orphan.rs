@@ -25,7 +25,7 @@ pub fn kill_orphans(proposal: &ProposalId) -> usize {
 }
 
 fn kill(pid: Pid) {
-    let leads = rustix::process::getpgid(Some(pid)).is_ok_and(|group| group == pid);
+    let leads = procfs::stat(pid.as_raw_pid()).is_some_and(|it| it.group == pid.as_raw_pid());
     let sent = if leads {
         rustix::process::kill_process_group(pid, Signal::KILL)
     } else {

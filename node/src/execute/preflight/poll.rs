@@ -206,6 +206,8 @@ impl Poller {
         if is_signed && !is_urgent {
             return false;
         }
+        // A note of an earlier incarnation would have every check-in refused.
+        notes.position.take_if(|last| last.statement.origin != note.origin);
         let last = notes.position.as_ref().map(|last| last.statement.position);
         // That of a stopped member is not renewed, so that the coordinators replicate it.
         let is_due = note.source == Source::Running
