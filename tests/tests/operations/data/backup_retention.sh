@@ -22,6 +22,7 @@ rm -r prod/agent-n?/member/member
 start_members 1 2 3
 eventually lists '.problems | length == 3'
 three_more
+# shellcheck disable=SC2016 # It is a variable of jq.
 lists '.suggested as $it | .backups[] | select(.digest == $it) | .position == "6" and .held'
 BACKUP=$(jq -r .suggested answer.json)
 tells() { quorate "$@" > said 2>&1 || true; has 'fell from position 6 to 1'; }
