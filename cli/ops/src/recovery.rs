@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 
 use quorate_attest::id::Origin;
 use quorate_attest::memory::UNSETTLED_FACT;
+use quorate_attest::position::Position;
 use quorate_attest::reading::{Reading, ReadingNote};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -147,12 +148,19 @@ pub async fn advise(
 }
 
 /// Returns each agent's last reading, unverified like the positions in the status. These serve instead
-/// if the coordinator holds no readings.
+/// if the coordinator holds no readings. A saved reading may be older than the replicated position.
 async fn readings(session: &Session, cluster: &str) -> BTreeMap<String, Reading> {
     let request = ListReadingsRequest { cluster: cluster.to_owned() };
     let listed = session.client.list_readings(Route::Any, request).await.unwrap_or_default();
     let notes = listed.readings.iter().filter_map(|note| Signed::<ReadingNote>::parse(note).ok());
-    notes.map(|note| (note.statement.agent.to_string(), note.statement.reading)).collect()
+    let mut notes: BTreeMap<_, _> =
+        notes.map(|note| (note.statement.agent.to_string(), note.statement)).collect();
+    for last in listed.positions.iter().filter_map(|note| Signed::<Position>::parse(note).ok()) {
+        if let Some(note) = notes.get_mut(last.statement.agent.as_str()) {
+            *note = ReadingNote::merged(Some(note.clone()), &last.statement);
+        }
+    }
+    notes.into_iter().map(|(agent, note)| (agent, note.reading)).collect()
 }
 
 async fn situation<'a>(

@@ -24,11 +24,13 @@ impl Situation<'_> {
         others.filter(|one| !one.removed).map(|one| self.reading(one))
     }
 
-    /// Returns how far `member` is known to be behind. A history that it has left does not count.
+    /// Returns how far `member` is known to be behind. An unrelated history does not count, nor
+    /// does one that it has left.
     pub(super) fn behind(&self, member: &MemberStatus) -> u64 {
         let own = self.reading(member);
         let others = self.readings_beside(member).filter(|other| !has_left(&own, other));
-        others.map(|other| other.ahead_of(&own).known).max().unwrap_or(0)
+        let compared = others.map(|other| other.ahead_of(&own)).filter(|it| !it.has_unknown);
+        compared.map(|loss| loss.known).max().unwrap_or(0)
     }
 
     /// Counts the members whose data has another history than that of `member`, or a later one.
