@@ -346,7 +346,7 @@ impl Bundle {
                 declaration.survivor
             )
         });
-        let too_low = (!accepted.covers(loss)).then(|| {
+        let too_low = (charter.is_v2() && !accepted.covers(loss)).then(|| {
             format!("its preflight will refuse a loss of {loss}; run `quorate recover plan` again")
         });
         let behind = self.is_left_behind.then(|| left_behind(&declaration.survivor));
@@ -423,7 +423,9 @@ impl Bundle {
 fn loss_of(all: &ClusterReadings, survivor: &MemberId) -> (Reading, Loss) {
     let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
     let loss = all.loss(&kept, Some(survivor));
-    (kept, loss)
+    // A synchronous writer's reading does not exclude a loss: the binding preflight will not have it.
+    let has_others = all.iter().any(|(member, _)| member != survivor);
+    (kept, if has_others { loss.or(Loss::UNKNOWN) } else { loss })
 }
 
 /// Returns the positions of the dead that the binding preflight may compare with the survivor's as
