@@ -163,8 +163,9 @@ impl Site {
     pub(super) fn effective(&self, kind: &str) -> String {
         self.wait(&format!("an effective {kind}"), || {
             let shown = self.newest(kind);
-            shown.lines().any(|line| line.split_whitespace().take(2).eq(["state", "effective"]))
-                && shown.contains("data loss")
+            shown.lines().any(|line| {
+                line.replace(',', " ").split_whitespace().take(2).eq(["state", "effective"])
+            }) && shown.contains("data loss")
         });
         self.newest(kind)
     }
