@@ -226,7 +226,7 @@ impl ClusterReadings {
                 _ => ahead,
             }
         });
-        let all = beside.chain([self.ahead(member, source)]);
+        let all = beside.chain(source.position.map(|_| self.ahead(member, source)));
         all.min_by_key(|loss| (loss.known, loss.has_unknown)).unwrap_or(Loss::UNKNOWN)
     }
 
