@@ -385,14 +385,19 @@ impl Client {
         Ok(self.call(deadline, ask).await?.count)
     }
 
-    /// Waits until the member has applied all that a quorum confirms as committed. It adds no Raft entry.
+    /// Waits until the member has applied all that a quorum confirms as committed.
+    ///
+    /// etcd checks permissions after that wait, so a denial proves it too, and no token is sent. A login
+    /// would add a Raft entry, and a token from before a restore would block the call.
     pub(super) async fn catch_up(&self, deadline: Duration) -> Result<(), CallFailed> {
-        let ask = |connection| async move {
+        let end = Instant::now() + deadline;
+        let ask = |channel: Channel| async move {
             let key = b"quorate/verify/".to_vec();
             let one = RangeRequest { key, count_only: true, ..RangeRequest::default() };
-            KvClient::new(connection).range(one).await
+            KvClient::new(channel).range(one).await
         };
-        self.call(deadline, ask).await.map(drop)
+        let answer = Box::pin(self.server.grpc(deadline, ask)).await;
+        answer.map(drop).map_err(|failure| CallFailed::of(failure, end))
     }
 
     /// Reads each of `keys` from this member's own data at `revision`, or at the newest for 0.

@@ -124,7 +124,7 @@ impl EtcdAdapter {
             return Some("it is a learner; it votes once it is promoted".to_owned());
         }
         match self.own.catch_up(end.saturating_duration_since(Instant::now())).await {
-            Err(failed) if failed.may_pass() && !failed.is_denied() => Some(format!(
+            Err(failed) if failed.may_pass() => Some(format!(
                 "it does not keep up with a quorum ({failed}); check its disk and its peer links"
             )),
             Ok(()) | Err(_) => None,
