@@ -76,6 +76,9 @@ struct Request {
     transaction: Option<Vec<u8>>,
     #[prost(bytes = "vec", optional, tag = "8")]
     lease_grant: Option<Vec<u8>>,
+    /// It deletes the lease's keys.
+    #[prost(bytes = "vec", optional, tag = "9")]
+    lease_revoke: Option<Vec<u8>>,
 }
 
 /// The fields by which a put can fail.
@@ -143,7 +146,9 @@ impl Tail {
         let change = match request.unwrap_or_default() {
             Request { put: Some(put), .. } if put == Put::default() => Change::Put,
             Request { lease_grant: Some(_), .. } => Change::LeaseGrant,
-            Request { put: None, delete: None, transaction: None, .. } => return,
+            Request { put: None, delete: None, transaction: None, lease_revoke: None, .. } => {
+                return;
+            }
             Request { .. } => Change::Conditional,
         };
         self.changes.insert(index, change);
@@ -298,7 +303,7 @@ mod tests {
         let data = |index| {
             let (delete, lease_grant) = ((index == 7).then(Vec::new), (index == 8).then(Vec::new));
             let put = (index < 7).then(Put::default);
-            Request { put, delete, transaction: None, lease_grant }.encode_to_vec()
+            Request { put, delete, lease_grant, ..Request::default() }.encode_to_vec()
         };
         let entries = (5..=8)
             .map(|index| (ENTRY, Entry { kind: 0, index, data: data(index) }.encode_to_vec()));
@@ -335,6 +340,14 @@ mod tests {
             let found = beyond(log.path(), applied).expect("a log");
             assert_eq!(found, Unapplied { writes, committed_puts }, "{applied}");
         }
+    }
+
+    #[test]
+    fn a_revoked_lease_may_add_a_revision() {
+        let revoke = Request { lease_revoke: Some(Vec::new()), ..Request::default() };
+        let mut tail = Tail::default();
+        tail.append(Entry { kind: 0, index: 1, data: revoke.encode_to_vec() });
+        assert_eq!(tail.changes.get(&1), Some(&Change::Conditional));
     }
 
     #[test]
