@@ -14,7 +14,7 @@ use quorate_attest::history::Slot;
 use quorate_attest::id::{ClusterId, Digest, MemberId};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use self::facts::Recorder;
 pub(super) use self::status::check;
@@ -30,6 +30,8 @@ use crate::remediations::data::{BackupError, Backups, Progress};
 const RETRY: (Duration, Duration) = (Duration::from_secs(5), Duration::from_secs(600));
 /// The interval of retention where no backups are scheduled.
 const PRUNE_EVERY: Duration = Duration::from_secs(3_600);
+/// The intervals at which the member's reading, and during a fall the store, are checked.
+const WATCH_EVERY: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
 
 struct Schedule {
     backups: Backups,
@@ -72,10 +74,17 @@ impl Schedule {
         let (mut pause, every) = (RETRY.0, self.backups.every());
         let last = self.backups.last_verified().await.ok().flatten().and_then(|it| it.known_age());
         let first = every.unwrap_or(PRUNE_EVERY).saturating_sub(last.unwrap_or(Duration::MAX));
-        let mut due = after(first);
+        let (mut due, mut was_early) = (after(first), false);
         loop {
             let is_wanted = tokio::select! {
-                () = sleep_until(due) => every.is_some(),
+                () = sleep_until(due) => {
+                    was_early = false;
+                    every.is_some()
+                }
+                () = Box::pin(self.fallen()), if every.is_some() && !was_early => {
+                    was_early = true;
+                    true
+                }
                 () = self.quiesced() => true,
             };
             self.until_slot(|slot| slot.is_none()).await;
@@ -132,6 +141,22 @@ impl Schedule {
         let params = open.iter().flat_map(|open| &open.proposal.param);
         let named = params.filter(|param| matches!(param.key.as_str(), "backup" | "backup-digest"));
         Ok(named.filter_map(|param| param.value.as_str().parse().ok()).collect())
+    }
+
+    /// Resolves when the member has fallen below its last backup without a decision. Only a backup holds
+    /// the earlier ones, and by the scheduled one the member may have passed their position again.
+    async fn fallen(&self) {
+        loop {
+            sleep(WATCH_EVERY.0).await;
+            let own = self.recorder.agent.readings().and_then(|readings| readings.own());
+            let fallen = own.filter(|it| it.highest.is_some()).and_then(|it| it.reading.position);
+            let Some(position) = fallen else { continue };
+            let last = self.backups.last_verified().await.ok().flatten();
+            if last.is_some_and(|it| it.manifest.position > Some(position)) {
+                return;
+            }
+            sleep(WATCH_EVERY.1).await;
+        }
     }
 
     /// Resolves when a quiesce of this member has taken the slot.

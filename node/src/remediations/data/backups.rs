@@ -335,12 +335,18 @@ impl Backups {
 
     /// Holds the member's last backups if the data of `next` has fallen behind them.
     async fn hold_before(&self, next: &Manifest, catalog: &Catalog) -> Result<(), BackupError> {
-        let record = Fall { position: next.position_max, decision: next.decision };
-        let is_unexplained = self.deployment().facts().has_fallen;
+        let (own, is_unexplained) =
+            (catalog.of(&self.member), self.deployment().facts().has_fallen);
+        let last = own.iter().find(|it| it.manifest.position.is_some());
+        let is_restart =
+            !is_unexplained && last.is_some_and(|it| fall::is_restart(next, &it.manifest));
+        let record = Fall { position: next.position_max, decision: next.decision, is_restart };
         // The oldest goes first, so that the next attempt completes an interrupted one.
-        for backup in fall::to_hold(&catalog.of(&self.member), next, is_unexplained).iter().rev() {
+        for backup in fall::to_hold(&own, next, is_unexplained).iter().rev() {
             self.repository.hold(&backup.digest, &record).await?;
-            tracing::warn!(digest = %backup.digest, "backup held: the data fell without a decision");
+            if !is_restart {
+                tracing::warn!(digest = %backup.digest, "backup held: the data fell without a decision");
+            }
         }
         Ok(())
     }

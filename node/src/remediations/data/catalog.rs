@@ -48,7 +48,7 @@ impl Catalog {
                     && held.manifest.sequence < manifest.sequence
             };
             let has_less = manifest.position.is_none() || fall::is_behind(manifest, good);
-            (backup.held.is_some() || !held.iter().any(is_after))
+            (backup.fall().is_some() || !held.iter().any(is_after))
                 && (manifest.sequence <= good.sequence || !has_less)
         };
         self.backups.iter().filter(is_sound).collect()

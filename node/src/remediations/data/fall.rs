@@ -11,6 +11,8 @@ use super::{Backup, Manifest};
 
 /// The number of backups that are held for one fall.
 pub(super) const HELD: usize = 3;
+/// The start of the name of a history that may end with its writer's process, although the data lives on.
+pub(crate) const RUN_HISTORY: &str = "run:";
 
 /// The record of a held backup, which describes the first backup after the fall.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,6 +20,24 @@ pub(super) const HELD: usize = 3;
 pub(super) struct Fall {
     pub(super) position: Option<u64>,
     pub(super) decision: u64,
+    /// Whether nothing speaks against a plain restart. The backup is then held only as a precaution.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) is_restart: bool,
+}
+
+impl Backup {
+    /// Returns the fall after this backup, unless that looks like a plain restart.
+    pub(super) fn fall(&self) -> Option<&Fall> {
+        self.held.as_ref().filter(|fall| !fall.is_restart)
+    }
+}
+
+/// Returns whether `later` only counts anew since a restart, and shows no sign of a loss.
+pub(super) fn is_restart(later: &Manifest, earlier: &Manifest) -> bool {
+    earlier.history.as_ref().is_some_and(|history| history.starts_with(RUN_HISTORY))
+        && (later.position.is_none() || !later.reading().is_related_to(&earlier.reading()))
+        && later.position_max.or(later.position) != Some(0)
+        && later.data_bytes >= earlier.data_bytes / 2
 }
 
 /// Returns whether `later` lacks data that `earlier` has, or is of an unrelated history.
@@ -59,7 +79,7 @@ pub(super) fn unresolved(all: &[Backup]) -> Vec<&Backup> {
                 && later.position >= held.manifest.position
         })
     };
-    all.iter().filter(|it| it.held.as_ref().is_some_and(|fall| !is_restored(it, fall))).collect()
+    all.iter().filter(|it| it.fall().is_some_and(|fall| !is_restored(it, fall))).collect()
 }
 
 /// Returns the backup of `held` with the most data, by preference a verified one.
@@ -83,4 +103,24 @@ pub(super) fn describe(held: &Backup) -> String {
          held. Restore the backup that `quorate data list` suggests, or, if nothing is lost, run \
          `quorate data release --member {member}` on a member's host"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn manifest(history: &str, position: u64, data_bytes: u64) -> Manifest {
+        let (history, position) = (Some(history.to_owned()), Some(position));
+        Manifest { history, position, data_bytes, ..Manifest::default() }
+    }
+
+    #[test]
+    fn only_a_new_run_with_its_data_is_a_plain_restart() {
+        let before = manifest("run:a", 900, 100);
+        assert!(is_restart(&manifest("run:b", 14, 100), &before));
+        assert!(!is_restart(&manifest("run:b", 0, 100), &before));
+        assert!(!is_restart(&manifest("run:b", 14, 40), &before));
+        assert!(!is_restart(&manifest("run:a", 14, 100), &before));
+        assert!(!is_restart(&manifest("b", 14, 100), &manifest("a", 900, 100)));
+    }
 }

@@ -50,6 +50,7 @@ pub(crate) use self::config::{NAME, directory_beside, repository_beside};
 pub(crate) use self::deployment::LogFacts;
 pub use self::error::{BackupError, Progress};
 pub(crate) use self::examine::estimate;
+pub(crate) use self::fall::RUN_HISTORY;
 pub use self::manifest::{Backup, Manifest};
 pub(crate) use self::repository::Repository;
 pub(crate) use self::request::{PARAMETERS, required_backup};

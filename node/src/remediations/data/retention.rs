@@ -33,7 +33,7 @@ impl Retention {
         pinned: &BTreeSet<Digest>,
     ) -> Vec<&'a Backup> {
         let (mut held, rest): (Vec<&Backup>, Vec<&Backup>) =
-            backups.iter().partition(|it| it.held.is_some());
+            backups.iter().partition(|it| it.fall().is_some());
         let (verified, failed): (Vec<&Backup>, Vec<&Backup>) =
             rest.into_iter().partition(|it| it.verified_ms.is_some());
         let mut kept: Vec<&Backup> = failed.first().copied().into_iter().collect();
@@ -45,6 +45,8 @@ impl Retention {
                 kept.push(backup);
             }
         }
+        // Those from before a restart must not displace those from before a fall.
+        kept.extend(verified.iter().filter(|it| it.held.is_some()).take(HELD));
         // The next backup is compared with it.
         kept.extend(verified.iter().find(|it| it.manifest.position.is_some()));
         // A member that falls again and again must not displace the first fall or the fullest backups.
@@ -107,6 +109,9 @@ mod tests {
         let mut all: Vec<Backup> = [1, 2, 3, 4, 5, 90, 91, 92, 6, 7, 8, 9].map(backup).into();
         all[1..].iter_mut().for_each(|it| it.held = Some(Fall::default()));
         assert_eq!(expired(&all, 1, 0, &[]), [5, 6]);
+        let restart = Fall { is_restart: true, ..Fall::default() };
+        all[1..6].iter_mut().for_each(|it| it.held = Some(restart.clone()));
+        assert_eq!(expired(&all, 1, 0, &[]), [5, 90]);
     }
 
     #[test]

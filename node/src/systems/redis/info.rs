@@ -7,6 +7,7 @@ use quorate_attest::reading::{Fork, Reading, Role};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use zeroize::Zeroizing;
 
+use crate::remediations::data::RUN_HISTORY;
 use crate::transport::{Credentials, Server, Stream};
 
 const LINE_BYTES_MAX: u64 = 4_096;
@@ -109,7 +110,7 @@ impl Info {
         reading.problem = is_cut_off.then_some(no_link).or(refusal).map(str::to_owned);
         // The offsets of servers that do not replicate each other have nothing in common.
         if matches!(role, Some(Role::Writer | Role::Follower)) {
-            let id = |name: &str| self.fields.get(name)?.parse().ok();
+            let id = |name: &str| format!("{RUN_HISTORY}{}", self.fields.get(name)?).parse().ok();
             reading.history = id("master_replid");
             // Redis names the first byte that is not shared, or -1.
             let shared = self.number("second_repl_offset").map(|first| first.saturating_sub(1));
@@ -124,6 +125,10 @@ impl Info {
         // Pings advance the offset of an empty server too.
         if !self.fields.keys().any(is_database) {
             reading.position = Some(0);
+        }
+        // The new history must appear with its first offset, or that looks like a fall from the old one.
+        if reading.position.is_none() {
+            (reading.history, reading.forks) = (None, Vec::new());
         }
         reading
     }
@@ -205,9 +210,10 @@ mod tests {
     #[test]
     fn the_position_is_zero_exactly_without_keys() {
         assert_eq!(read("").position, Some(90));
-        assert_eq!(read("").forks, ["aa 50".parse().unwrap()]);
+        assert_eq!(read("").forks, ["run:aa 50".parse().unwrap()]);
         assert_eq!(read("second_repl_offset:-1").forks, []);
-        assert_eq!(read("master_repl_offset:0").position, None);
+        let loaded = read("master_repl_offset:0");
+        assert_eq!((loaded.position, loaded.history), (None, None));
         let empty = PRIMARY.replace("db0:keys=1", "");
         assert_eq!(Info::parse(&empty).reading(Some(Role::Writer)).position, Some(0));
         assert_eq!(Info::parse(&format!("{empty}loading:1")).reading(None).position, None);

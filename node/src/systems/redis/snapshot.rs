@@ -8,6 +8,8 @@ use std::path::Path;
 
 use quorate_attest::reading::Reading;
 
+use crate::remediations::data::RUN_HISTORY;
+
 const HEADER_BYTES_MAX: u64 = 4_096;
 /// The marks of a field of the header, and of the file's end.
 const FIELD: u8 = 0xFA;
@@ -42,7 +44,7 @@ fn parse(header: &[u8]) -> Option<Reading> {
     }
     let offset = fields.get("repl-offset")?.parse().ok().filter(|offset| *offset > 0)?;
     let mut reading = Reading::at(Some(offset));
-    reading.history = Some(fields.get("repl-id")?.parse().ok()?);
+    reading.history = Some(format!("{RUN_HISTORY}{}", fields.get("repl-id")?).parse().ok()?);
     Some(reading)
 }
 
