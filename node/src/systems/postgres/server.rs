@@ -21,6 +21,9 @@ const STATE: &str = "SELECT json_build_object(
     'standby_names', current_setting('synchronous_standby_names'),
     'commit', current_setting('synchronous_commit'),
     'is_read_only', current_setting('default_transaction_read_only')::bool,
+    'confirmed', (SELECT max(CASE WHEN (flush_lsn - '0/0') % 1024 = 0
+        THEN coalesce(replay_lsn, flush_lsn) - '0/0' ELSE flush_lsn - '0/0' END)
+        FROM pg_stat_replication WHERE sync_priority > 0),
     'confirming', (SELECT count(*) FROM pg_stat_replication
         WHERE state = 'streaming' AND sync_state IN ('sync', 'quorum')))
     FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver ON status = 'streaming'";
@@ -44,6 +47,9 @@ pub(super) struct State {
     standby_names: String,
     commit: String,
     is_read_only: bool,
+    /// The most that a connected consumer of the synchronous set has confirmed. The end of a page may
+    /// lie inside a record, which a standby's position leaves out, so its replay counts instead.
+    confirmed: Option<u64>,
     /// The synchronous standbys that are connected.
     confirming: usize,
 }
@@ -63,6 +69,11 @@ impl State {
         self.synchronous_set().filter(|_| waits).map_or(0, |set| set.count)
     }
 
+    /// Returns the synchronous set if a commit waits until the set has flushed it.
+    fn durable_set(&self) -> Option<SynchronousSet> {
+        self.synchronous_set().filter(|_| matches!(self.commit.as_str(), "on" | "remote_apply"))
+    }
+
     fn as_primary(&self, members: &[MemberId], reading: &mut Reading) {
         reading.role = Some(Role::Writer);
         reading.problem = if self.is_read_only {
@@ -79,8 +90,7 @@ impl State {
         };
         reading.serving = Some(reading.problem.is_none());
         reading.participating = reading.serving;
-        let is_durable = matches!(self.commit.as_str(), "on" | "remote_apply");
-        let set = self.synchronous_set().filter(|it| is_durable && it.stranger(members).is_none());
+        let set = self.durable_set().filter(|it| it.stranger(members).is_none());
         reading.copies = set.and_then(|set| u32::try_from(set.count).ok()?.checked_add(1));
     }
 
@@ -108,11 +118,13 @@ pub(super) struct Server {
     /// The end of the WAL, with the received and replayed positions at which it was found.
     end: Option<([Option<u64>; 2], WalEnd)>,
     forks: Option<(u32, Vec<Fork>)>,
+    /// The last position of a primary.
+    written: Option<u64>,
 }
 
 impl Server {
     pub(super) const fn new(session: Session) -> Self {
-        Self { session, end: None, forks: None }
+        Self { session, end: None, forks: None, written: None }
     }
 
     pub(super) async fn state(&mut self) -> Result<State, String> {
@@ -122,7 +134,7 @@ impl Server {
     pub(super) async fn status(&mut self, members: &[MemberId]) -> Result<Status, String> {
         let state = self.state().await?;
         let (position, timeline) = match state.flushed {
-            Some(flushed) => (Some(flushed), state.timeline),
+            Some(flushed) => (Some(self.written(&state, flushed, members)), state.timeline),
             None => self.held(&state).await?,
         };
         let (mut reading, system) = (Reading::at(position), state.system.cast_unsigned());
@@ -144,6 +156,18 @@ impl Server {
             is_delayed: state.is_delayed(),
             silence: state.silence_ms.map(std::time::Duration::from_millis),
         })
+    }
+
+    /// Returns a primary's position. If others than members may confirm commits, no number of copies
+    /// tells which WAL is unacknowledged, so the position itself leaves out what nobody has confirmed.
+    fn written(&mut self, state: &State, flushed: u64, members: &[MemberId]) -> u64 {
+        let is_open = state.durable_set().is_some_and(|set| set.stranger(members).is_some());
+        // Consumers that left before this connection began may have confirmed everything.
+        let position = match self.written.filter(|_| is_open) {
+            Some(last) => last.max(state.confirmed.unwrap_or(0)).min(flushed),
+            None => flushed,
+        };
+        *self.written.insert(position)
     }
 
     /// Returns the position and the timeline up to which a standby would replay if it were promoted.

@@ -38,6 +38,17 @@ fn an_archiver_of_wal_confirms_no_commit() {
 }
 
 #[test]
+#[ignore = "needs root, PostgreSQL, fence-agents and nftables; about 2 min"]
+fn a_set_with_a_wildcard_fails_over_unattended_while_commits_wait() {
+    let site = Site::start();
+    (0..3).for_each(|at| site.set(at, "synchronous_standby_names", "ANY 1 (*)"));
+    let client = site.client();
+    cut_off_standbys(&site);
+    site.effective("failover");
+    site.assert_keeps(client);
+}
+
+#[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
 fn a_switchover_sends_all_wal_to_standbys_that_lag() {
     let site = Site::start();
