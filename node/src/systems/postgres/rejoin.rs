@@ -27,6 +27,8 @@ impl Postgres {
         let upstream = self.client.upstream(&self.own, primary)?;
         let host_files = HostFiles::new(&self.data_dir, self.agent.data_dir()?);
         host_files.finish_earlier(order).await?;
+        // Not after the rewind: until it is a standby, a rewound directory cannot be recovered.
+        self.name_members(primary, order).await?;
         let (own, leading) = (disk::read(&self.data_dir).await?, self.status(primary, ASK).await?);
         // A standby can follow unless it holds WAL from beyond the fork.
         if own.role != Some(Role::Follower) || own.ahead_of(&leading.reading).known > 0 {
@@ -35,7 +37,6 @@ impl Postgres {
                 format!("{why}; repair that, or replace {data_dir} with `pg_basebackup -R`, and propose it again")
             })?;
         }
-        self.name_members(primary, order).await?;
         let line = self.client.passfile_line()?;
         at(&self.data_dir, move |data_dir| {
             write_standby(data_dir, &upstream, line.as_ref().map(|it| it.as_str()))
