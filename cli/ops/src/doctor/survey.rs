@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::clusters::is_in_service;
+use super::readings::is_idle;
 use crate::clock::{ms_of, now_ms};
 use crate::session::Session;
 
@@ -28,7 +29,7 @@ const POLL: Duration = Duration::from_millis(250);
 pub const INSPECTION_MAX: Duration = Duration::from_secs(300);
 /// The number of those requests after which the agents' liveness is read again.
 const POLLS_PER_STATUS: u32 = 8;
-/// The time in which every agent renews its reading, so that a change of the writer is complete.
+/// The time in which every agent renews its reading, so that it shows a start or a new writer.
 const RENEWAL: Duration = Duration::from_secs(6);
 
 /// A coordinator's clock minus this host's, in milliseconds.
@@ -111,8 +112,9 @@ impl Survey {
                 Err(error) => Some(Err(cause(&error))),
             };
             survey.readings = survey.list_readings(&client).await;
-            if survey.readings.values().any(|it| it.writers().len() > 1) {
-                tokio::time::sleep(RENEWAL).await;
+            let began = Instant::now();
+            while survey.may_be_changing() && began.elapsed() < RENEWAL {
+                tokio::time::sleep(POLL * 2).await;
                 survey.readings = survey.list_readings(&client).await;
             }
         }
@@ -129,6 +131,15 @@ impl Survey {
             calls.spawn(async move { (id, Box::pin(ask(&client, id)).await) });
         }
         self.coordinators.extend(calls.join_all().await);
+    }
+
+    /// Returns whether the readings look like those from just before a start or an election ended.
+    fn may_be_changing(&self) -> bool {
+        self.status().into_iter().flat_map(|status| &status.clusters).any(|cluster| {
+            self.readings.get(&cluster.name).is_some_and(|all| {
+                all.writers().len() > 1 || cluster.members.iter().any(|it| is_idle(all, it))
+            })
+        })
     }
 
     /// Returns each member's newest reading that any coordinator holds.
