@@ -31,6 +31,8 @@ pub(crate) struct Rehearsal<'a> {
     pub(crate) site: Site<'a>,
     /// The table `[adapter.systemd]`.
     pub(crate) systemd: Option<&'a config::Value>,
+    /// The table `[adapter.fence]`.
+    pub(crate) fence: Option<&'a config::Value>,
     pub(crate) adapters: &'a Adapters,
     pub(crate) charter: &'a Charter,
     /// The adapter that the charter names for the cluster.

@@ -108,8 +108,8 @@ async fn inspect(
     let (process, verify, permits) =
         (config.member_process.as_ref(), config.verify, &Permits::default());
     let site = Site { cluster, member, file, probe, process, verify, gate, permits };
-    let systemd = config.adapter.get("systemd");
-    let rehearsal = Rehearsal { site, systemd, adapters, charter, system };
+    let (systemd, fence) = (config.adapter.get("systemd"), config.adapter.get("fence"));
+    let rehearsal = Rehearsal { site, systemd, fence, adapters, charter, system };
     let ((), restore, hindrances) = tokio::join!(
         Box::pin(rehearsal.run(&mut inspection)),
         Box::pin(restore(config, charter, adapters)),

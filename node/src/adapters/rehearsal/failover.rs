@@ -10,6 +10,8 @@ use crate::action::fencing::{GATE_PARAM, TO_PARAM};
 use crate::action::{Action, Adapter};
 
 const NAME: &str = "failover";
+const NO_DEVICES: &str = "[adapter.fence] has no devices, so a lost primary is replaced only after \
+                          two operators attest that its host is off";
 
 impl Rehearsal<'_> {
     pub(super) async fn failover(&self) -> Vec<HostCheck> {
@@ -45,8 +47,23 @@ impl Rehearsal<'_> {
             true => vec![format!("{GATE_PARAM} closed")],
             false => vec![format!("from {primary}"), format!("{TO_PARAM} {own}")],
         };
-        let measured = self.preflight(Kind::Failover, &format!("member:{primary}"), &params).await;
-        checks(NAME, &measured, HostCheckResult::Failed)
+        let target = format!("member:{primary}");
+        let mut measured = self.preflight(Kind::Failover, &target, &params).await;
+        // A deployment may do without devices: the operators' attestation is then the fence.
+        let is_attested = fences && !self.has_devices();
+        if is_attested && let Ok(preflight) = &mut measured {
+            preflight.preconditions.retain(|it| !matches!(it.name.as_str(), "fence" | "device"));
+        }
+        let mut found = checks(NAME, &measured, HostCheckResult::Failed);
+        found.extend(is_attested.then(|| HostCheck::passed("automation", NO_DEVICES)));
+        found
+    }
+
+    fn has_devices(&self) -> bool {
+        let devices = |table: &config::Value| {
+            table.clone().into_table().ok()?.get("devices")?.clone().into_table().ok()
+        };
+        self.fence.and_then(devices).is_some_and(|it| !it.is_empty())
     }
 
     /// Asks the members themselves, for a system or a coordinator that has no readings.

@@ -53,3 +53,16 @@ async fn a_standby_that_does_not_stream_and_a_refused_login_are_found() {
     let expected = [("failover:agent/n2", "failed", "password authentication failed")];
     reports(|| doctor(&guarded), 3, &expected).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "1 min; needs root and PostgreSQL"]
+async fn a_deployment_without_fencing_devices_is_ready_with_a_note() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut guarded = Guarded::init(&binary::quorate(), Hosts::new(dir.path()), &[]);
+    guarded.start();
+    let expected = [
+        ("failover:agent/n2", "passed", "preflight passes"),
+        ("automation:agent/n2", "passed", "two operators attest"),
+    ];
+    reports(|| doctor(&guarded), 0, &expected).await;
+}
