@@ -115,13 +115,18 @@ impl Memory {
         if let Some(last) = last {
             (note.decided, note.joined, note.highest) = (last.decided, last.joined, last.highest);
         }
-        let stopped = Some(false);
+        let (stopped, held) = (Some(false), last.and_then(|last| last.reading.position));
         match attempt {
             Attempt::Running(reading) => note.reading = reading,
             Attempt::Disk(disk) if disk.position.is_none() => {
                 let why = disk.problem.or_else(|| Some("it is stopped".to_owned()));
                 note = self.next(Attempt::Failed { why, is_stopped: true }, note)?;
                 note.reading.role = disk.role.or(note.reading.role);
+            }
+            // Its volume may only be unmounted, and what it held was acknowledged either way.
+            Attempt::Disk(disk) if disk.position == Some(0) && held > Some(0) && !self.may_fall => {
+                let why = Some("its data is gone; check that its volume is mounted".to_owned());
+                return self.next(Attempt::Failed { why, is_stopped: true }, note);
             }
             Attempt::Disk(disk) => {
                 (note.source, note.reading) = (Source::Disk, disk);
@@ -260,6 +265,8 @@ mod tests {
         assert_eq!((unread.source, unread.reading.position), (Source::Memory, Some(40)));
         let disk = record(&mut memory, &mut world, Attempt::Disk(Reading::at(Some(41))));
         assert_eq!((disk.source, disk.reading.serving), (Source::Disk, Some(false)));
+        let gone = record(&mut memory, &mut world, Attempt::Disk(Reading::at(Some(0))));
+        assert_eq!((gone.source, gone.reading.position), (Source::Memory, Some(41)));
     }
 
     #[test]

@@ -250,6 +250,11 @@ impl Judge<'_> {
     /// Returns how far the data has fallen behind the best copy from before the action.
     fn fall(&self, rest: &ClusterReadings) -> Option<Loss> {
         let best = Some(&self.before.best).filter(|best| best.position.is_some())?;
+        // The followers may yet copy a writer whose position is unknown.
+        let is_unread = |it: &Reading| it.role == Some(Role::Writer) && it.position.is_none();
+        if rest.current().any(|(_, note)| is_unread(&note.reading)) {
+            return Some(Loss::UNKNOWN);
+        }
         let leading = &rest.leading()?.1.reading;
         if leading.role == Some(Role::Writer) || leading.serving == Some(true) {
             return Some(fall(best, leading));
