@@ -127,7 +127,7 @@ impl Link {
                 Err(error) if is_unknown_method(&error) => {
                     self.outdated.send_modify(|all| _ = all.insert(to, Instant::now()));
                 }
-                answered => answer = Some(answered),
+                answered => answer = Some(answered.map(|it| it.check_in.unwrap_or_default())),
             }
         }
         let answer = match answer {

@@ -73,7 +73,8 @@ async fn a_report_names_its_record_and_agrees_with_it() {
     assert_eq!(record.certificate.as_bytes(), action.world.certificate(action.index));
     assert!(record.witness_before.contains("effects value 0"), "{}", record.witness_before);
     assert!(record.witness_after.as_ref().expect("measured").contains("effects value 1"));
-    assert_eq!(record.notes, ["execute: one line", "verify: 0 to 1"]);
+    let verdict = "verify: 0 to 1; data loss not measured; the cluster's service was not checked";
+    assert_eq!(record.notes, ["execute: one line", verdict]);
     let voters: Vec<&str> = record.voters.iter().map(|name| name.as_str()).collect();
     assert!(voters.iter().any(|name| name.ends_with("/operator/ana")), "{voters:?}");
     assert!(voters.iter().any(|name| name.ends_with("/agent/n2")), "{voters:?}");

@@ -49,6 +49,17 @@ impl Signed<Position> {
     /// Verifies the signature under `charter`, and returns the member whose position this is.
     pub fn verified_member<'c>(&self, charter: &'c Charter) -> Option<&'c MemberId> {
         let Position { origin, cluster, agent, .. } = &self.statement;
+        self.signing_member(charter, (origin, cluster, agent))
+    }
+}
+
+impl<S: Statement> Signed<S> {
+    /// Returns the member beside `agent`, if that agent of `charter` has signed this statement of no epoch.
+    pub(crate) fn signing_member<'c>(
+        &self,
+        charter: &'c Charter,
+        (origin, cluster, agent): (&Origin, &ClusterId, &KeyName),
+    ) -> Option<&'c MemberId> {
         let line = charter.agent(agent).filter(|line| line.cluster == *cluster)?;
         let own =
             |signature: &_| charter.agent_of_line(signature).filter(|key| key.name() == agent);

@@ -51,7 +51,7 @@ routed! {
 
 routed! {
     ReadingsClient:
-    check_in_with_reading(CheckInWithReadingRequest) -> CheckInResponse:
+    check_in_with_reading(CheckInWithReadingRequest) -> CheckInWithReadingResponse:
         "Checks in with the calling agent's reading of its member.";
     list_readings(ListReadingsRequest) -> ListReadingsResponse:
         "Lists the last known reading of each member of a cluster.";

@@ -43,6 +43,7 @@ fn there_is_one_service_for_each_noun() {
         "Notifications",
         "Proposals",
         "Quorum",
+        "Readings",
         "Status",
         "Votes",
     ];
@@ -77,8 +78,16 @@ fn a_list_that_can_be_long_has_pages() {
         assert_eq!(paged, has(&request, "page_token"), "{}", request.name());
         assert_eq!(paged, has(&response, "next_page_token"), "{}", response.name());
         // Bounded by a constant, the charter or the number of operators' texts in force.
-        let bounded =
-            ["Actions", "Budgets", "Coordinators", "Drafts", "Overrides", "Pauses", "Positions"];
+        let bounded = [
+            "Actions",
+            "Budgets",
+            "Coordinators",
+            "Drafts",
+            "Overrides",
+            "Pauses",
+            "Positions",
+            "ListReadings",
+        ];
         assert_eq!(
             !paged,
             bounded.iter().any(|noun| method.name().ends_with(noun)),
@@ -93,6 +102,8 @@ fn every_read_has_consistency_fields_in_its_request_and_response() {
     let reads = |name: &str| name.starts_with("Get") || name.starts_with("List");
     // What is asked for by its digest is never stale.
     let reads = |name: &str| reads(name) && !["GetEvidence", "GetRecord"].contains(&name);
+    // Readings are not replicated, and each states its own age.
+    let reads = |name: &str| reads(name) && !name.ends_with("Readings");
     for method in methods().iter().filter(|method| reads(method.name())) {
         assert!(has(&message(method.input_type()), "consistency"), "{}", method.name());
         assert!(has(&message(method.output_type()), "read"), "{}", method.name());

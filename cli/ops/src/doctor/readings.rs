@@ -132,7 +132,7 @@ mod tests {
 
     /// Returns the problems of members with these roles, histories, positions and earlier positions.
     fn problems(members: &[(Role, &str, u64, Option<u64>)]) -> Vec<(String, Outcome)> {
-        let (now, name) = (LogTime::new(1_000).unwrap(), |at: usize| format!("n{at}"));
+        let (now, name) = (LogTime::MIN, |at: usize| format!("n{at}"));
         let names = (0..members.len()).map(|at| name(at).parse().unwrap());
         let mut readings = ClusterReadings::new(names, now);
         let mut cluster = ClusterStatus { name: "db".to_owned(), ..ClusterStatus::default() };
@@ -140,7 +140,11 @@ mod tests {
             let mut reading = Reading::at(Some(*position));
             (reading.role, reading.history) = (Some(*role), history.parse().ok());
             let agent = format!("example.org/a/agent/n{at}").parse().unwrap();
-            let names = ("example.org/a/log/1".parse().unwrap(), "db".parse().unwrap(), agent);
+            let names = (
+                "example.org/a/1-1373b6bd298e6da604e96167816c5cc7".parse().unwrap(),
+                "db".parse().unwrap(),
+                agent,
+            );
             let mut note = ReadingNote::new(names, now, reading);
             note.highest = highest.map(|it| (it, now));
             readings.insert(&name(at).parse().unwrap(), note);

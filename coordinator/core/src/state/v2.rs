@@ -62,3 +62,17 @@ sections! {
     2 => drafts: Drafts,
     3 => recovered: crate::state::bar::Recovered,
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_frozen_section_of_recovered_bars_opens() {
+        let frozen = [&[3, 1, 0, 0, 0][..], &[7; 32]].concat();
+        let sections: Sections = borsh::from_slice(&frozen).unwrap();
+        let ids: Vec<String> = sections.recovered.iter().map(ToString::to_string).collect();
+        assert_eq!(ids, [format!("sha256:{}", "07".repeat(32))]);
+        assert_eq!(borsh::to_vec(&sections).unwrap(), frozen);
+    }
+}

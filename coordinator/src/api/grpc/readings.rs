@@ -26,7 +26,7 @@ impl Readings for Context {
     async fn check_in_with_reading(
         &self,
         request: Request<pb::CheckInWithReadingRequest>,
-    ) -> Result<Response<pb::CheckInResponse>, Status> {
+    ) -> Result<Response<pb::CheckInWithReadingResponse>, Status> {
         let caller = caller(&request)?;
         let pb::CheckInWithReadingRequest { check_in, reading, backups } = request.into_inner();
         let (held, mut new) = (&self.presence.readings, None);
@@ -38,7 +38,7 @@ impl Readings for Context {
         }
         let backups = backups.map(bounded);
         let answer = self.take_check_in(&caller, check_in.unwrap_or_default(), new, backups).await;
-        answer.map(Response::new)
+        Ok(Response::new(pb::CheckInWithReadingResponse { check_in: Some(answer?) }))
     }
 
     async fn list_readings(

@@ -186,6 +186,7 @@ mod tests {
     use quorate_attest::log_time::LogTime;
     use quorate_attest::reading::ReadingNote;
     use quorate_attest::remediation::Kind;
+    use quorate_world::{World, note_signer};
 
     use super::*;
 
@@ -197,10 +198,13 @@ mod tests {
 
     /// Checks a repair of n1 that leaves `kept`, beside n2 with the reading `other`.
     fn repair(kept: &Reading, other: Reading, accepted: Option<&str>) -> Result<(), String> {
-        let (now, [n1, n2]) =
-            (LogTime::new(1).unwrap(), ["n1", "n2"].map(|it| it.parse().unwrap()));
+        let (now, [n1, n2]) = (LogTime::MIN, ["n1", "n2"].map(|it| it.parse().unwrap()));
         let mut readings = ClusterReadings::new([MemberId::clone(&n1), n2.clone()], now);
-        let names = ("example.org/a".parse().unwrap(), "kv".parse().unwrap(), "a".parse().unwrap());
+        let names = (
+            World::new().origin(),
+            "kv".parse().unwrap(),
+            note_signer("agent", "n2").vkey().name().clone(),
+        );
         readings.insert(&n2, ReadingNote::new(names, now, other));
         let params = accepted.map(|it| format!("accept-loss {it}").parse().unwrap());
         let (target, params) = ("member:n1".parse().unwrap(), Vec::from_iter(params));

@@ -191,6 +191,10 @@ impl Wal<'_> {
 
     /// Returns whether the record at `link` is the one before `address`.
     async fn precedes(&mut self, link: u64, address: u64) -> Result<bool, String> {
+        // The very first record has none before it.
+        if link == 0 {
+            return Ok(address == self.size + LONG_HEADER);
+        }
         if link >= address {
             return Ok(false);
         }

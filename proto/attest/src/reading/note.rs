@@ -6,7 +6,7 @@ use crate::id::{ClusterId, KeyName, MemberId, Origin};
 use crate::log_time::{LogTime, Span};
 use crate::position::Position;
 use crate::preflight::{PROSE_BYTES_MAX, printable};
-use crate::signed::{Signatures, Signed};
+use crate::signed::Signed;
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word, unless, words};
 
 /// The age up to which a reading describes the present. Agents renew theirs every 5 s.
@@ -192,11 +192,6 @@ impl Signed<ReadingNote> {
     /// Verifies the signature under `charter`, and returns the member whose reading this is.
     pub fn verified_member<'c>(&self, charter: &'c Charter) -> Option<&'c MemberId> {
         let ReadingNote { origin, cluster, agent, .. } = &self.statement;
-        let line = charter.agent(agent).filter(|line| line.cluster == *cluster)?;
-        let own =
-            |signature: &_| charter.agent_of_line(signature).filter(|key| key.name() == agent);
-        let is_genuine =
-            *origin == charter.origin && self.verify_strict(Signatures::Verify, own).is_ok();
-        is_genuine.then_some(&line.member)
+        self.signing_member(charter, (origin, cluster, agent))
     }
 }

@@ -139,8 +139,9 @@ async fn a_restore_that_would_be_refused_is_found() {
     assert!(backup.status.success(), "{}", manual::transcript(&backup));
     reports(|| site.doctor(), 0, &[("restore:agent/n1", "passed", "")]).await;
 
-    let forensic = site.0.root.join("forensic-n1");
-    drop(fs::remove_dir_all(&forensic));
-    fs::write(forensic, "").expect("a file in place of the folder");
+    let objects = fs::read_dir(store.join(site.0.cluster.as_str())).expect("the cluster's folder");
+    let mut objects = objects.map(|entry| entry.expect("an entry").path());
+    let archive = objects.find(|path| path.extension().is_some_and(|it| it == "zst"));
+    fs::remove_file(archive.expect("an archive")).expect("it is removed");
     reports(|| site.doctor(), 3, &[("restore:agent/n1", "failed", "")]).await;
 }

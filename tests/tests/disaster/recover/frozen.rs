@@ -48,6 +48,18 @@ fn a_plan_keeps_its_carried_roster_and_its_signed_overrides() {
 }
 
 #[test]
+fn a_plan_and_a_collection_keep_their_readings() {
+    let mut made = recover::plan(&[fixture("readings.collection")], "quorum lost", None).unwrap();
+    declare(&mut made, None);
+    for plan in [made, read("readings.plan")] {
+        let review = plan.declarations()[0].review(plan.charter()).unwrap();
+        let positions = review.positions.iter().map(|line| Some(line.last_known?.0));
+        assert_eq!(positions.collect::<Vec<_>>(), [Some(2); 3]);
+        assert_eq!(review.loss.to_string(), "unknown");
+    }
+}
+
+#[test]
 fn a_plan_keeps_its_approved_abandon() {
     let plan = read("abandon.plan");
     let [abandon] = plan.abandons() else { panic!("one action was under way") };

@@ -53,7 +53,12 @@ SHORT='/^(max-age|rule \* grace|class \* irreversible) /s/ 60000( |$)/ 10000\1/'
 # Opens a proposal that all operators approve, and prints its id.
 approve() {
     local id who answering
-    answering=$(quorate proposal create "$@" --reason test --dry-run -o json | grep -m 1 '"answering"' | tr -dc 0-9) || true
+    # Right after a stop, another agent's last report may still show the member as up.
+    for _ in $(seq 20); do
+        answering=$(quorate proposal create "$@" --reason test --dry-run -o json | grep -m 1 '"answering"' | tr -dc 0-9) || true
+        [ -z "$answering" ] || break
+        sleep 1
+    done
     id=$(quorate proposal create "$@" --reason test --approve --confirm=kv --expect-answering "$answering" |
         awk '/^proposal/ && !seen++ { print $2 }') || return
     for who in ben chen; do quorate vote approve "$id" --context "$who" --confirm=kv >&2; done
