@@ -3,10 +3,12 @@
 use quorate_attest::history::Orders;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{self, AcceptedLoss, Loss, PreflightFailure};
+use quorate_attest::reading::Source;
+use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
 use super::act::PrepareError;
-use super::preflight::{Discard, Forecast};
+use super::preflight::{Discard, Forecast, adds_no_writer};
 use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
 use crate::action::{Adapter, Prepared, measure_preflight};
@@ -83,6 +85,11 @@ impl Executor {
                 )));
             }
             prepared.preconditions.extend(forecast.one_writer.clone());
+        }
+        // Only a disk tells the role in which a member would start again.
+        let disk = all.of(own).filter(|note| note.source == Source::Disk);
+        if let Some(disk) = disk.filter(|_| proposal.kind == Kind::Restart) {
+            prepared.preconditions.extend(adds_no_writer(&all, own, &disk.reading));
         }
         let ended = ended_by(charter, proposal, &order.action);
         let baseline = Baseline::of(all, (&readings, &ended), forecast);

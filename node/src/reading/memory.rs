@@ -134,7 +134,6 @@ impl Memory {
                 note.reading.serving = stopped.filter(|_| note.reading.problem.is_none());
                 note.reading.participating = stopped;
                 note.reading.copies = note.reading.copies.or(last.and_then(|it| it.reading.copies));
-                note.reading.role = note.reading.role.or(last.and_then(|it| it.reading.role));
             }
             Attempt::Failed { why, is_stopped } => {
                 if last.is_none() && why.is_none() {

@@ -272,6 +272,9 @@ fn refusals(chance: &mut Seed) -> Vec<String> {
     second_writer.kept = as_writer(FULL);
     second_writer.params.push("accept-loss any".to_owned());
 
+    let (mut restarted_writer, _) = Case::harmless(Kind::Restart);
+    restarted_writer.before[0] = stopped(Source::Disk, Role::Writer, FULL);
+
     let (mut cut_writer, _) = Case::harmless(Kind::RepairData);
     cut_writer.before = all(&running(Role::Follower, FULL));
     cut_writer.before[0] = stopped(Source::Disk, Role::Writer, behind);
@@ -284,6 +287,7 @@ fn refusals(chance: &mut Seed) -> Vec<String> {
     let mut violations = Vec::new();
     for (case, violation) in [
         (second_writer, "one-writer: a writer's backup is restored beside a writer"),
+        (restarted_writer, "one-writer: a former writer is restarted beside a writer"),
         (cut_writer, "last-copy: a writer starts on less data than its followers hold"),
         (stale_survivor, "last-copy: a survivor starts with a known loss that no vote accepts"),
     ] {

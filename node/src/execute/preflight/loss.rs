@@ -120,7 +120,11 @@ pub(crate) fn declared_loss(
 }
 
 /// Checks that data which starts as a writer does not start beside one (*one-writer*).
-fn adds_no_writer(all: &ClusterReadings, own: &MemberId, kept: &Reading) -> Option<Precondition> {
+pub(crate) fn adds_no_writer(
+    all: &ClusterReadings,
+    own: &MemberId,
+    kept: &Reading,
+) -> Option<Precondition> {
     if kept.role != Some(Role::Writer) || mutant::is("restores-a-second-writer") {
         return None;
     }

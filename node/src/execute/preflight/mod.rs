@@ -23,7 +23,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::loss::{Discard, Forecast, declared_loss};
+pub(super) use self::loss::{Discard, Forecast, adds_no_writer, declared_loss};
 use self::measure::Measurer;
 pub use self::measure::left_behind;
 use self::poll::{Notes, Poller};

@@ -105,6 +105,16 @@ impl Replication for Postgres {
     }
 
     async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
+        match self.state(member, ASK).await.map(|state| state.target) {
+            Ok(None) => {}
+            Ok(Some(target)) => {
+                return Execution::failed(format!(
+                    "{member} would discard the WAL after its {target}; remove that setting, \
+                     restart the server, and propose the failover again"
+                ));
+            }
+            Err(why) => return Execution::failed(why),
+        }
         // Before the promotion, so that no commit is confirmed by another consumer of WAL.
         let psql = match self.name_members(member, order).await.and(self.client.psql(member)) {
             Ok(psql) => psql.with_input(PROMOTE),

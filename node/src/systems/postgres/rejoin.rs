@@ -30,6 +30,22 @@ impl Postgres {
         // Not after the rewind: until it is a standby, a rewound directory cannot be recovered.
         self.name_members(primary, order).await?;
         let (own, leading) = (disk::read(&self.data_dir).await?, self.status(primary, ASK).await?);
+        // Two promotions can choose one timeline number, and `pg_rewind` then finds nothing to undo.
+        let theirs = &leading.reading;
+        let is_twin = if own.history == theirs.history {
+            own.role == Some(Role::Writer) || own.forks != theirs.forks
+        } else {
+            let at = theirs.forks.iter().position(|it| own.history.as_ref() == Some(&it.history));
+            at.is_some_and(|at| theirs.forks.get(..at) != Some(own.forks.as_slice()))
+        };
+        if own.history.is_some() && is_twin {
+            return Err(format!(
+                "another promotion has used the timeline number of {}, so pg_rewind cannot repair \
+                 it; replace {} with `pg_basebackup -R`, and propose it again",
+                self.own,
+                self.data_dir.display()
+            ));
+        }
         // A standby can follow unless it holds WAL from beyond the fork.
         if own.role != Some(Role::Follower) || own.ahead_of(&leading.reading).known > 0 {
             self.rewind(primary, &host_files, order).await.map_err(|why| {

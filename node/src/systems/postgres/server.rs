@@ -18,6 +18,9 @@ const STATE: &str = "SELECT json_build_object(
         ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END,
     'silence_ms', (abs(extract(epoch FROM clock_timestamp() - last_msg_receipt_time)) * 1000)::bigint,
     'delay', current_setting('recovery_min_apply_delay'),
+    'is_paused', CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,
+    'target', (SELECT min(name) FROM pg_settings WHERE pg_is_in_recovery() AND setting <> ''
+        AND name ~ '^recovery_target(_lsn|_name|_time|_xid)?$'),
     'standby_names', current_setting('synchronous_standby_names'),
     'commit', current_setting('synchronous_commit'),
     'is_read_only', current_setting('default_transaction_read_only')::bool,
@@ -44,6 +47,9 @@ pub(super) struct State {
     /// The time since the last message from its upstream server; unset if it does not stream.
     silence_ms: Option<u64>,
     pub(super) delay: String,
+    is_paused: bool,
+    /// The setting at which a standby's recovery ends, whatever WAL it has received.
+    pub(super) target: Option<String>,
     standby_names: String,
     commit: String,
     is_read_only: bool,
@@ -96,7 +102,6 @@ impl State {
 
     fn as_standby(&self, reading: &mut Reading) {
         (reading.role, reading.serving) = (Some(Role::Follower), Some(false));
-        reading.participating = Some(self.silence_ms.is_some());
         let is_replaying = reading.position > self.replayed;
         reading.problem = self.silence_ms.is_none().then(|| {
             let cause = if is_replaying && self.is_delayed() {
@@ -108,6 +113,20 @@ impl State {
             };
             format!("this standby does not stream from a primary: {cause}")
         });
+        // At a target, resuming would promote it.
+        if let Some(target) = &self.target {
+            reading.problem = Some(format!(
+                "a promotion would discard the WAL after its {target}; remove that setting and \
+                 restart the server"
+            ));
+        } else if self.is_paused {
+            reading.problem = Some(
+                "its replay is paused, so it cannot follow a new primary; run \
+                 pg_wal_replay_resume() on it"
+                    .to_owned(),
+            );
+        }
+        reading.participating = Some(reading.problem.is_none());
     }
 }
 
@@ -120,11 +139,14 @@ pub(super) struct Server {
     forks: Option<(u32, Vec<Fork>)>,
     /// The last position of a primary.
     written: Option<u64>,
+    /// The end of the WAL that a primary may have acknowledged alone, until a standby confirms it.
+    /// `u64::MAX` while commits wait for nobody.
+    alone: Option<u64>,
 }
 
 impl Server {
     pub(super) const fn new(session: Session) -> Self {
-        Self { session, end: None, forks: None, written: None }
+        Self { session, end: None, forks: None, written: None, alone: None }
     }
 
     pub(super) async fn state(&mut self) -> Result<State, String> {
@@ -150,6 +172,15 @@ impl Server {
             Some(_) => state.as_primary(members, &mut reading),
             None => state.as_standby(&mut reading),
         }
+        // Turning synchronous replication on does not copy the commits from before.
+        self.alone = state.flushed.and_then(|flushed| {
+            if reading.copies.is_none() {
+                return Some(u64::MAX);
+            }
+            let end = self.alone?.min(flushed);
+            (state.confirming < state.awaited() || state.confirmed < Some(end)).then_some(end)
+        });
+        reading.copies = reading.copies.filter(|_| self.alone.is_none());
         Ok(Status {
             reading,
             applied: state.replayed,

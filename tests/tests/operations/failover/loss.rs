@@ -144,3 +144,22 @@ fn part_of_a_large_record_is_no_loss() {
     assert!(shown.contains("data loss 0"), "{shown}");
     site.assert_keeps(client);
 }
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
+fn commits_from_before_replication_became_synchronous_count_as_lost() {
+    let site = Site::start();
+    let names = site.sql(0, "SHOW synchronous_standby_names");
+    let says = |words: &str| site.quorate("status").1.contains(words);
+    [1, 2].into_iter().for_each(|at| site.set(at, "primary_conninfo", ""));
+    site.wait("commits wait", || says("commits wait"));
+    site.set(0, "synchronous_standby_names", "");
+    site.sql(0, "INSERT INTO t VALUES (1)");
+    site.wait("the primary commits alone", || !says("commits wait"));
+    site.set(0, "synchronous_standby_names", &names);
+    site.wait("commits wait again", || says("commits wait"));
+    site.decide(&format!("isolate-member {SWITCHOVER}"), &[]);
+    let create = format!("proposal create failover {SWITCHOVER} --param to=n2 --reason test");
+    let (is_done, shown) = site.quorate(&format!("{create} --approve --confirm=db"));
+    assert!(!is_done && shown.contains("--accept-loss"), "{shown}");
+}

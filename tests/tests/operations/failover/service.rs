@@ -46,3 +46,21 @@ fn a_delayed_standby_is_announced_and_does_not_block_the_new_primary() {
     site.assert_keeps(client);
     assert_eq!(site.sql(2, "SHOW recovery_min_apply_delay"), "1h");
 }
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn a_paused_standby_is_named_and_one_promoted_by_hand_does_not_return_as_a_primary() {
+    let site = Site::start();
+    site.sql(1, "SELECT pg_wal_replay_pause()");
+    site.wait("status names the pause", || site.quorate("status").1.contains("replay is paused"));
+    site.sql(1, "SELECT pg_wal_replay_resume()");
+
+    site.sql(2, "SELECT pg_promote()");
+    site.wait("n2 follows again", || !site.quorate("status").1.contains("replay is paused"));
+    let playbook = "--playbook quorate/agent-n1/playbooks/s2-isolate-member.toml";
+    site.decide(&format!("isolate-member member:n3 {playbook}"), &[]);
+    let dry_run = "proposal create unisolate-member member:n3 --reason test --dry-run";
+    site.wait("the return is refused", || {
+        site.quorate(dry_run).1.contains("as a primary beside n1")
+    });
+}
