@@ -112,6 +112,8 @@ fn without_a_fence_nothing_is_promoted_until_two_operators_attest() {
         let all = list["decisions"].as_array().into_iter().flatten();
         all.filter(|one| one["kind"] == "failover").count() == 2
     });
+    // An attempt that is not claimed yet would yield to the operators, and be made again after their fence.
+    site.wait("the second attempt ends", || site.logs().contains("2-failover.json"));
     assert!(site.logs().contains("fence_dummy off ended with"), "{}", site.logs());
     assert_eq!(site.hosts().write(&[1, 2], "SELECT 1"), None);
     assert_eq!((site.primaries(), site.count(EFFECTIVE)), (vec!["n1"], 0));
