@@ -43,7 +43,7 @@ impl HeldReading {
     }
 }
 
-/// What a coordinator knows of one agent's backups.
+/// The state of one agent's backups, as a coordinator knows it.
 #[derive(Debug, Clone, Default)]
 pub(crate) enum Backups {
     /// The agent has not said yet.

@@ -1,4 +1,4 @@
-//! What a preflight in a healthy cluster says about the same preflight in an outage (*true-forecast*).
+//! The obstacles that a preflight in a healthy cluster predicts for an outage (*true-forecast*).
 
 use super::{ConditionResult, Precondition, Preflight};
 

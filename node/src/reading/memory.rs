@@ -1,4 +1,4 @@
-//! What the agent remembers of its member between readings and across restarts: the file `reading.state`.
+//! The member's last reading and highest position, kept across restarts in the file `reading.state`.
 
 use std::io;
 use std::path::{Path, PathBuf};

@@ -39,7 +39,7 @@ impl Discard {
     }
 }
 
-/// What the readings say about an action before it starts.
+/// The result of the generic checks before an action starts.
 #[derive(Debug)]
 pub(crate) struct Forecast {
     /// The data that the action keeps or puts in place.

@@ -15,7 +15,7 @@ const PRIMARY_LOST: &str = "primary-lost";
 /// The time limit of the survey for the primary's role.
 const ROLES: Duration = Duration::from_secs(2);
 
-/// What the detector remembers between two looks.
+/// The detector's state between two checks.
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     /// The member that answered as the primary while another one was fenced.

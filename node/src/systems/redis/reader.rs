@@ -72,7 +72,7 @@ struct Reader {
     seen: Mutex<Seen>,
 }
 
-/// What this agent has seen since it started.
+/// This agent's observations since its start.
 #[derive(Debug, Default)]
 struct Seen {
     /// Whether any member has been a replica.
