@@ -1,0 +1,100 @@
+//! The shipped system files, on the real programs, and the mistakes in a file that `system test` finds.
+
+use quorate_tests::{binary, manual};
+use serde_json::Value;
+
+fn shipped(name: &str) -> String {
+    manual::page(&format!("../deploy/systems/{name}.toml"))
+}
+
+/// Returns the lines of a shipped file before `[test]`, without blank ones and comments.
+fn settings(text: &str) -> Vec<&str> {
+    let lines = text.lines().take_while(|line| *line != "[test]");
+    lines.filter(|line| !line.is_empty() && !line.starts_with('#')).collect()
+}
+
+/// Runs `system test`, and returns its exit code and its report.
+fn test(arguments: &[&str]) -> (Option<i32>, Value) {
+    let output = binary::run(&[&["system", "test", "-o", "json"], arguments].concat(), None);
+    let report = serde_json::from_slice(&output.stdout);
+    (output.status.code(), report.unwrap_or_else(|_| panic!("{}", manual::transcript(&output))))
+}
+
+fn passes(name: &str) {
+    let (code, report) = test(&[name]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(7)), "{report:#}");
+    let seed = fastrand::u32(..).to_string();
+    let (code, report) = test(&[name, "--histories", "2", "--seed", &seed, "--shrink", "0"]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(2)), "{report:#}");
+}
+
+/// Runs `steps` on Consul's file with one replacement, and returns the requirement that fails.
+fn failure_of((right, wrong): (&str, &str), steps: &str) -> Value {
+    let (text, folder) = (shipped("consul"), tempfile::tempdir().expect("a directory"));
+    assert!(text.contains(right), "{right}");
+    let file = folder.path().join("faulty.toml");
+    std::fs::write(&file, text.replace(right, wrong)).expect("the file");
+    let (code, mut report) = test(&[&file.to_string_lossy(), "--steps", steps, "--within", "90s"]);
+    assert_eq!(code, Some(3), "{report:#}");
+    report["results"][0]["requirement"].take()
+}
+
+#[test]
+fn each_file_has_at_most_30_lines_of_settings_and_is_accepted_by_init() {
+    for name in ["consul", "galera", "mongodb"] {
+        assert!(settings(&shipped(name)).len() <= 30, "{name}");
+        let place = tempfile::tempdir().expect("a directory");
+        let folder = place.path().join("prod");
+        let init =
+            ["init", &folder.to_string_lossy(), "--network=example.org/prod", "--cluster=kv"];
+        let system = ["--system", name, "--members=n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3"];
+        drop(binary::stdout_of(&[&init[..], &system].concat(), None));
+        let copy = std::fs::read_to_string(folder.join("agent-n1/system-file.toml"));
+        assert_eq!(copy.expect("the agent's copy"), shipped(name));
+    }
+}
+
+#[test]
+fn the_readme_shows_the_settings_of_galeras_file() {
+    let readme = manual::page("../README.md");
+    let block = readme.split_once("```toml\n").and_then(|(_, rest)| rest.split_once("```"));
+    assert_eq!(settings(block.expect("a TOML block").0), settings(&shipped("galera")));
+}
+
+#[test]
+#[ignore = "needs MariaDB and Galera"]
+fn galera_passes_the_checks_and_random_histories() {
+    passes("galera");
+}
+
+#[test]
+#[ignore = "needs consul"]
+fn consul_passes_the_checks_and_random_histories() {
+    passes("consul");
+}
+
+#[test]
+#[ignore = "needs mongod, and mongosh or mongo"]
+fn mongodb_passes_the_checks_and_random_histories() {
+    passes("mongodb");
+}
+
+#[test]
+#[ignore = "needs consul"]
+fn a_position_that_does_not_count_writes_is_caught() {
+    assert_eq!(failure_of(("last_log_index", "last_log_term"), "dedicated, compare"), "position");
+}
+
+#[test]
+#[ignore = "needs consul"]
+fn a_probe_that_cannot_fail_is_caught() {
+    let probe = ("\"http://{address}/v1/status/leader?stale\"", "\"curl -m 1 {address} || true\"");
+    assert_eq!(failure_of(probe, "dedicated, hang n2, recover"), "probe");
+}
+
+#[test]
+#[ignore = "needs consul"]
+fn a_missing_step_of_the_start_alone_is_caught() {
+    let step = ("only_peer {host} >{data}/raft/peers.json", "true");
+    assert_eq!(failure_of(step, "dedicated, off n2 n3, serve"), "bounded-time");
+}
