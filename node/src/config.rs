@@ -4,6 +4,7 @@
 //! parsed here, once.
 
 mod include;
+mod member;
 pub(crate) mod peer_statements;
 mod probe;
 mod signals;
@@ -24,10 +25,12 @@ use crate::host::{GateConfig, ProcessConfig};
 use crate::probe::{Fence, ProbeAddressInvalid};
 use crate::remediations::ban::evidence::EvidenceTable;
 use crate::remediations::restart::process::ProcessAdapter;
+use crate::systems;
 use crate::toolkit::remains::Remains;
 use crate::toolkit::table::AgentSettings;
 use crate::toolkit::table::{AdapterConfigError, Site};
 
+pub use self::member::MemberService;
 pub use self::peer_statements::{PeerAgent, PeerStatementsConfig};
 use self::probe::{FenceTable, PeerTable, ProbeTable};
 pub(crate) use self::signals::{DrillConfig, SignalsConfig};
@@ -284,7 +287,7 @@ impl Config {
         let (process, verify) = (self.member_process.as_ref(), self.verify);
         let permits = &Permits::default();
         let site = Site { cluster, member, file, probe, process, verify, gate, permits };
-        Remains::of(&site, self.adapter.get("systemd"))
+        Remains::of(&site, &self.adapter)
     }
 
     /// Returns whether decisions can fence this agent's member.
@@ -317,7 +320,7 @@ impl Config {
         let evidence = evidence
             .transpose()
             .map_err(|source| ConfigError::Access { table: "evidence".to_owned(), source })?;
-        let config = Self {
+        let mut config = Self {
             name: named("name", &file.name)?,
             cluster: named("cluster", &file.cluster)?,
             member: named("member", &file.member)?,
@@ -346,6 +349,14 @@ impl Config {
             peer_statements: file.peer_statements.map(PeerStatementsConfig::check).transpose()?,
             file: path.to_owned(),
         };
+        let names = (&config.cluster, &config.member);
+        if let Some(shell) = systems::file::probe(&config.adapter, names, base) {
+            let ProbeConfig { own, peers, .. } = &mut config.probe;
+            let own = own.iter_mut().map(|probe| (&config.member, probe));
+            for (member, probe) in own.chain(peers.iter_mut().map(|(member, it)| (&*member, it))) {
+                *probe = probe.clone().by_shell(&shell, member);
+            }
+        }
         // Refused here, at load, and not when the first decision needs it.
         config.adapters(&Permits::default())?;
         Ok(config)

@@ -16,6 +16,7 @@ use quorate_node::gate::{
 };
 use quorate_node::host::launch::Launch;
 use quorate_node::systems;
+use quorate_node::systems::file::{FileStart, StartRefused};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_proto::error_code::ErrorCode;
@@ -45,7 +46,8 @@ Examples:
 Without a command, the gate answers by its exit code, for systemd's ExecCondition=: 0 lets the
 unit start and 7 skips it. A member may start as a single-node cluster only once, while its agent
 executes a declare-dead decision. Only then does the gate append the --alone-argument values or
-set etcd's force-new-cluster. It refuses any other start with such a setting.")]
+a system file's arguments, or set etcd's force-new-cluster. It refuses any
+other start with such a setting.")]
 pub(crate) struct GateArgs {
     /// Configuration file of this member's agent
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
@@ -53,6 +55,9 @@ pub(crate) struct GateArgs {
     /// Argument that starts the member as a single-node cluster; appended only when permitted
     #[arg(long = "alone-argument", value_name = "ARG", allow_hyphen_values = true)]
     alone_arguments: Vec<OsString>,
+    /// Start the member by the `command` of the agent's system file
+    #[arg(long, conflicts_with = "command")]
+    system_command: bool,
     /// If neither coordinators nor peers can confirm the start, request a permit and wait this long
     #[arg(long, value_name = "SPAN", value_parser = parse_span, env = permit::WAIT_VARIABLE)]
     wait_for_permit: Option<Duration>,
@@ -95,12 +100,22 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
     let mut gate = Gate::of(&config, Clock::system())
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
-    let launch = Launch::new(&args.command, std::env::vars_os(), None);
+    let invalid = |why| Failure::local(LocalReason::ConfigInvalid, why);
+    let file = gate.file_start(&config).map_err(invalid)?;
+    let (program, launch) = if args.system_command {
+        let why = "--system-command needs [adapter.system], and `command` in its file";
+        let own =
+            file.as_ref().and_then(FileStart::command).ok_or_else(|| invalid(why.to_owned()))?;
+        (Some(own.0), own.1)
+    } else {
+        (args.command.first().cloned(), Launch::new(&args.command, std::env::vars_os(), None))
+    };
     check_directory(&config, &launch)?;
     // Built first, so that the single-use permission is not spent on a start that would be an
     // ordinary one.
     let alone = alone_launch(&config, &launch, &args.alone_arguments);
-    let means = match (args.command.first(), &alone) {
+    let alone = alone.or_else(|| file.as_ref().map(|_| Ok(launch.clone())));
+    let means = match (&program, &alone) {
         (Some(program), Some(Ok(_))) => Means::Alone { program },
         _ => Means::Ordinary,
     };
@@ -121,19 +136,28 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     let launch = match (allowed.start, alone) {
         (Start::Alone(token), Some(Ok(alone))) => {
             env.printer.say(format!("gate: {} starts alone under decision {token}", config.member));
-            alone
+            match &file {
+                Some(file) => file.alone(alone, gate.start_kind()).map_err(invalid)?,
+                None => alone,
+            }
         }
         _ => {
             let checked = check_not_alone(&config, &launch, &args.alone_arguments);
             allowed.warnings.extend(checked.map_err(|setting| unpermitted(&setting, &config))?);
-            if args.command.is_empty() {
+            let launch = match &file {
+                Some(file) => file
+                    .ordinary(launch, &mut allowed.warnings)
+                    .map_err(|refused| refused_by_file(refused, &config))?,
+                None => launch,
+            };
+            if program.is_none() {
                 launch
             } else {
                 join_only(&config, launch).map_err(|refusal| failure(&refusal, &config))?
             }
         }
     };
-    let Some(program) = args.command.first() else {
+    let Some(program) = program else {
         env.printer.print(&answer(&allowed))?;
         return Ok(Exit::Ok);
     };
@@ -167,6 +191,19 @@ fn unpermitted(setting: &str, config: &Config) -> Failure {
     let words = format!("{setting} would start {member} alone, and no decision permits that");
     refused_alone("unpermitted", words, config)
         .help("remove the setting; the gate adds it itself when a declare-dead decision permits it")
+}
+
+fn refused_by_file(refused: StartRefused, config: &Config) -> Failure {
+    let member = config.member.clone();
+    match refused {
+        StartRefused::Alone(setting) => unpermitted(&setting, config),
+        StartRefused::WouldBootstrap(why) => {
+            failure(&Refusal::WouldBootstrap { member, why }, config).help(rejoin(config))
+        }
+        StartRefused::Unfinished(why) => {
+            closed("unfinished", &why).with("cluster", &config.cluster).with("member", member)
+        }
+    }
 }
 
 fn refused_alone(why: &str, words: String, config: &Config) -> Failure {
@@ -385,6 +422,9 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
             let failure = closed("held", &words)
                 .with("since", hold.since.utc())
                 .with("digest", hold.digest());
+            if hold.is_for_start() {
+                return failure.help("its agent ends this hold when the cluster's start is over; see `quorate status`");
+            }
             failure.help(shell::quorate("agent release").option("--config", config.file.display()))
         }
         Refusal::Reserved { token, .. } if !has_action() => {

@@ -10,9 +10,10 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use quorate_attest::id::NetworkName;
 use quorate_node::systems;
+use quorate_node::systems::file::SystemFile;
 use quorate_ops::deployment::system::SETUP_FILE;
 use quorate_ops::deployment::{
-    Deployment, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
+    Deployment, Member, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,
     coordinator_threshold, faults_default, hosts_in_common, hosts_in_order, parse_host,
     warning_lines, write,
 };
@@ -34,9 +35,10 @@ use crate::output::{Paper, Tone, View};
 Examples:
   quorate init ./prod --network example.org/prod --cluster shop --members n1,n2,n3,n4,n5
   quorate init ./q --network q.org --coordinators 4 --hosts a,b,c,d --cluster db --members n1,n2,n3
+  quorate init ./db --network q.org --hosts a,b,c --cluster db --system galera --members a,b,c
   quorate init ./kv --network q.org --hosts a,b,c --cluster kv --adapter etcd --members n1,n2,n3
 
-With --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
+With --system, or --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 With --adapter neo and --neo-config, it gets what view changes and bans need.
 With --adapter postgres, --password-file and --fence-agent, the cluster fails over by itself.
 With --adapter qfs and --qfs-bridge, it gets what node failures and replays need.
@@ -165,7 +167,7 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> CommandResult {
         shared_hosts: deployment.shared_hosts.iter().map(|(id, it)| format!("{id}={it}")).collect(),
         recovery: is_complete.then_some(written.recovery),
         warnings,
-        next_steps: next_steps(&args.dir, &deployment),
+        next_steps: next_steps(&args.dir, &deployment, args.guarded.system_file.as_deref()),
         directory: args.dir,
     };
     env.printer.print(&view)?;
@@ -209,7 +211,7 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
     })
 }
 
-fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
+fn next_steps(dir: &Path, deployment: &Deployment, file: Option<&SystemFile>) -> Vec<String> {
     let dir = dir.display();
     let command = |subcommand, role: &str, id: &dyn std::fmt::Display| {
         let config = format!("{dir}/{role}-{id}/{role}.toml");
@@ -220,8 +222,16 @@ fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
     let coordinators = 1..=deployment.coordinators.len();
     let mut steps: Vec<String> =
         coordinators.map(|id| command("coordinator run", "coordinator", &id)).collect();
-    steps.extend(deployment.members.iter().map(|one| command("agent run", "agent", &one.name)));
-    steps.extend(deployment.members.iter().enumerate().filter_map(|(at, member)| {
+    steps.extend(deployment.members.iter().map(|Member { name, include, .. }| {
+        if file.is_none() || include.as_ref().is_none_or(|it| it.unit.is_none()) {
+            return command("agent run", "agent", name);
+        }
+        let install = shell::command(["quorate-install", "unit", &format!("{dir}/agent-{name}")]);
+        format!("{install} && systemctl enable --now quorate-agent  # as root on {name}")
+    }));
+    let is_founded = file.is_some_and(SystemFile::needs_first_start);
+    let started = deployment.members.iter().filter(|_| !is_founded);
+    steps.extend(started.enumerate().filter_map(|(at, member)| {
         let start = command("agent start-member", "agent", &member.name);
         let Some(include) = &member.include else {
             return (!member.command.is_empty()).then_some(start);
@@ -242,6 +252,7 @@ fn next_steps(dir: &Path, deployment: &Deployment) -> Vec<String> {
     }));
     let config = shell::command([format!("{dir}/config.toml").as_str()]);
     steps.push(format!("export QUORATE_CONFIG={config}"));
+    steps.extend(is_founded.then(|| "quorate system start --wait".to_owned()));
     steps.push("quorate status".to_owned());
     steps
 }

@@ -1,7 +1,8 @@
 //! The source of readings of this agent's member.
 
+use std::collections::BTreeMap;
 use std::fmt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -31,6 +32,26 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// It changes nothing there.
     async fn read_copy(&self, _folder: &Path, _deadline: Duration) -> Result<Reading, String> {
         Err("this system cannot read a copy of its data".to_owned())
+    }
+
+    /// Checks that the member, with its present settings, would load the data in a backup. `files` has
+    /// each relative path with the time of its last write, in seconds since 1970.
+    ///
+    /// # Errors
+    /// The member would ignore that data. The text names the setting and the next step.
+    async fn check_files(&self, _files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
+        Ok(())
+    }
+
+    /// Returns whether the running member may hold data that its files lack, as a system does that
+    /// saves only from time to time.
+    async fn has_unsaved_data(&self, _deadline: Duration) -> bool {
+        false
+    }
+
+    /// Returns the time between two readings of the running member, if a second is too short.
+    fn interval(&self) -> Option<Duration> {
+        None
     }
 
     /// Returns the role in which the member starts whatever its data, if its settings alone decide that.

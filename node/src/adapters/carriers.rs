@@ -8,9 +8,11 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::mutant;
 use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::start::StartKind;
 
 use super::EvidenceCheck;
 use super::registry::is_capability;
+use crate::action::role::Starts;
 use crate::action::{Adapter, Carrier, Description, MemberReader, PrepareRefused};
 use crate::host::GateConfig;
 use crate::host::program::Program;
@@ -37,7 +39,7 @@ pub struct Adapters {
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
     /// The table `[adapter.data]`.
-    data: Option<Arc<Data>>,
+    pub(super) data: Option<Arc<Data>>,
     /// The system's own adapters, and their connection to the running agent.
     pub(super) guarded: GuardedSystems,
     /// The signs of life of this agent's member.
@@ -69,6 +71,16 @@ impl Adapters {
         let of_data = self.data.as_ref().and_then(|data| data.roles().reader);
         let any = || self.by_kind.values().find_map(|listed| listed.adapter.roles().reader);
         of_data.or_else(|| self.guarded.reader()).or_else(any)
+    }
+
+    /// Returns the role of the adapter that executes first and cold starts, if the system has them.
+    pub(crate) fn starts(&self) -> Option<&dyn Starts> {
+        self.by_kind.get(&Kind::DeclareDead)?.adapter.roles().starts
+    }
+
+    /// Returns whether the system needs this kind of start.
+    pub(crate) fn needs(&self, start: StartKind) -> bool {
+        self.starts().is_some_and(|starts| starts.needs(start))
     }
 
     /// Returns the programs that the tables and `[evidence]` name, each with its setting.
@@ -277,7 +289,7 @@ impl Adapters {
 }
 
 /// The charter's name for an agent without a table: its process.
-const BUILT_IN: &str = "process";
+pub(super) const BUILT_IN: &str = "process";
 
 #[cfg(test)]
 mod tests {

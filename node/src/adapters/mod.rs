@@ -11,7 +11,7 @@ pub use self::carriers::Adapters;
 pub use self::evidence::EvidenceCheck;
 pub(crate) use self::measurements::{AdapterGroup, measure_by_command};
 pub(crate) use self::registry::build_for;
-pub use self::registry::{build, carrier_of, carriers_of, is_out_of_reach};
+pub use self::registry::{build, carrier_of, carriers_of, is_out_of_reach, unknown_adapter};
 pub use crate::host::orphan::kill_orphans;
 pub use crate::remediations::ban::evidence::Offence;
 pub use crate::remediations::data;

@@ -13,7 +13,7 @@ use crate::profile::Build;
 use crate::remediations::ban::{self, ban_list, nftables};
 use crate::remediations::external::{exec, http};
 use crate::remediations::failover::{self, revoke_key};
-use crate::remediations::restart::systemd;
+use crate::remediations::restart::{service, systemd};
 use crate::remediations::{data, host_care, modes};
 use crate::systems;
 use crate::toolkit::guarded::GuardedSystems;
@@ -34,6 +34,7 @@ const REGISTRY: &[(&str, Build, Parameters)] = &[
     ("modes", modes::build, modes::PARAMETERS),
     ("nftables", nftables::build, ban::PARAMETERS),
     ("revoke-key", revoke_key::build, revoke_key::PARAMETERS),
+    ("service", service::build, service::PARAMETERS),
     ("systemd", systemd::build, systemd::PARAMETERS),
 ];
 
@@ -64,6 +65,21 @@ fn all() -> impl Iterator<Item = (&'static str, Build, Parameters)> {
     let mut all: Vec<_> = REGISTRY.iter().copied().chain(of_systems).collect();
     all.sort_by_key(|(name, ..)| *name);
     all.into_iter()
+}
+
+/// Returns a warning if a charter's adapter `name` is none that an agent can have.
+#[must_use]
+pub fn unknown_adapter(name: &str) -> Option<String> {
+    let is_known = name == super::carriers::BUILT_IN
+        || systems::profile(name).is_some()
+        || all().any(|(known, ..)| known == name);
+    let file = if systems::file::SystemFile::is_shipped(name) { name } else { "FILE" };
+    (!is_known).then(|| {
+        format!(
+            "there is no adapter {name}, so the agents can restart members but not recover the cluster; \
+             create the deployment with `quorate init --system {file}`, or with another --adapter"
+        )
+    })
 }
 
 /// Returns whether the table `[adapter.NAME]` is a capability.
@@ -114,7 +130,7 @@ pub(crate) fn build_for(
     let mut adapters = Adapters::none();
     let mut carried_out: BTreeMap<Kind, &String> = BTreeMap::new();
     let shared = Arc::new(tables.clone());
-    adapters.remains = Remains::of(site, tables.get("systemd"));
+    adapters.remains = Remains::of(site, tables);
     let service = Service::leaving(adapters.remains.clone());
     let reader = systems::profiles().find_map(|system| system.reader?(site, service.clone()));
     let mut guarded = GuardedSystems { reader, ..GuardedSystems::default() };
@@ -180,6 +196,6 @@ mod tests {
             assert_eq!(is_out_of_reach(name, kind), nobody, "{name} {kind}");
         }
         let declaring: Vec<_> = carriers_of(Kind::DeclareDead).collect();
-        assert_eq!(declaring, ["etcd", "exec", "http", "inferadb-ledger", "jsonrpc"]);
+        assert_eq!(declaring, ["etcd", "exec", "http", "inferadb-ledger", "jsonrpc", "system"]);
     }
 }

@@ -2,6 +2,7 @@
 //! of a declaration and execute a failover (*true-forecast*). It runs the real preflights with their real
 //! limits. Nothing in the guarded system changes.
 
+mod cluster;
 mod failover;
 mod reading;
 
@@ -18,19 +19,18 @@ use crate::action::{
     Action, ConditionResult, Precondition, Preflight, PrepareRefused, measure_preflight, plan_of,
 };
 use crate::host::launch::Launch;
+use crate::reading::Discard;
 use crate::systems;
 use crate::toolkit::programs::file_problem;
-use crate::toolkit::remains::Remains;
 use crate::toolkit::service::{Manager, Service};
 use crate::toolkit::table::Site;
 
-const MANAGERS: &str =
-    "configure [member_process] or [adapter.systemd] unit, and restart the agent";
+const MANAGERS: &str = "configure [member_process], [adapter.systemd] unit or [adapter.service], and restart the agent";
+
+const CATCH_UP: &str = "let it catch up; `quorate status` shows its lag and its problem";
 
 pub(crate) struct Rehearsal<'a> {
     pub(crate) site: Site<'a>,
-    /// The table `[adapter.systemd]`.
-    pub(crate) systemd: Option<&'a config::Value>,
     /// The table `[adapter.fence]`.
     pub(crate) fence: Option<&'a config::Value>,
     pub(crate) adapters: &'a Adapters,
@@ -45,6 +45,9 @@ impl Rehearsal<'_> {
         inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
         inspection.checks.push(self.gate(inspection.declares).await);
         inspection.checks.extend(self.start_programs().await);
+        inspection.checks.extend(super::unknown_adapter(self.system.as_str()).map(|fact| {
+            HostCheck::warning("adapter", fact, "if restarts are enough, pass --ignore adapter")
+        }));
         let declaration =
             OptionFuture::from(inspection.declares.then(|| Box::pin(self.declaration())));
         let (restart, failover, readings, declaration) = tokio::join!(
@@ -85,7 +88,7 @@ impl Rehearsal<'_> {
     }
 
     fn service(&self) -> Option<Service> {
-        Service::leaving(Remains::of(&self.site, self.systemd))
+        Service::leaving(self.adapters.remains.clone())
     }
 
     /// Checks that the member's start passes the gate. Only a declaration depends on that.
@@ -107,12 +110,14 @@ impl Rehearsal<'_> {
         }
         let has_condition = match (&service.manager, command.behind_gate()) {
             (_, Some(_)) => Ok(true),
-            (Manager::Process(_), None) => Ok(false),
+            (Manager::Commands(_), None) if command.program().is_none() => {
+                let fact = "this agent cannot see the member's start command";
+                return HostCheck::unknown("gate", fact, "set [adapter.service] command");
+            }
+            (Manager::Process(_) | Manager::Commands(_), None) => Ok(false),
             (Manager::Unit(unit), None) => unit.has_gate_condition().await,
         };
-        let fix = format!(
-            "put `quorate gate --config FILE --` in front of the member's command in {setting}"
-        );
+        let fix = service.gate_advice();
         match has_condition {
             Err(why) => unreadable(why),
             Ok(true) if declares && self.site.gate.directory.is_none() => HostCheck::warning(
@@ -181,6 +186,7 @@ impl Rehearsal<'_> {
         let declaration = systems::declaration(self.system.as_str());
         let preferred = declaration.and_then(|it| it.preferred_method.as_deref());
         let methods = preferred.map(Some).into_iter().chain([declaration.map(|it| &*it.method)]);
+        let dead: Vec<_> = others.iter().copied().cloned().collect();
         let mut last = (Vec::new(), None);
         for method in methods {
             let mut params = common.clone();
@@ -189,9 +195,15 @@ impl Rehearsal<'_> {
                 params
                     .extend([&*seat, "host rehearsal", "directory /rehearsal"].map(str::to_owned));
             }
-            let measured =
-                self.preflight(Kind::DeclareDead, &format!("cluster:{cluster}"), &params).await;
-            let found = checks("declare-dead", &measured, HostCheckResult::Failed);
+            let (discard, target) =
+                (Discard::Declaration(dead.clone()), format!("cluster:{cluster}"));
+            let (measured, loss) =
+                self.preflight_with_loss(&discard, (Kind::DeclareDead, &target, &params)).await;
+            let mut found = checks("declare-dead", &measured, HostCheckResult::Failed);
+            found.extend((loss > 0).then(|| {
+                let fact = format!("as the survivor, {own} would lose {loss} that others hold");
+                HostCheck::warning("declare-dead", fact, CATCH_UP)
+            }));
             last = (found, measured.ok().and_then(|preflight| preflight.estimate));
             if last.0.iter().any(|check| check.result() == HostCheckResult::Passed) {
                 break;
@@ -206,16 +218,20 @@ impl Rehearsal<'_> {
         target: &str,
         params: &[String],
     ) -> Result<Preflight, String> {
-        let params: Result<_, _> = params.iter().map(|param| param.parse()).collect();
-        let (Ok(target), Ok(params)) = (target.parse(), params) else {
-            return Err("a member's name does not fit into a proposal".to_owned());
-        };
-        let action = Action { kind, target, params };
+        let action = action(kind, target, params)?;
         let refused = |why: PrepareRefused| why.to_string();
         let adapter = self.adapters.named_by(self.system, kind).map_err(refused)?;
         let plan = plan_of(self.system, &action);
         measure_preflight(&*adapter, &action, &plan, self.site.probe.timeout).await.map_err(refused)
     }
+}
+
+fn action(kind: Kind, target: &str, params: &[String]) -> Result<Action, String> {
+    let params: Result<_, _> = params.iter().map(|param| param.parse()).collect();
+    let (Ok(target), Ok(params)) = (target.parse(), params) else {
+        return Err("a member's name does not fit into a proposal".to_owned());
+    };
+    Ok(Action { kind, target, params })
 }
 
 /// Converts a preflight to one check for each problem and warning, and one that passes if it has

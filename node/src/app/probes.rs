@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{ClusterId, MemberId};
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
@@ -85,7 +84,7 @@ impl Probes {
                 }
                 tracing::info!(%member, address = address.client, "learned a member's address from the charter");
                 self.adapters.note_address(&member, &address.client);
-                if let Some(probe) = self.probe_at(&member, &address) {
+                if let Some(probe) = Probe::recorded(&member, &address, &self.configured) {
                     running
                         .extract_if(.., |(of, _)| *of == member)
                         .for_each(|(_, old)| old.abort());
@@ -100,25 +99,6 @@ impl Probes {
                 Some(Err(error)) = tasks.join_next() => if error.is_panic() { return Err(error.to_string()) },
             }
         }
-    }
-
-    /// Builds the charter's probes of `member`, with the TLS settings and credentials configured for
-    /// it, or else for this agent's own member. A charter can name only network probes.
-    fn probe_at(&self, member: &MemberId, address: &MemberAddress) -> Option<Probe> {
-        let parse = |text: &String| {
-            text.parse::<Probe>().ok().filter(|probe| probe.authorities().next().is_some())
-        };
-        let probes: Vec<Probe> = address.probes.iter().map(parse).collect::<Option<_>>()?;
-        let probe = match <[Probe; 1]>::try_from(probes) {
-            Ok([one]) => one,
-            Err(none) if none.is_empty() => return None,
-            Err(several) => Probe::All(several),
-        };
-        let like = self.configured.iter().find(|(of, _)| of == member).or(self.configured.first());
-        Some(match like.and_then(|(_, like)| like.access()) {
-            Some(access) => probe.with(access),
-            None => probe,
-        })
     }
 }
 

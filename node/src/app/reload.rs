@@ -48,7 +48,8 @@ impl Agent {
                 config.charter.display()
             )
         });
-        Ok(warning.into_iter().collect())
+        let unknown = system.and_then(|name| crate::adapters::unknown_adapter(name.as_str()));
+        Ok(warning.into_iter().chain(unknown).collect())
     }
 
     /// Checks, without writing, that the journal exists and the agent's paths are writable.

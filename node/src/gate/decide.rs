@@ -14,6 +14,7 @@ use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
+use quorate_attest::start::StartKind;
 use quorate_proto::hosts::WaitStatus;
 
 use super::ask::Agent;
@@ -31,6 +32,7 @@ use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::host::{GateConfig, Place, returning};
 use crate::log::trust::{Anchor, View};
 use crate::offline::{PeerAgents, TlsPeers, Uptime};
+use crate::systems::file::{self, FileStart};
 
 /// The ways in which the gate can start the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -143,6 +145,33 @@ impl Gate {
         let known = self.known(LogTime::MAX).ok();
         let history = known.as_ref().and_then(|known| known.view.history());
         history.and_then(|log| log.cluster(&self.who.cluster)?.slot()).is_some()
+    }
+
+    /// Returns the kind of the first or cold start that holds the cluster's slot, by the state that the
+    /// agent last wrote.
+    #[must_use]
+    pub fn start_kind(&self) -> Option<StartKind> {
+        let known = self.known(LogTime::MAX).ok()?;
+        Some(known.view.history()?.start_under_way(&self.who.cluster)?.kind)
+    }
+
+    /// Returns the part of the agent's system file in this start, if it has one.
+    ///
+    /// # Errors
+    /// The file cannot be read.
+    pub fn file_start(&self, config: &Config) -> Result<Option<FileStart>, String> {
+        if !config.adapter.contains_key(file::NAME) {
+            return Ok(None);
+        }
+        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+        let charter = view.history().map_or(&self.charter.statement, History::charter);
+        FileStart::new(
+            &config.adapter[file::NAME],
+            (&config.cluster, &config.member),
+            (&config.file, &config.data_dir),
+            (&config.gate, charter),
+        )
+        .map(Some)
     }
 
     /// Decides once. After [`Start::Alone`] the caller must start the member at once; the decision

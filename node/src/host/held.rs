@@ -81,9 +81,15 @@ pub(crate) fn starting(data_dir: &Path) -> io::Result<Starting> {
 
 /// Whether no gate is between its look for a hold and its member's command.
 pub(crate) fn nobody_starts(data_dir: &Path) -> io::Result<bool> {
-    match lock_file(data_dir)?.try_lock() {
-        Ok(()) => Ok(true),
-        Err(TryLockError::WouldBlock) => Ok(false),
+    Ok(exclude_starts(data_dir)?.is_some())
+}
+
+/// Makes every gate wait while the result lives. Returns `None` if a start is under way.
+pub(crate) fn exclude_starts(data_dir: &Path) -> io::Result<Option<File>> {
+    let file = lock_file(data_dir)?;
+    match file.try_lock() {
+        Ok(()) => Ok(Some(file)),
+        Err(TryLockError::WouldBlock) => Ok(None),
         Err(TryLockError::Error(failure)) => Err(failure),
     }
 }

@@ -19,6 +19,7 @@ use quorate_attest::id::{Digest, Word};
 use quorate_attest::mutant;
 use quorate_proto::file;
 use serde::Deserialize;
+use tokio::sync::watch;
 
 use super::durable;
 
@@ -215,6 +216,28 @@ impl Place {
             fs::DirBuilder::new().mode(0o700).create(directory)?;
         }
         durable::replace(&directory.join(MARKER), text.as_bytes())
+    }
+}
+
+/// The marker that was last seen in a data directory. A system that fetches a peer's data may delete every
+/// other file there, and a readmitted member does not start without its marker. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct MarkerGuard(watch::Sender<Option<Vec<u8>>>);
+
+impl MarkerGuard {
+    pub(crate) fn remember(&self, directory: &Path) {
+        if let Ok(marker) = file::read(directory.join(MARKER), MARKER_BYTES_MAX) {
+            self.0.send_replace(Some(marker));
+        }
+    }
+
+    /// Writes the marker again if it is gone. The member must have passed its gate, and be running.
+    pub(crate) fn restore(&self, directory: &Path) -> io::Result<()> {
+        let (path, marker) = (directory.join(MARKER), self.0.borrow().clone());
+        match marker {
+            Some(marker) if !path.try_exists()? => durable::replace(&path, &marker),
+            Some(_) | None => Ok(()),
+        }
     }
 }
 

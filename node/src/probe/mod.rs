@@ -7,7 +7,7 @@
 //! (the call has a result), `process:///path/to/pid-file` (the process of the file runs),
 //! `command:///path/to/program` (it says so by its exit code). `etcd://`, `inferadb://`, `redis://`
 //! and `postgres://host:port` (the server answers in its protocol). An `s` after the scheme selects
-//! TLS, except for `postgres`.
+//! TLS, except for `postgres`. `system://host:port` (the probe command of the agent's system file).
 
 mod command;
 pub mod detect;
@@ -20,6 +20,7 @@ mod ledger;
 mod postgres;
 mod redis;
 mod remote;
+mod shell;
 mod tcp;
 
 use std::fmt;
@@ -28,6 +29,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::MemberId;
 use quorate_proto::resolve;
 use thiserror::Error;
@@ -35,6 +37,7 @@ use thiserror::Error;
 pub use self::fence::Fence;
 pub(crate) use self::json_rpc::{RpcFailure, call as json_rpc};
 pub use self::remote::Remote;
+pub(crate) use self::shell::{ShellProbe, variable};
 use crate::host::supervisor;
 use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server, redact};
 
@@ -245,6 +248,58 @@ impl Probe {
                 .map_or(self, |remote| Self::Remote(remote.with(access))),
             Self::Grpc(..) | Self::Tcp(_) | Self::Process(_) | Self::Command(_) => self,
         }
+    }
+
+    /// Gives its `system://` parts the command that probes `member`.
+    pub(crate) fn by_shell(self, shell: &ShellProbe, member: &MemberId) -> Self {
+        if let Self::Remote(remote) = self {
+            Self::Remote(remote.by_shell(shell, member))
+        } else if let Self::All(all) = self {
+            Self::All(all.into_iter().map(|one| one.by_shell(shell, member)).collect())
+        } else {
+            self
+        }
+    }
+
+    /// Builds the charter's probes of `member`, with the TLS settings and credentials `configured` for
+    /// it, or else for the first member there. A charter can name only network probes.
+    pub(crate) fn recorded(
+        member: &MemberId,
+        address: &MemberAddress,
+        configured: &[(MemberId, Self)],
+    ) -> Option<Self> {
+        let parse = |text: &String| {
+            text.parse::<Self>().ok().filter(|probe| probe.authorities().next().is_some())
+        };
+        let probes: Vec<Self> = address.probes.iter().map(parse).collect::<Option<_>>()?;
+        let probe = match <[Self; 1]>::try_from(probes) {
+            Ok([one]) => one,
+            Err(none) if none.is_empty() => return None,
+            Err(several) => Self::All(several),
+        };
+        let probe = match configured.iter().find_map(|(_, configured)| configured.shell()) {
+            Some((shell, _)) => probe.by_shell(shell, member),
+            None => probe,
+        };
+        let like = configured.iter().find(|(of, _)| of == member).or(configured.first());
+        Some(match like.and_then(|(_, like)| like.access()) {
+            Some(access) => probe.with(access),
+            None => probe,
+        })
+    }
+
+    /// Returns the command of its `system://` part, and that part's address.
+    pub(crate) fn shell(&self) -> Option<(&ShellProbe, &str)> {
+        self.parts().into_iter().find_map(|part| {
+            let Self::Remote(remote) = part else { return None };
+            Some((remote.shell()?, remote.server.authority()))
+        })
+    }
+
+    /// Returns false if it has a command that passes where no member can be.
+    pub(crate) async fn can_fail(&self) -> bool {
+        let Some((shell, authority)) = self.shell() else { return true };
+        shell.can_fail(authority).await
     }
 
     /// Returns its TLS settings and credentials, if it has a use for them.

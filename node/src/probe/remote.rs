@@ -3,7 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
-use super::{Examination, etcd, grpc, ledger, postgres, redis};
+use quorate_attest::id::MemberId;
+
+use super::{Examination, ShellProbe, etcd, grpc, ledger, postgres, redis};
 use crate::transport::{Access, Failure, Server};
 
 /// A server and the protocol in which its health is checked.
@@ -25,6 +27,8 @@ enum Protocol {
     Redis,
     /// PostgreSQL's startup message.
     Postgres,
+    /// The command of the agent's system file, once that is read.
+    Shell(Option<ShellProbe>),
 }
 
 impl Remote {
@@ -36,21 +40,39 @@ impl Remote {
             "inferadb" | "inferadbs" => ("inferadb", Protocol::Ledger),
             "redis" | "rediss" => ("redis", Protocol::Redis),
             "postgres" | "postgresql" => (scheme, Protocol::Postgres),
+            "system" => (scheme, Protocol::Shell(None)),
             _ => return None,
         };
         let (server, rest) = Server::split(address, plain, false).ok()?;
         let rest = rest.strip_prefix('/').unwrap_or(rest);
         let protocol = match protocol {
             Protocol::Grpc(_) => Protocol::Grpc(rest.to_owned()),
-            Protocol::Etcd | Protocol::Ledger if !rest.is_empty() => return None,
+            Protocol::Etcd | Protocol::Ledger | Protocol::Shell(_) if !rest.is_empty() => {
+                return None;
+            }
             // A connection URL may name a database, which the probe does not need.
-            Protocol::Etcd | Protocol::Ledger | Protocol::Redis | Protocol::Postgres => protocol,
+            Protocol::Etcd
+            | Protocol::Ledger
+            | Protocol::Redis
+            | Protocol::Postgres
+            | Protocol::Shell(_) => protocol,
         };
         Some(Self { server, protocol })
     }
 
     pub(super) fn with(self, access: &Access) -> Self {
         Self { server: self.server.with(access), ..self }
+    }
+
+    pub(super) fn by_shell(mut self, shell: &ShellProbe, member: &MemberId) -> Self {
+        if let Protocol::Shell(own) = &mut self.protocol {
+            *own = Some(shell.of(member));
+        }
+        self
+    }
+
+    pub(super) const fn shell(&self) -> Option<&ShellProbe> {
+        if let Protocol::Shell(shell) = &self.protocol { shell.as_ref() } else { None }
     }
 
     /// Returns the server, if it speaks Redis's protocol.
@@ -67,6 +89,10 @@ impl Remote {
             Protocol::Ledger => ledger::check(server, deadline).await,
             Protocol::Redis => return redis::check(server).await,
             Protocol::Postgres => return postgres::check(server).await,
+            Protocol::Shell(Some(shell)) => return shell.check(server.authority()).await,
+            Protocol::Shell(None) => Err(Failure::Local(
+                "a system:// probe needs a system file with a probe command".into(),
+            )),
         };
         is_healthy.map(Examination::of)
     }
@@ -80,6 +106,7 @@ impl fmt::Display for Remote {
             Protocol::Ledger => out.write_str(&self.server.url("inferadb")),
             Protocol::Redis => out.write_str(&self.server.url("redis")),
             Protocol::Postgres => out.write_str(&self.server.url("postgres")),
+            Protocol::Shell(_) => out.write_str(&self.server.url("system")),
         }
     }
 }

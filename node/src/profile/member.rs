@@ -182,6 +182,16 @@ impl SystemMember {
 
     /// Formats `[member_process]` for `command`, behind the gate unless it already is.
     pub(crate) fn process_table(&self, alone_argument: Option<&str>, command: &[String]) -> String {
+        self.process_table_within(alone_argument, command, Duration::from_secs(60))
+    }
+
+    /// Formats it for a member that must answer within `start`.
+    pub(crate) fn process_table_within(
+        &self,
+        alone_argument: Option<&str>,
+        command: &[String],
+        start: Duration,
+    ) -> String {
         let mut words = Vec::new();
         if command.get(1).is_none_or(|word| word != "gate") {
             words.extend([&self.gate_program, "gate", "--config=agent.toml"].map(str::to_owned));
@@ -198,9 +208,9 @@ impl SystemMember {
             let _ = writeln!(table, "    {},", quoted(&word));
         }
         table.push_str(
-            "]\ndirectory = \".\"\npid_file = \"data/member.pid\"\nlog_file = \"data/member.log\"\n\
-             start_ms = 60000\n",
+            "]\ndirectory = \".\"\npid_file = \"data/member.pid\"\nlog_file = \"data/member.log\"\n",
         );
+        let _ = writeln!(table, "start_ms = {}", start.as_millis());
         table
     }
 

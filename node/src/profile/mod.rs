@@ -21,9 +21,9 @@ pub use self::fence::Device;
 pub use self::flags::{FlagError, Flags};
 pub use self::member::{Access, Auth, BackupStore, Identity, Start, SystemMember, Validator};
 pub(crate) use self::member::{quoted, url};
-pub(crate) use self::start::{AloneSetting, JoinRefused, StartCheck};
+pub(crate) use self::start::{AloneSetting, Founding, JoinRefused, StartCheck};
 pub(crate) use self::template::reserve;
-pub use self::template::{Include, SETUP_FILE, Template};
+pub use self::template::{Include, SETUP_FILE, SYSTEM_FILE, Template};
 use crate::action::{Adapter, MemberReader, Parameters};
 use crate::remediations::failover::replication::Group;
 use crate::toolkit::service::Service;
@@ -64,6 +64,8 @@ pub struct Profile {
     pub port_probe: Option<(u16, Cow<'static, str>)>,
     /// The recovery of a dead cluster from one survivor.
     pub declaration: Option<Declaration>,
+    /// Its throw-away members, for `quorate system test`.
+    pub test: Option<TestRecipe>,
     /// The gate's checks of a start command.
     pub(crate) start: Option<Box<dyn StartCheck>>,
     /// Builds the members' replication from the table, so that a fence can ask for their roles.
@@ -92,6 +94,20 @@ impl Profile {
         let value = key.split('.').try_fold(own, |it, part| it.into_table().ok()?.remove(part))?;
         Some(value.into_string().ok()?.into())
     }
+}
+
+/// What a test of a built-in system needs besides its [`Template`].
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct TestRecipe {
+    /// The programs that must be installed.
+    pub programs: Vec<String>,
+    /// A member's data directory.
+    pub data: &'static str,
+    /// Further flags of `init`.
+    pub flags: &'static [&'static str],
+    /// The settings of a system file's `[test]`, without `command`.
+    pub commands: String,
 }
 
 /// The way a system executes `declare-dead`.

@@ -26,6 +26,20 @@ pub(crate) trait StartCheck: Debug + Send + Sync {
     fn join_only(&self, launch: Launch, _directory: &Path) -> Result<Launch, JoinRefused> {
         Ok(launch)
     }
+
+    /// Returns the cluster that a start on `directory` would found for lack of data, if it would.
+    fn founding(&self, _launch: &Launch, _directory: &Path) -> io::Result<Option<Founding>> {
+        Ok(None)
+    }
+}
+
+/// The new cluster of a start without data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Founding {
+    /// It takes writes at once.
+    Alone,
+    /// It takes writes once enough other members start without data.
+    WithOthers,
 }
 
 /// A setting that starts a member as a single-node cluster.

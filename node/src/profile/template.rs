@@ -10,6 +10,8 @@ use super::{BackupStore, FlagError, Flags, HostPort, Start, SystemMember, fence,
 
 /// The script in an agent's folder that creates its member's data directory.
 pub const SETUP_FILE: &str = "setup-member.sh";
+/// An agent's copy of the system file.
+pub const SYSTEM_FILE: &str = "system-file.toml";
 
 /// One system's part of that configuration.
 pub trait Template: Debug + Send + Sync {
@@ -50,6 +52,17 @@ pub trait Template: Debug + Send + Sync {
 
     /// Adds this system's tables for the agent of `own`.
     fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], flags: &Flags);
+
+    /// Returns further lines for the table `[adapter.data]` of `own`.
+    fn backup_settings(&self, _own: &SystemMember, _all: &[SystemMember]) -> String {
+        String::new()
+    }
+
+    /// Returns the text of [`SYSTEM_FILE`], if a file describes the system. That takes the place of the
+    /// included file, and the tables go into `agent.toml`.
+    fn system_file(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// The guarded system's part of one agent's configuration.
@@ -71,6 +84,14 @@ pub struct Include {
     pub setup: Option<String>,
     /// Warnings for the operator about the generated configuration.
     pub warnings: Vec<String>,
+}
+
+impl Include {
+    /// Returns the name of its file, unless that is a system file, which `agent.toml` does not include.
+    #[must_use]
+    pub fn included(&self) -> Option<&str> {
+        (self.file != SYSTEM_FILE).then_some(&self.file)
+    }
 }
 
 impl dyn Template {
@@ -103,6 +124,7 @@ impl dyn Template {
         fence::complete(flags, &mut all)?;
         let configure = |own: &SystemMember| {
             let probe = self.probe(&own.client.to_string(), own.is_tls());
+            let probe = probe.replace("{member}", own.name.as_str());
             (probe, self.include(adapter, own, &all, flags))
         };
         Ok(all.iter().map(configure).collect())
@@ -132,9 +154,14 @@ impl dyn Template {
             warnings: own.warnings.clone(),
         };
         self.write(&mut file, own, all, flags);
-        file.text.extend(own.backups.as_ref().map(BackupStore::table));
+        let backups = own.backups.as_ref().map(BackupStore::table);
+        file.text.extend(backups.map(|table| table + &self.backup_settings(own, all)));
         if self.fails_over() || own.device.is_some() {
             file.text.push_str(&fence::table(own, all));
+        }
+        if let Some(text) = self.system_file() {
+            SYSTEM_FILE.clone_into(&mut file.file);
+            file.agent_tables += &std::mem::replace(&mut file.text, text.to_owned());
         }
         file
     }

@@ -5,6 +5,7 @@ mod bitcoin;
 pub(crate) mod cometbft;
 mod directory;
 pub(crate) mod etcd;
+pub mod file;
 mod ledger;
 pub(crate) mod neo;
 mod nostr;
@@ -22,6 +23,7 @@ static PROFILES: LazyLock<Vec<Profile>> = LazyLock::new(|| {
     vec![
         bitcoin::profile::profile(),
         etcd::profile::profile(),
+        file::profile(),
         ledger::profile::profile(),
         neo::profile::profile(),
         nostr::profile::nip86(),

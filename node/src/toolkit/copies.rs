@@ -8,6 +8,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use glob::Pattern;
 use quorate_attest::id::{Digest, ProposalId};
 use tokio::sync::{Mutex, watch};
 use tokio::task::spawn_blocking;
@@ -20,6 +21,8 @@ pub(crate) struct Copies {
     pub(crate) data_dir: PathBuf,
     /// Outside of it.
     pub(crate) forensic_dir: PathBuf,
+    /// The paths that a copy leaves out.
+    omitted: Vec<Pattern>,
     /// Held during work on either directory. A cancelled copy still removes its partial files.
     busy: Arc<Mutex<()>>,
 }
@@ -66,14 +69,26 @@ impl Drop for WaitGuard {
 
 impl Copies {
     pub(crate) fn new(data_dir: PathBuf, forensic_dir: PathBuf) -> Self {
-        Self { data_dir, forensic_dir, busy: Arc::default() }
+        Self { data_dir, forensic_dir, omitted: Vec::new(), busy: Arc::default() }
+    }
+
+    /// Leaves out the entries that match one of `patterns`, which are relative to the data directory.
+    pub(crate) fn without(self, patterns: &[String]) -> Self {
+        let directory = Pattern::escape(self.data_dir.to_string_lossy().trim_end_matches('/'));
+        let whole = |pattern| Pattern::new(&format!("{directory}/{pattern}")).ok();
+        Self { omitted: patterns.iter().filter_map(whole).collect(), ..self }
+    }
+
+    /// Returns whether this proposal's copy exists.
+    pub(crate) fn has(&self, proposal: &ProposalId) -> bool {
+        self.forensic_dir.join(name_of(proposal)).is_dir()
     }
 
     /// Whether there is room for a copy.
     pub(crate) fn room(&self) -> Result<(), ForensicError> {
         let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
         std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
-        forensic::check_space(&self.data_dir, &self.forensic_dir)
+        forensic::check_space(&self.data_dir, &self.omitted, &self.forensic_dir)
     }
 
     /// Returns the bytes that a copy needs and the bytes that are free for it. Fails if the data cannot
@@ -81,7 +96,7 @@ impl Copies {
     pub(crate) fn space(&self) -> Result<(u64, u64), ForensicError> {
         let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
         std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
-        forensic::space(&self.data_dir, &self.forensic_dir)
+        forensic::space(&self.data_dir, &self.omitted, &self.forensic_dir)
     }
 
     /// Returns the bytes that a copy needs, if they can be counted.
@@ -107,7 +122,20 @@ impl Copies {
     ) -> Result<Digest, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
-            forensic::keep(&here.data_dir, &here.forensic_dir, &name, awaited)
+            forensic::keep((&here.data_dir, &here.omitted), &here.forensic_dir, &name, awaited)
+        })
+        .await
+    }
+
+    /// Empties the data directory, and returns the folder that has its data now. The member must not run.
+    pub(crate) async fn set_aside(
+        &self,
+        proposal: &ProposalId,
+        within: Duration,
+    ) -> Result<Option<PathBuf>, ForensicError> {
+        let (here, name) = (self.clone(), name_of(proposal));
+        self.on_a_thread(within, move |awaited| {
+            forensic::set_aside((&here.data_dir, &here.omitted), &here.forensic_dir, &name, awaited)
         })
         .await
     }

@@ -9,10 +9,11 @@
 use std::fmt::Write as _;
 use std::fs::{self, File};
 use std::io::{self, Read as _, Write as _};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _, lchown};
+use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use glob::Pattern;
 use quorate_attest::id::Digest;
 use quorate_proto::file;
 use rustix::fs::{Access, AtFlags, CWD, accessat};
@@ -78,12 +79,12 @@ fn disk(path: &Path) -> impl FnOnce(io::Error) -> ForensicError {
 }
 
 /// Copies `directory` to `<into>/<name>` and returns the copy's digest. An existing copy is kept, because it predates
-/// the action, which may have changed the directory since.
+/// the action, which may have changed the directory since. Entries whose whole path matches `omitted` are left out.
 ///
 /// # Errors
 /// [`ForensicError`]; nothing is left but, after a crash, a directory `<name>.partial`.
 pub(crate) fn keep(
-    directory: &Path,
+    (directory, omitted): (&Path, &[Pattern]),
     into: &Path,
     name: &str,
     awaited: &CallerInterest,
@@ -93,12 +94,12 @@ pub(crate) fn keep(
         return digest_of(&kept);
     }
     fs::create_dir_all(into).map_err(disk(into))?;
-    check_space(directory, into)?;
+    check_space(directory, omitted, into)?;
     let partial = into.join(format!("{name}.partial"));
     if partial.exists() {
         fs::remove_dir_all(&partial).map_err(disk(&partial))?;
     }
-    let copied = copy_into(&partial, directory, &kept, awaited);
+    let copied = copy_into(&partial, (directory, omitted), &kept, awaited);
     if copied.is_err() {
         // A partial copy would take the space of the next one.
         let _left = fs::remove_dir_all(&partial);
@@ -108,17 +109,63 @@ pub(crate) fn keep(
     Ok(digest)
 }
 
+/// Empties `directory` into a new folder in `into`, and returns that folder; none if it holds only
+/// Quorate's files. From another volume, the entries are removed once their copy is verified.
+pub(crate) fn set_aside(
+    (directory, omitted): (&Path, &[Pattern]),
+    into: &Path,
+    name: &str,
+    awaited: &CallerInterest,
+) -> Result<Option<PathBuf>, ForensicError> {
+    let old = entries(directory, &[])?;
+    if old.iter().all(|entry| entry.file_name().as_encoded_bytes().starts_with(b".quorate-")) {
+        return Ok(None);
+    }
+    // An earlier attempt has left its own folder, which is kept too.
+    let mut names = (1_u32..).map(|attempt| format!("{name}-old-{attempt}"));
+    let name = names.find(|name| !into.join(name).exists()).unwrap_or_default();
+    let aside = into.join(&name).join("data");
+    fs::DirBuilder::new().recursive(true).mode(0o700).create(&aside).map_err(disk(&aside))?;
+    let moved = awaited.step(|| {
+        for (at, entry) in old.iter().enumerate() {
+            match fs::rename(entry.path(), aside.join(entry.file_name())) {
+                Err(error) if at == 0 && error.kind() == io::ErrorKind::CrossesDevices => {
+                    return Ok(false);
+                }
+                moved => moved.map_err(disk(&entry.path()))?,
+            }
+        }
+        [&*aside, &into.join(&name), into].into_iter().try_for_each(sync).map(|()| true)
+    })?;
+    if !moved {
+        [&aside, &into.join(&name)]
+            .into_iter()
+            .try_for_each(fs::remove_dir)
+            .map_err(disk(&aside))?;
+        keep((directory, omitted), into, &name, awaited)?;
+        for path in old.iter().map(fs::DirEntry::path) {
+            let is_directory = path.is_dir() && !path.is_symlink();
+            let remove =
+                || if is_directory { fs::remove_dir_all(&path) } else { fs::remove_file(&path) };
+            awaited.step(|| remove().map_err(disk(&path)))?;
+        }
+    }
+    sync(directory)?;
+    Ok(Some(aside))
+}
+
 /// Builds the copy in `partial`; it is at `kept` when all of it is whole.
 fn copy_into(
     partial: &Path,
-    directory: &Path,
+    (directory, omitted): (&Path, &[Pattern]),
     kept: &Path,
     awaited: &CallerInterest,
 ) -> Result<Digest, ForensicError> {
-    copy_tree(directory, &partial.join("data"), awaited)?;
-    let manifest = manifest(&partial.join("data"))?;
+    copy_all_but(directory, omitted, &partial.join("data"), awaited)?;
+    let manifest = manifest(&partial.join("data"), &[])?;
     // Compare the copy with the source, to detect a disk that corrupts writes.
-    let (found, wanted) = (Digest::of(manifest.as_bytes()), tree_digest(directory)?);
+    let wanted = Digest::of(self::manifest(directory, omitted)?.as_bytes());
+    let found = Digest::of(manifest.as_bytes());
     if found != wanted {
         return Err(ForensicError::Differs { path: partial.to_owned(), found, wanted });
     }
@@ -152,7 +199,7 @@ pub(crate) fn put_back(
     if restoring.exists() {
         fs::remove_dir_all(&restoring).map_err(disk(&restoring))?;
     }
-    check_space(&kept.join("data"), restoring.parent().unwrap_or(Path::new(".")))?;
+    check_space(&kept.join("data"), &[], restoring.parent().unwrap_or(Path::new(".")))?;
     copy_tree(&kept.join("data"), &restoring, awaited)?;
     let found = tree_digest(&restoring)?;
     if found != wanted {
@@ -195,7 +242,7 @@ fn put_back_inside(
     if restoring.exists() {
         fs::remove_dir_all(&restoring).map_err(disk(&restoring))?;
     }
-    check_space(copy, directory)?;
+    check_space(copy, &[], directory)?;
     copy_tree(copy, &restoring, awaited)?;
     let found = tree_digest(&restoring)?;
     if found != wanted {
@@ -208,7 +255,7 @@ fn put_back_inside(
     awaited.step(|| {
         fs::create_dir(&refuted).map_err(disk(&refuted))?;
         for (from, to) in [(directory, refuted.as_path()), (restoring.as_path(), directory)] {
-            for entry in entries(from)? {
+            for entry in entries(from, &[])? {
                 fs::rename(entry.path(), to.join(entry.file_name()))
                     .map_err(disk(&entry.path()))?;
             }
@@ -230,8 +277,12 @@ pub(crate) fn is_back(directory: &Path, into: &Path, name: &str) -> Result<bool,
 }
 
 /// Whether there is room for a copy of `directory` in `into`, which exists.
-pub(crate) fn check_space(directory: &Path, into: &Path) -> Result<(), ForensicError> {
-    let (needed, free) = space(directory, into)?;
+pub(crate) fn check_space(
+    directory: &Path,
+    omitted: &[Pattern],
+    into: &Path,
+) -> Result<(), ForensicError> {
+    let (needed, free) = space(directory, omitted, into)?;
     if free < needed {
         let need = needed - SPARE_BYTES;
         let (directory, into) = (directory.to_owned(), into.to_owned());
@@ -244,9 +295,13 @@ pub(crate) fn check_space(directory: &Path, into: &Path) -> Result<(), ForensicE
 ///
 /// # Errors
 /// [`ForensicError`] if this user cannot read every file, or cannot write `into`.
-pub(crate) fn space(directory: &Path, into: &Path) -> Result<(u64, u64), ForensicError> {
+pub(crate) fn space(
+    directory: &Path,
+    omitted: &[Pattern],
+    into: &Path,
+) -> Result<(u64, u64), ForensicError> {
     let mut needed = SPARE_BYTES;
-    for (path, _) in files(directory)? {
+    for (path, _) in files(directory, omitted)? {
         may(&path, Access::READ_OK)?;
         needed = needed.saturating_add(fs::metadata(&path).map_err(disk(&path))?.len());
     }
@@ -271,7 +326,7 @@ fn may(path: &Path, access: Access) -> Result<(), ForensicError> {
 }
 
 /// Lists the entries of a directory that belong to the member's data.
-fn entries(directory: &Path) -> Result<Vec<fs::DirEntry>, ForensicError> {
+fn entries(directory: &Path, omitted: &[Pattern]) -> Result<Vec<fs::DirEntry>, ForensicError> {
     let is_foreign = |entry: &fs::DirEntry| match entry.file_name().to_str() {
         Some(LOST_AND_FOUND) => {
             entry.path().is_dir()
@@ -281,7 +336,9 @@ fn entries(directory: &Path) -> Result<Vec<fs::DirEntry>, ForensicError> {
         None => false,
     };
     let all: io::Result<Vec<_>> = fs::read_dir(directory).and_then(Iterator::collect);
-    Ok(all.map_err(disk(directory))?.into_iter().filter(|entry| !is_foreign(entry)).collect())
+    let is_omitted = |entry: &fs::DirEntry| omitted.iter().any(|it| it.matches_path(&entry.path()));
+    let all = all.map_err(disk(directory))?.into_iter();
+    Ok(all.filter(|entry| !is_foreign(entry) && !is_omitted(entry)).collect())
 }
 
 /// Gives a copy the owner of its original, so that a member with a user of its own can open it again.
@@ -299,7 +356,7 @@ fn keep_owner(original: &Path, copy: &Path) -> Result<(), ForensicError> {
 
 /// The digest of a directory's manifest: of all its files, their names and lengths.
 fn tree_digest(directory: &Path) -> Result<Digest, ForensicError> {
-    Ok(Digest::of(manifest(directory)?.as_bytes()))
+    Ok(Digest::of(manifest(directory, &[])?.as_bytes()))
 }
 
 /// The largest manifest that is read: about two million files.
@@ -310,9 +367,9 @@ fn digest_of(kept: &Path) -> Result<Digest, ForensicError> {
     Ok(Digest::of(&file::read(&path, MANIFEST_BYTES_MAX).map_err(disk(&path))?))
 }
 
-fn manifest(directory: &Path) -> Result<String, ForensicError> {
+fn manifest(directory: &Path, omitted: &[Pattern]) -> Result<String, ForensicError> {
     let mut text = String::from("quorate-forensic/v1\n");
-    for (path, name) in files(directory)? {
+    for (path, name) in files(directory, omitted)? {
         let (digest, length) = digest_file(&path)?;
         let name = name.to_string_lossy();
         let _ = writeln!(text, "{digest} {length} {}", name.escape_default());
@@ -321,12 +378,12 @@ fn manifest(directory: &Path) -> Result<String, ForensicError> {
 }
 
 /// Every file below `directory` with its path from there, in the order of those.
-fn files(directory: &Path) -> Result<Vec<(PathBuf, PathBuf)>, ForensicError> {
+fn files(directory: &Path, omitted: &[Pattern]) -> Result<Vec<(PathBuf, PathBuf)>, ForensicError> {
     let mut found = Vec::new();
     let mut open = vec![PathBuf::new()];
     while let Some(name) = open.pop() {
         let here = directory.join(&name);
-        for entry in entries(&here)? {
+        for entry in entries(&here, omitted)? {
             let (path, kind) = (entry.path(), entry.file_type().map_err(disk(&here))?);
             let name = name.join(entry.file_name());
             if kind.is_dir() {
@@ -362,16 +419,25 @@ pub(crate) fn copy_tree(
     to: &Path,
     awaited: &CallerInterest,
 ) -> Result<(), ForensicError> {
+    copy_all_but(from, &[], to, awaited)
+}
+
+fn copy_all_but(
+    from: &Path,
+    omitted: &[Pattern],
+    to: &Path,
+    awaited: &CallerInterest,
+) -> Result<(), ForensicError> {
     fs::create_dir_all(to).map_err(disk(to))?;
     let permissions = fs::metadata(from).map_err(disk(from))?.permissions();
     fs::set_permissions(to, permissions).map_err(disk(to))?;
     keep_owner(from, to)?;
-    for entry in entries(from)? {
+    for entry in entries(from, omitted)? {
         let (path, kind) = (entry.path(), entry.file_type().map_err(disk(from))?);
         let copy = to.join(entry.file_name());
         awaited.step(|| Ok(()))?;
         if kind.is_dir() {
-            copy_tree(&path, &copy, awaited)?;
+            copy_all_but(&path, omitted, &copy, awaited)?;
         } else if kind.is_file() {
             copy_file(&path, &copy, awaited)?;
             keep_owner(&path, &copy)?;
@@ -434,11 +500,11 @@ mod tests {
         let root = tree();
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
         let before = tree_digest(&data).unwrap();
-        assert_eq!(keep(&data, &into, "p1", &CallerInterest::default()).unwrap(), before);
+        assert_eq!(keep((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap(), before);
         fs::write(data.join("member/snap/db"), b"nothing").unwrap();
         fs::write(data.join("member/new"), b"new").unwrap();
         assert_eq!(
-            keep(&data, &into, "p1", &CallerInterest::default()).unwrap(),
+            keep((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap(),
             before,
             "the first copy is kept"
         );
@@ -451,7 +517,7 @@ mod tests {
     fn a_restore_interrupted_between_renames_completes_on_the_next_try() {
         let root = tree();
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
-        let before = keep(&data, &into, "p1", &CallerInterest::default()).unwrap();
+        let before = keep((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap();
         fs::write(data.join("member/new"), b"new").unwrap();
         assert!(!is_back(&data, &into, "p1").unwrap());
         fs::rename(&data, root.path().join("d.refuted-p1")).unwrap();
@@ -467,7 +533,7 @@ mod tests {
     fn a_copy_that_was_damaged_since_is_not_put_back() {
         let root = tree();
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
-        keep(&data, &into, "p1", &CallerInterest::default()).unwrap();
+        keep((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap();
         let before = tree_digest(&data).unwrap();
         fs::write(into.join("p1/data/member/wal"), b"other").unwrap();
         assert!(matches!(
@@ -478,16 +544,36 @@ mod tests {
     }
 
     #[test]
+    fn omitted_entries_are_not_copied_and_data_that_is_set_aside_is_all_kept() {
+        let root = tree();
+        let (data, into) = (root.path().join("d"), root.path().join("forensic"));
+        std::os::unix::fs::symlink("/etc", data.join("member/link")).unwrap();
+        let pattern = format!("{}/member/l*", Pattern::escape(data.to_str().unwrap()));
+        let (omitted, awaited) = ([Pattern::new(&pattern).unwrap()], CallerInterest::default());
+        keep((&data, &omitted), &into, "p1", &awaited).unwrap();
+        assert!(
+            into.join("p1/data/member/wal").is_file()
+                && !into.join("p1/data/member/link").is_symlink()
+        );
+        let first = set_aside((&data, &omitted), &into, "p1", &awaited).unwrap().unwrap();
+        assert_eq!(set_aside((&data, &omitted), &into, "p1", &awaited).unwrap(), None);
+        fs::write(data.join("member"), b"second").unwrap();
+        let second = set_aside((&data, &omitted), &into, "p1", &awaited).unwrap().unwrap();
+        assert_eq!(fs::read(first.join("member/wal")).unwrap(), b"entries");
+        assert_eq!(fs::read(second.join("member")).unwrap(), b"second");
+    }
+
+    #[test]
     fn a_partial_copy_does_not_count_and_a_link_is_refused() {
         let root = tree();
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
         fs::create_dir_all(into.join("p1.partial/data")).unwrap();
         fs::write(into.join("p1.partial/data/half"), b"x").unwrap();
-        keep(&data, &into, "p1", &CallerInterest::default()).unwrap();
+        keep((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap();
         assert!(!into.join("p1/data/half").exists());
         std::os::unix::fs::symlink("/etc", data.join("elsewhere")).unwrap();
         assert!(matches!(
-            keep(&data, &into, "p2", &CallerInterest::default()),
+            keep((&data, &[]), &into, "p2", &CallerInterest::default()),
             Err(ForensicError::NotPlain { .. })
         ));
         assert!(!into.join("p2").exists());

@@ -177,3 +177,43 @@ fn installing_the_gate_keeps_the_units_own_command_or_refuses() {
         assert!(refusal.contains(next_step), "{refusal}");
     }
 }
+
+#[test]
+fn a_system_files_unit_gets_the_gate_and_its_agent_the_units_user() {
+    let folder = tempfile::tempdir().expect("a folder");
+    let at = |name: &str| folder.path().join(name);
+    let read = |name: &str| std::fs::read_to_string(at(name)).expect(name);
+    let unit = "[Service]\nUser=store\nExecStart=/usr/bin/stored --fast\n";
+    let file = "data = '/srv/store'\nunit = 'store.service'\nprobe = 'tcp://{address}'\n\
+                [read]\nrunning = 'store state'\n[alone]\narguments = ['--single']\n\
+                [test]\ncommand = 'stored'\nwrite = 'store put {key}'\nread = 'store list'\n";
+    let gate = "ExecStart=/usr/bin/quorate gate --config /etc/quorate/agent/agent.toml";
+    for (name, more, start) in [
+        ("own", "", "-- /usr/bin/stored --fast"),
+        ("files", "command = '''\nstored --peers {hosts}'''\n", "--system-command --"),
+    ] {
+        std::fs::write(at("store.toml"), format!("{more}{file}")).expect("the file");
+        let mut init = Command::new(quorate_tests::binary::quorate());
+        init.args(["init", name, "--network", "example.org/prod", "--cluster", "kv"]);
+        init.args(["--system", "store.toml", "--members", "n1=a:70,n2=b:70,n3=c:70"]);
+        let written = init.current_dir(folder.path()).output().expect("init runs");
+        assert!(
+            String::from_utf8_lossy(&written.stdout).contains("quorate-install unit"),
+            "{written:?}"
+        );
+        let units = format!("{name}-root/etc/systemd/system");
+        std::fs::create_dir_all(at(&units)).expect("a folder");
+        std::fs::write(at(&units).join("store.service"), unit).expect("the unit");
+        let mut install = Command::new(deploy().join("systemd/install"));
+        install.arg("unit").arg(at(name).join("agent-n1"));
+        let installed =
+            install.env("DESTDIR", at(&format!("{name}-root"))).output().expect("it runs");
+        assert!(installed.status.success(), "{installed:?}");
+        let drop_in = read(&format!("{units}/store.service.d/quorate-gate.conf"));
+        assert!(drop_in.contains(&format!("ExecStart=\n{gate} {start}\n")), "{drop_in}");
+        let agent = read(&format!("{units}/quorate-agent.service.d/member.conf"));
+        assert!(agent.contains("User=store\n") && agent.contains("=\"-/srv/store\""), "{agent}");
+        let rule = read(&format!("{name}-root/etc/polkit-1/rules.d/50-quorate-member.rules"));
+        assert!(rule.contains("\"store.service\"") && !rule.contains("etcd"), "{rule}");
+    }
+}

@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use quorate_attest::id::{AdapterName, MemberId};
+use quorate_node::adapters::unknown_adapter;
 use quorate_node::playbook::Playbook;
 use quorate_node::probe::Probe;
 use quorate_node::profile::{Flags, Profile, Template};
@@ -62,21 +64,23 @@ pub struct ClusterOptions {
     pub playbooks: Vec<PathBuf>,
     /// The flags that describe the guarded system.
     pub flags: Flags,
+    /// The template of a system file, which takes the place of a built-in system's.
+    pub system_file: Option<Arc<dyn Template>>,
 }
 
 impl ClusterOptions {
     /// Describes a cluster with default options.
     pub fn new(adapter: AdapterName, members: Vec<NamedMember>) -> Self {
         let (probe, playbooks, flags) = Default::default();
-        Self { adapter, members, probe, command: None, playbooks, flags }
+        Self { adapter, members, probe, command: None, playbooks, flags, system_file: None }
     }
 
     fn profile(&self) -> Option<&'static Profile> {
         systems::profile(self.adapter.as_str())
     }
 
-    fn template(&self) -> Option<&'static (dyn Template + 'static)> {
-        self.profile()?.template.as_deref()
+    fn template(&self) -> Option<&(dyn Template + 'static)> {
+        self.system_file.as_deref().or_else(|| self.profile()?.template.as_deref())
     }
 
     /// Explains why the agents of a known system get no gate and no adapter, if that is so.
@@ -92,9 +96,23 @@ impl ClusterOptions {
     /// Validates the options, and returns the members.
     pub fn members(&self, coordinators: &[Addresses]) -> Result<Vec<Member>, Failure> {
         self.flags.names().try_for_each(|flag| self.check_accepted(flag))?;
+        if self.adapter.as_str() == systems::file::NAME && self.system_file.is_none() {
+            return Err(Failure::usage(format!("--adapter {} needs a system file", self.adapter))
+                .help("give --system FILE instead"));
+        }
         let port = self.template().map_or(80, Template::client_port);
-        let address = |named: &NamedMember| {
-            named.address.clone().unwrap_or_else(|| format!("{}:{port}", named.name))
+        if let Some(NamedMember { name, .. }) =
+            self.members.iter().find(|it| port == 0 && it.address.is_none())
+        {
+            return Err(Failure::usage(format!("--members: the port of {name} is unknown"))
+                .help(format!("write {name}=HOST:PORT, or add `port` to the system file")));
+        }
+        let address = |named: &NamedMember| match &named.address {
+            Some(host) if self.system_file.is_some() && port != 0 && !host.contains(':') => {
+                format!("{host}:{port}")
+            }
+            Some(address) => address.clone(),
+            None => format!("{}:{port}", named.name),
         };
         let addresses: Vec<String> = self.members.iter().map(address).collect();
         let engine = self.profile().and_then(|profile| profile.shared_engine);
@@ -145,7 +163,8 @@ impl ClusterOptions {
     /// Refuses a flag that belongs to other systems.
     fn check_accepted(&self, flag: &str) -> Result<(), Failure> {
         let accepts = |profile: &&Profile| profile.flags.contains(&flag);
-        let others = any_of(systems::profiles().filter(accepts));
+        let others =
+            any_of(systems::profiles().filter(|it| accepts(it) && it.name != systems::file::NAME));
         if others.is_empty() || self.profile().as_ref().is_some_and(accepts) {
             return Ok(());
         }
@@ -211,6 +230,7 @@ impl ClusterOptions {
     /// Returns warnings about options that are valid but probably not what was meant.
     pub fn warnings(&self, members: &[Member]) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.missing());
+        warnings.extend(unknown_adapter(self.adapter.as_str()));
         if self.command.as_ref().is_some_and(|command| command.contains(['"', '\''])) {
             let why = "--command is split at spaces and its quotes are passed on as they are; edit \
                        `command` in the agents' configuration if an argument contains a space";

@@ -136,9 +136,9 @@ pub(crate) fn agent_among(
     line(&mut file, "data_dir", "data");
     line(&mut file, "charter", "charter.leaf");
     line(&mut file, "vote_key", "vote.pem");
-    if let Some(include) = &own.include {
+    if let Some(included) = own.include.as_ref().and_then(|include| include.included()) {
         file.push_str("# The member's start command, gate and adapter.\n");
-        line(&mut file, "include", &include.file);
+        line(&mut file, "include", included);
     }
     if !deployment.playbooks.is_empty() {
         file.push_str("# Only playbooks whose digest the charter pins are used.\n");

@@ -7,6 +7,7 @@ use quorate_coordinator::Coordinator;
 use quorate_node::Agent;
 use quorate_proto::key_file;
 
+use super::system::Include;
 use super::{Deployment, Member};
 use crate::failure::{Failure, chain};
 use crate::files;
@@ -35,7 +36,7 @@ pub(super) fn verify(deployment: &Deployment, root: &Path) -> Result<(), Failure
         }
         let folder = root.join(format!("agent-{}", member.name));
         let copies = write_copies(&folder, member)?;
-        agent(&folder.join(format!("{COPY}agent.toml")))
+        agent(&folder.join(format!("{COPY}agent.toml")), deployment)
             .map_err(|error| refused(format!("agent {}", member.name), chain(&*error)))?;
         for path in copies.iter().map(|name| folder.join(name)) {
             fs::remove_file(&path).map_err(|error| Failure::file(&path, error))?;
@@ -48,9 +49,14 @@ fn coordinator(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
     Ok(Coordinator::check(&quorate_coordinator::Config::load(path)?)?)
 }
 
-fn agent(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
+fn agent(path: &Path, deployment: &Deployment) -> Result<(), Box<dyn std::error::Error>> {
     let warnings = Agent::check(&quorate_node::Config::load(path)?)?;
-    warnings.into_iter().next().map_or(Ok(()), |warning| Err(warning.into()))
+    // `init` prints this one itself.
+    let unknown = quorate_node::adapters::unknown_adapter(deployment.adapter.as_str());
+    warnings
+        .into_iter()
+        .find(|it| Some(it) != unknown.as_ref())
+        .map_or(Ok(()), |warning| Err(warning.into()))
 }
 
 /// Copies an agent's configuration, with local substitutes for the certificates and credentials
@@ -58,7 +64,9 @@ fn agent(path: &Path) -> Result<(), Box<dyn std::error::Error>> {
 fn write_copies(folder: &Path, member: &Member) -> Result<Vec<String>, Failure> {
     key_file::create_secret(&folder.join(SECRET), b"substitute")?;
     let mut names = vec![SECRET.to_owned()];
-    for name in ["agent.toml"].into_iter().chain(member.include.as_ref().map(|it| &*it.file)) {
+    for name in
+        ["agent.toml"].into_iter().chain(member.include.iter().filter_map(Include::included))
+    {
         let path = folder.join(name);
         let parsed = files::read_edited(&path)?.parse::<toml::Table>();
         let mut document = toml::Value::Table(parsed.map_err(|error| Failure::file(&path, error))?);

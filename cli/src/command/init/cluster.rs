@@ -1,10 +1,13 @@
 //! The flags that describe a guarded cluster.
 
 use std::path::PathBuf;
+use std::sync::Arc;
 
 use clap::Args;
+use clap::builder::ArgPredicate;
 use quorate_attest::id::{AdapterName, ClusterId};
 use quorate_node::profile::Flags;
+use quorate_node::systems::file::{self, SystemFile};
 use quorate_ops::deployment::{ClusterOptions, NamedMember};
 
 use super::system::SystemArgs;
@@ -20,8 +23,18 @@ pub(in crate::command) struct ClusterArgs {
     #[arg(long, value_delimiter = ',', required = true, value_name = "NAME[=HOST:PORT],…")]
     pub members: Vec<NamedMember>,
     /// Adapter that executes remediations, such as `process` or `etcd`
-    #[arg(long, default_value = "process", value_name = "NAME")]
+    #[arg(
+        long,
+        default_value = "process",
+        value_name = "NAME",
+        default_value_if("system_file", ArgPredicate::IsPresent, file::NAME)
+    )]
     pub adapter: AdapterName,
+    /// File that describes the guarded system in plain commands, or the name of a shipped one: consul,
+    /// galera or mongodb
+    #[arg(long = "system", value_name = "FILE", conflicts_with = "adapter", group = "data",
+        value_parser = |name: &str| SystemFile::load(name).map(Arc::new))]
+    pub system_file: Option<Arc<SystemFile>>,
     /// Health check of a member, repeatable; may contain {member} and {address} [default: the
     /// adapter's own, the member's URL, redis or postgres on their ports, else tcp://{address}]
     #[arg(long, value_name = "URL")]
@@ -45,6 +58,7 @@ impl ClusterArgs {
         options.command.clone_from(&self.command);
         options.playbooks.clone_from(&self.playbooks);
         options.flags = Flags::new(&serde_json::json!(self.system));
+        options.system_file = self.system_file.as_ref().map(|it| it.template(&self.cluster).into());
         options
     }
 }

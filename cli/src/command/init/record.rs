@@ -6,9 +6,11 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
+use std::sync::Arc;
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::redact;
+use quorate_node::systems::file::{self, SystemFile};
 use quorate_ops::deployment::{HostPort, NamedMember, check_cluster, member_endpoint};
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::files;
@@ -40,6 +42,9 @@ pub(in crate::command) struct Record {
     agents: BTreeMap<String, String>,
     #[serde(default)]
     system: SystemArgs,
+    /// It has a file of its own, which users may edit.
+    #[serde(skip)]
+    system_file: Option<Arc<SystemFile>>,
 }
 
 impl Record {
@@ -67,6 +72,7 @@ impl Record {
             playbooks: args.playbooks.iter().map(absolute).collect::<Result<_, _>>()?,
             agents: agents.map(|(one, at)| (one.name.to_string(), at.to_string())).collect(),
             system,
+            system_file: args.system_file.clone(),
         })
     }
 
@@ -95,7 +101,14 @@ impl Record {
         let path = directory.join(format!("cluster-{}.toml", self.cluster));
         let text = toml::to_string(self).map_err(|error| Failure::file(&path, error))?;
         files::create(&path, format!("{HEADER}{text}").as_bytes())?;
+        if let Some(file) = &self.system_file {
+            files::create(&self.system_path(directory), file.text.as_bytes())?;
+        }
         Ok(path)
+    }
+
+    fn system_path(&self, directory: &Path) -> PathBuf {
+        directory.join(format!("cluster-{}.system.toml", self.cluster))
     }
 
     /// Reads the file of `cluster` in `directory`.
@@ -110,12 +123,16 @@ impl Record {
                  the cluster's flags as for `quorate init`",
             ));
         }
-        let record: Self = toml::from_str(&files::read_edited(&path)?)
+        let mut record: Self = toml::from_str(&files::read_edited(&path)?)
             .map_err(|error| invalid(redact::parser_message(&error)))?;
         if record.format != FORMAT || record.cluster != cluster.as_str() {
             return Err(invalid(format!(
                 "expected format = \"{FORMAT}\" and cluster = \"{cluster}\""
             )));
+        }
+        if record.adapter == file::NAME {
+            let loaded = SystemFile::load(&record.system_path(directory).to_string_lossy());
+            record.system_file = Some(Arc::new(loaded.map_err(|why| invalid(why.to_string()))?));
         }
         Ok(record)
     }
@@ -135,6 +152,7 @@ impl Record {
             command: self.command.clone(),
             playbooks: self.playbooks.clone(),
             system: self.system.clone(),
+            system_file: self.system_file.clone(),
         };
         let mut agents = BTreeMap::<MemberId, HostPort>::new();
         for (member, address) in &self.agents {

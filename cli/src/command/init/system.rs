@@ -2,29 +2,28 @@
 
 use std::path::Path;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use quorate_attest::id::MemberId;
 use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::Failure;
 use serde::{Deserialize, Serialize};
 
-const HEADING: &str =
-    "Guarded etcd, InferaDB Ledger, neo-go, PostgreSQL or QFS (paths are on the members' hosts)";
+const HEADING: &str = "Guarded etcd, InferaDB Ledger, neo-go, PostgreSQL, QFS or --system (paths are on the members' hosts)";
 
 /// Facts about the guarded system that `init` cannot know. `{member}` in a path stands for the
 /// member's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-#[command(next_help_heading = HEADING)]
+#[command(next_help_heading = HEADING, group = ArgGroup::new("data").multiple(true))]
 pub(super) struct SystemArgs {
     /// Data directory of a member; may contain {member} [default: member/ in the agent's folder].
     /// For neo-go, its working directory [default: the folder of --neo-config]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", group = "data")]
     data_dir: Option<String>,
     /// Directory for the copy taken before a recovery [default: data/copies/ in the agent's folder]
     #[arg(long, value_name = "DIR")]
     forensic_dir: Option<String>,
-    /// Back up each etcd member every hour to this folder or s3://BUCKET/PREFIX
+    /// Back up each member of etcd or of a --system every hour to this folder or s3://BUCKET/PREFIX
     #[arg(long, value_name = "STORE")]
     backup_store: Option<String>,
     /// AWS credentials file for an S3 --backup-store, with mode 0600
@@ -36,9 +35,17 @@ pub(super) struct SystemArgs {
     /// Region of the bucket [default: us-east-1]
     #[arg(long, value_name = "NAME", requires = "s3_credentials")]
     s3_region: Option<String>,
-    /// Control etcd or PostgreSQL through this systemd unit instead of running it under the agent
-    #[arg(long, value_name = "UNIT", requires = "data_dir", conflicts_with = "command")]
+    /// Control etcd, PostgreSQL or a --system through this systemd unit instead of running it under the agent
+    #[arg(long, value_name = "UNIT", requires = "data", conflicts_with = "command")]
     unit: Option<String>,
+    /// Control an etcd that runs in a container: kubeadm's static pod, with its paths and
+    /// certificates, or a Docker container. The default --data-dir is then /var/lib/etcd
+    #[arg(long, value_name = "kubeadm|docker",
+        conflicts_with_all = ["command", "unit", "server_cert"])]
+    service: Option<String>,
+    /// Name of etcd's container for --service docker; may contain {member} [default: etcd]
+    #[arg(long, value_name = "NAME", requires = "service")]
+    container: Option<String>,
     /// Peer URL of each etcd member [default: the first unused port above its client port]
     #[arg(long, value_delimiter = ',', value_name = "NAME=URL,…")]
     peer_urls: Vec<String>,

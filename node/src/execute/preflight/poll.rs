@@ -12,13 +12,14 @@ use quorate_attest::position::Position;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_attest::start::DISK_PENDING;
 use quorate_proto::resolve::timeout;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::INTERVAL;
-use crate::action::Adapter;
+use crate::action::{Adapter, NO_DISK_READING};
 use crate::adapters::Adapters;
 use crate::reading::{Attempt, Memory, Readings};
 
@@ -60,6 +61,7 @@ enum Disk {
     Read(Reading, Stamp),
     Failed {
         retry: Instant,
+        why: String,
     },
 }
 
@@ -82,7 +84,9 @@ impl Poller {
             return;
         }
         let Readings { name, cluster, view, clock, .. } = &self.readings;
-        let mut tick = tokio::time::interval(INTERVAL);
+        let interval =
+            self.adapters.reader().and_then(|reader| reader.interval()).unwrap_or(INTERVAL);
+        let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut disk, mut was_acting) = (Disk::Unread, false);
         let mut saved = self.memory.borrow().clone();
@@ -146,9 +150,12 @@ impl Poller {
         }
         match disk {
             Disk::Read(reading, _) => Attempt::Disk(reading.clone()),
-            Disk::Unread | Disk::Reading(_) | Disk::Failed { .. } => {
+            Disk::Reading(_) => Attempt::Failed { why: Some(DISK_PENDING.to_owned()), is_stopped },
+            Disk::Failed { why: cause, .. } if !cause.starts_with(NO_DISK_READING) => {
+                let why = format!("it is stopped, and its disk cannot be read: {cause}");
                 Attempt::Failed { why: Some(why), is_stopped }
             }
+            Disk::Unread | Disk::Failed { .. } => Attempt::Failed { why: Some(why), is_stopped },
         }
     }
 
@@ -160,13 +167,25 @@ impl Poller {
             *disk = Disk::Unread;
         }
         if matches!(disk, Disk::Unread)
-            || matches!(disk, Disk::Failed { retry } if *retry <= Instant::now())
+            || matches!(disk, Disk::Failed { retry, .. } if *retry <= Instant::now())
         {
             let (adapters, mut task) = (self.adapters.clone(), JoinSet::new());
             task.spawn(async move {
                 let reader = adapters.reader().ok_or("no reader")?;
-                let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
-                read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
+                let read = || async {
+                    let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
+                    read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
+                };
+                match read().await {
+                    // A start that failed at once may have had the disk open.
+                    Err(why)
+                        if !why.starts_with(NO_DISK_READING) && adapters.starts().is_some() =>
+                    {
+                        tokio::time::sleep(INTERVAL * 2).await;
+                        read().await
+                    }
+                    read => read,
+                }
             });
             *disk = Disk::Reading(task);
         }
@@ -178,7 +197,7 @@ impl Poller {
             Ok(reading) => Disk::Read(reading, self.stamp().await),
             Err(why) => {
                 tracing::debug!(why, "cannot read the stopped member's disk");
-                Disk::Failed { retry: Instant::now() + DISK_RETRY }
+                Disk::Failed { retry: Instant::now() + DISK_RETRY, why }
             }
         };
     }

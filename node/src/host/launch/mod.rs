@@ -4,6 +4,7 @@
 //! reads them to check, before it stops a member, that the gate will be able to do so.
 
 mod container;
+mod specification;
 pub(crate) mod yaml;
 
 use std::collections::BTreeMap;
@@ -125,12 +126,14 @@ impl Launch {
     /// Returns the first of `options` that the command already contains.
     ///
     /// `-a`, `--a`, `--a=b` and `--a b` are spellings of one option; `--a=false` does not set `--a`.
+    /// `_` in a name stands for `-`.
     pub(crate) fn contains_option(&self, options: &[OsString]) -> Option<String> {
         let split = |word: &str| -> Vec<String> {
             match flag(word) {
-                Some((name, value)) => {
-                    [format!("-{name}")].into_iter().chain(value.map(str::to_owned)).collect()
-                }
+                Some((name, value)) => [format!("-{}", name.replace('_', "-"))]
+                    .into_iter()
+                    .chain(value.map(str::to_owned))
+                    .collect(),
                 None => vec![word.to_owned()],
             }
         };

@@ -165,6 +165,13 @@ pub(crate) fn place_conditions(
     ]
 }
 
+/// Checks that `action` names this host and this directory, for a join that empties the directory itself.
+pub(crate) fn seat_conditions(config: &GateConfig, action: &Action) -> Vec<Precondition> {
+    let mut conditions = place_conditions(config, action, |_| Ok(true));
+    conditions.retain(|condition| condition.name != CONTENTS || !condition.holds());
+    conditions
+}
+
 /// Marks the empty directory under the readmission that `action` is, which opens the gate.
 pub(crate) fn open_gate(
     config: &GateConfig,

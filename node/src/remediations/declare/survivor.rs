@@ -4,12 +4,84 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::id::ProposalId;
+use quorate_attest::id::{MemberId, ProposalId};
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use crate::action::{Execution, Measure, Order, PermitOffers, Precondition, Verdict, Witness};
+use crate::action::{
+    Action, Execution, Measure, Order, PermitOffers, Precondition, Verdict, Witness,
+};
+use crate::probe::{Presence, Probe};
 use crate::toolkit::copies::Copies;
-use crate::toolkit::service::Service;
+use crate::toolkit::service::{MANAGERS, Service};
+use crate::toolkit::wait::Wait;
+
+/// The parameters that list the members which a declaration ends.
+pub(crate) const ENDED: &[&str] = &["dead", "fenced"];
+/// The timeout of one probe.
+pub(crate) const PROBE: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(200);
+/// The assumed speed of a forensic copy, which is written once and read twice.
+const COPY_BYTES_PER_SECOND: u64 = 50 << 20;
+
+/// Estimates the duration of a forensic copy of `bytes`.
+pub(crate) fn copy_time(bytes: u64) -> Duration {
+    Duration::from_secs(bytes.div_ceil(COPY_BYTES_PER_SECOND))
+}
+
+/// Checks that no member listed under one of `sets` accepts a connection.
+pub(crate) async fn silent(
+    peers: &[(MemberId, Probe)],
+    action: &Action,
+    sets: &[&str],
+) -> Vec<Precondition> {
+    let mut probes = JoinSet::new();
+    for param in action.params.iter().filter(|param| sets.contains(&param.key.as_str())) {
+        let name = param.value.to_string();
+        let peer = peers.iter().find(|(member, _)| member.as_str() == name);
+        let probe = peer.map(|(_, probe)| probe.clone());
+        probes.spawn(async move {
+            let result = match probe {
+                None => Err(format!("{name} cannot be probed; add a [[peer]] table for it")),
+                Some(probe) if probe.presence(PROBE).await == Presence::Somebody => {
+                    Err(format!("{name} accepts connections; stop it first"))
+                }
+                Some(_) => Ok(format!("{name} does not answer")),
+            };
+            Precondition::of(&format!("silent-{name}"), result)
+        });
+    }
+    let mut conditions = probes.join_all().await;
+    conditions.sort_by(|one, other| one.name.cmp(&other.name));
+    conditions
+}
+
+/// Checks that the agent could stop the member that `own` probes, and describes its state.
+pub(crate) async fn can_stop(service: &Service, own: &Probe) -> Result<String, String> {
+    service.remains.can_stop().await?;
+    let running = service.running().await?;
+    if running.is_none() && own.presence(PROBE).await == Presence::Somebody {
+        let setting = service.command_setting();
+        return Err(format!("the member answers, but no process of {setting} runs; stop it"));
+    }
+    Ok(running.map_or("stopped".to_owned(), |run| run.to_string()))
+}
+
+/// Waits until the started member passes its probe. `limit` names the setting that `end` comes from.
+pub(crate) async fn until_healthy(
+    service: &Service,
+    own: &Probe,
+    end: Instant,
+    limit: &str,
+) -> Result<(), String> {
+    while !own.confirms_health(PROBE).await {
+        if !service.is_starting_or_running().await {
+            return Err("the process ended during its start; see its log".to_owned());
+        }
+        Wait::until(end, POLL).again_or(format!("its probe did not pass within {limit}")).await?;
+    }
+    Ok(())
+}
 
 /// The member beside this agent, as the survivor of a declaration.
 #[derive(Debug, Clone, Copy)]
@@ -37,13 +109,12 @@ impl Survivor<'_> {
             Ok(kept) => kept,
             Err(why) => return Err(self.start_normally(order, &why.to_string()).await),
         };
-        let end = Instant::now() + order.deadline;
         // The stop and the copy took time, in which a member may have come back.
         if let Err(why) = Precondition::require(&silent.await) {
             return Err(self.start_normally(order, &why).await);
         }
-        let within = end.saturating_duration_since(Instant::now());
-        let permission = match self.permits.offer(order.token, within) {
+        let end = Instant::now() + order.deadline;
+        let permission = match self.permits.offer(order.token, order.deadline) {
             Ok(permission) => permission,
             Err(why) => return Err(self.start_normally(order, &why.to_string()).await),
         };
@@ -92,8 +163,7 @@ pub(crate) async fn put_back(
     order: &Order,
 ) -> Execution {
     let Some(service) = service else {
-        let why = "neither [member_process] nor [adapter.systemd] unit can stop it";
-        return Execution::refused(why);
+        return Execution::refused(format!("only {MANAGERS} could stop it"));
     };
     if let Err(why) = service.stop().await {
         return Execution::unknown(why);

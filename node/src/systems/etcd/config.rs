@@ -7,8 +7,8 @@ use std::sync::Arc;
 use serde::Deserialize;
 
 use super::EtcdAdapter;
-use super::lineage::Lineage;
 use crate::action::Adapter;
+use crate::remediations::declare::lineage::Lineage;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
@@ -68,6 +68,7 @@ pub(crate) fn build(
     let lineage = Lineage::new(table.guarded().agent);
     Ok(Arc::new(EtcdAdapter {
         restore_program,
+        agent_dir: Some(table.agent().data_dir.clone()),
         repository,
         lineage,
         checks_command: true,

@@ -20,10 +20,10 @@ use tonic::Code;
 use super::act::Declaration;
 use super::client::CallFailed;
 use super::measure::{KeyspaceSummary, MemberState, revision_of};
-use super::survivor::copy_time;
 use super::{EtcdAdapter, Liveness, wal};
 use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
-use crate::remediations::declare::survivor::Survivor;
+use crate::host::held::exclude_starts;
+use crate::remediations::declare::survivor::{Survivor, copy_time};
 use crate::toolkit::service::Service;
 use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
@@ -64,7 +64,7 @@ impl EtcdAdapter {
                     let done: Vec<String> =
                         [Some(done), log, moved].into_iter().flatten().collect();
                     let done = done.join("; ");
-                    let repaired = self.repair(service, declared, prepared, &alone, end).await;
+                    let repaired = self.repair(service, declared.bump, prepared, &alone, end).await;
                     self.note_fork(kept, order).await;
                     match repaired {
                         Ok(more) => Execution::applied(format!("{done}{more}")),
@@ -135,10 +135,10 @@ impl EtcdAdapter {
 
     /// Frees space and bumps the revision where needed. Both discard history, so the keys are
     /// compared with the witness first.
-    async fn repair(
+    pub(super) async fn repair(
         &self,
         service: &Service,
-        declared: &Declaration,
+        bump: Option<i64>,
         prepared: &Prepared,
         alone: &MemberState,
         end: Instant,
@@ -146,7 +146,7 @@ impl EtcdAdapter {
         let written = self.write(prepared).await;
         let is_full = written.is_err_and(|failed| failed.has(Code::ResourceExhausted));
         let was = KeyspaceSummary::of_witness(&prepared.witness);
-        let Some(was) = was.filter(|_| is_full || declared.bump.is_some()) else {
+        let Some(was) = was.filter(|_| is_full || bump.is_some()) else {
             return Ok(String::new());
         };
         let within = end.saturating_duration_since(Instant::now());
@@ -156,10 +156,13 @@ impl EtcdAdapter {
             let freed = self.free_space(&service.launch().await?, end).await;
             done += &format!("; {}", freed.map_err(|it| format!("cannot free space: {it}"))?);
         }
-        if let Some(by) = declared.bump {
+        if let Some(by) = bump {
+            // The gate is open by now, and a manager may be slow to notice the stop.
+            let delay = self.agent_dir.as_deref().and_then(|it| exclude_starts(it).ok()?);
             // An orderly shutdown commits the store; the restore does not read the write-ahead log.
             service.stop().await?;
             let bumped = self.bump(service, alone, by, end).await;
+            drop(delay);
             self.own.log_out();
             self.start_and_lead(service, end).await?;
             bumped.map_err(|why| format!("the revision was not bumped: {why}"))?;

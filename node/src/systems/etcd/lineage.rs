@@ -1,50 +1,19 @@
-//! The forks of the member's history, which etcd does not record.
-//!
-//! A start alone keeps the cluster id and reuses the revisions above the survivor's. So the survivor's
-//! readings name the history that decision N ended as `ID-before-N`, with the revision at which the
-//! survivor left it. The agent stores its last reading, which keeps the forks across its restarts.
+//! etcd's part in the [lineage](crate::remediations::declare::lineage): a start alone keeps the cluster id,
+//! and a backup shares only some revisions with the members.
 
-use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::id::Word;
 use quorate_attest::reading::{Fork, Reading, Role};
-use tokio::sync::watch;
 
 use super::EtcdAdapter;
 use super::reading::history;
 use crate::action::Order;
 use crate::remediations::data::Backup;
-use crate::toolkit::agent_state::AgentState;
+use crate::remediations::declare::lineage::{Lineage, ended, forked};
 
-const BEFORE: &str = "-before-";
 const ASK: Duration = Duration::from_secs(3);
 
-/// The forks that this agent knows. Clones share them.
-#[derive(Debug, Clone, Default)]
-pub(super) struct Lineage {
-    agent: AgentState,
-    /// The history that this process last started, with its forks.
-    started: Arc<watch::Sender<Reading>>,
-}
-
 impl Lineage {
-    pub(super) fn new(agent: AgentState) -> Self {
-        Self { agent, started: Arc::default() }
-    }
-
-    /// Returns the agent's newest reading of its member.
-    pub(super) fn last(&self) -> Option<Reading> {
-        Some(self.agent.readings()?.own()?.reading)
-    }
-
-    pub(super) fn forks_of(&self, history: Option<&Word>) -> Vec<Fork> {
-        let started = self.started.borrow().clone();
-        let mut known = [started].into_iter().chain(self.last());
-        let same = known.find(|it| history.is_some() && it.history.as_ref() == history);
-        same.map(|it| it.forks).unwrap_or_default()
-    }
-
     /// Returns the data of `backup`, as it compares with the members' data today.
     pub(super) async fn of_backup(&self, backup: &Backup) -> Reading {
         let mut forks = self.last().map(|own| own.forks).unwrap_or_default();
@@ -56,25 +25,6 @@ impl Lineage {
         kept.role = Some(Role::Writer);
         kept
     }
-
-    /// Returns the number of the newest declaration in the log that has started a survivor.
-    fn declared(&self) -> Option<u64> {
-        let (view, readings) = (self.agent.view(), self.agent.readings()?);
-        let standing = &view.history()?.cluster(&readings.cluster)?.standing;
-        let numbers = standing.dead_members.values().chain(standing.dead_identities.values());
-        let mut numbers: Vec<u64> = numbers.map(|number| number.get()).collect();
-        if standing.survivor.as_ref().is_some_and(|survivor| !survivor.runs) {
-            let pending = numbers.iter().max().copied();
-            numbers.retain(|number| Some(*number) != pending);
-        }
-        numbers.into_iter().max()
-    }
-}
-
-/// Splits the name of a history that a declaration ended into the cluster id and the decision.
-fn ended(fork: &Fork) -> Option<(Word, u64)> {
-    let (id, number) = fork.history.as_str().rsplit_once(BEFORE)?;
-    Some((id.parse().ok()?, number.parse().ok()?))
 }
 
 /// Relates `data`, which was copied after the decision `taken`, to the declarations since. Its revisions
@@ -99,17 +49,13 @@ fn since(mut data: Reading, taken: u64, forks: &[Fork], declared: Option<u64>) -
 
 impl EtcdAdapter {
     /// Records that `order` has started the member alone on the data `from`.
-    pub(super) async fn note_fork(&self, mut from: Reading, order: &Order) {
+    pub(super) async fn note_fork(&self, from: Reading, order: &Order) {
         let Ok(status) = self.own.status(ASK).await else { return };
         let now = status.header.and_then(|header| history(header.cluster_id));
-        let (Some(old), Some(position)) = (from.history.take(), from.position) else { return };
-        // A restore or a revision bump gives the cluster a new id.
-        let has_new_id = now.as_ref() != Some(&old);
-        let ended = format!("{old}{BEFORE}{}", order.token.number).parse().ok();
-        let left = ended.into_iter().chain(has_new_id.then_some(old));
-        from.forks.extend(left.map(|history| Fork::new(history, position)));
-        from.history = now;
-        self.lineage.started.send_replace(from);
+        if from.history.is_some() && from.position.is_some() {
+            // A restore or a revision bump gives the cluster a new id.
+            self.lineage.adopt(forked(from, now, order.token.number.get()));
+        }
     }
 }
 

@@ -6,7 +6,7 @@
 //! read before and after.
 //!
 //! * [`config`]: the table. [`act`]: the action's parameters.
-//! * [`client`], [`measure`]: calls and their measurements. [`store`], [`bolt`]: the same from
+//! * [`client`], [`measure`]: calls and their measurements. [`store`]: the same from
 //!   disk. [`names`]: the member list there.
 //! * [`survivor`], [`declare`], [`repair`], [`intact`]: a declaration's checks, its single-node
 //!   start, the work after it, and the comparison with the witness. [`wal`], [`peer_url`]: what lets
@@ -16,9 +16,9 @@
 //! * [`member`]: membership and leadership changes. [`roster`]: their calls.
 
 mod act;
-mod bolt;
 mod client;
 mod config;
+mod container;
 mod declare;
 pub(super) mod init;
 mod intact;
@@ -58,7 +58,6 @@ use self::act::Act;
 use self::client::{CallFailed, Client, Contact};
 pub(crate) use self::config::build;
 pub use self::config::{EtcdConfig, EtcdConfigInvalid};
-use self::lineage::Lineage;
 use self::measure::{KeyspaceSummary, MemberState};
 use self::store::Store;
 use crate::action::role::{ClusterView, Roles};
@@ -69,6 +68,7 @@ use crate::action::{
 };
 use crate::host::{GateConfig, Supervisor};
 use crate::remediations::data::{Progress, Repository};
+use crate::remediations::declare::lineage::Lineage;
 use crate::remediations::declare::survivor::{put_back, verify_put_back};
 use crate::toolkit::copies::Copies;
 use crate::toolkit::service::Service;
@@ -110,6 +110,8 @@ pub struct EtcdAdapter {
     service: Option<Service>,
     permits: PermitOffers,
     restore_program: Option<PathBuf>,
+    /// The agent's own data directory.
+    agent_dir: Option<PathBuf>,
     /// The store of `[adapter.data]`.
     repository: Option<Repository>,
     progress: Progress,
@@ -161,6 +163,7 @@ impl EtcdAdapter {
             service,
             permits,
             restore_program: None,
+            agent_dir: None,
             repository: None,
             progress: Progress::default(),
             lineage: Lineage::default(),
@@ -340,6 +343,7 @@ impl Adapter for EtcdAdapter {
             let mut preflight = self.examine(&declared, dead, deadline / 3).await?.preflight;
             if declared.survivor == self.member {
                 Box::pin(self.add_kept(&mut preflight, deadline)).await;
+                Box::pin(self.rehearse_scan(&mut preflight, deadline / 3)).await;
             }
             preflight
         };

@@ -14,8 +14,9 @@ use super::store::{Scan, Summary};
 use super::{EtcdAdapter, Liveness};
 use crate::action::{ConditionResult, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::launch::Launch;
+use crate::remediations::declare::survivor::copy_time;
 use crate::toolkit::forensic;
-use crate::toolkit::service::Service;
+use crate::toolkit::service::{MANAGERS, Service};
 use crate::toolkit::text::list;
 use crate::transport::Credentials;
 
@@ -25,8 +26,6 @@ const QUOTA: u64 = 2 << 30;
 const START_BYTES: u64 = 16 << 20;
 /// Three times the interval in which etcd commits its store.
 const COMMIT: Duration = Duration::from_millis(300);
-/// The assumed speed of a forensic copy, which is written once and read twice.
-const COPY_BYTES_PER_SECOND: u64 = 50 << 20;
 /// The assumed speed of loading and hashing keys.
 const KEYS_PER_SECOND: u64 = 100_000;
 /// The assumed time to stop, start and verify a small store.
@@ -43,11 +42,6 @@ pub(super) struct OwnState {
     has_leader: Result<bool, CallFailed>,
     served: Result<MemberState, String>,
     stored: Result<Summary, String>,
-}
-
-/// Estimates the duration of a forensic copy of `bytes`.
-pub(super) fn copy_time(bytes: u64) -> Duration {
-    Duration::from_secs(bytes.div_ceil(COPY_BYTES_PER_SECOND))
 }
 
 impl EtcdAdapter {
@@ -77,9 +71,10 @@ impl EtcdAdapter {
             .preconditions
             .extend([no_leader(&own), self.longest(declared, measured.revision)]);
         let Some(service) = &self.service else {
-            let why = "this agent cannot start etcd; configure [member_process] or \
-                       [adapter.systemd] unit, and restart the agent";
-            preflight.preconditions.push(Precondition::of("startable", Err(why.to_owned())));
+            let why = format!(
+                "this agent cannot start etcd; configure {MANAGERS}, and restart the agent"
+            );
+            preflight.preconditions.push(Precondition::of("startable", Err(why)));
             return Ok(Examination { witness: measured.witness(), preflight });
         };
         let launch = service.launch().await.unwrap_or_default();
@@ -114,7 +109,7 @@ impl EtcdAdapter {
                                 and restart etcd's clients"
                         .to_owned())
                 }
-                None => self.restorer(&launch).await.map(|it| it.display().to_string()),
+                None => self.restorer(&launch).await.map(|it| it.name),
             };
             preflight.preconditions.push(Precondition::of("bump-revision", can));
         }
@@ -175,6 +170,23 @@ impl EtcdAdapter {
         }
     }
 
+    /// Reads the keys of a member that still has a leader as its witness would, and adds the time to load them.
+    pub(super) async fn rehearse_scan(&self, preflight: &mut Preflight, each: Duration) {
+        // A store that cannot be opened has failed the precondition `store`.
+        let is_open = preflight.preconditions.iter().any(|it| it.name == "store" && it.holds());
+        if !(is_open && self.checks_command && self.own.has_leader(each).await == Ok(true)) {
+            return;
+        }
+        let keys = self.store.rehearse_scan().await;
+        if let (Some(estimate), Ok(keys)) = (&mut preflight.estimate, &keys) {
+            *estimate += Duration::from_secs(keys / KEYS_PER_SECOND);
+        }
+        let next = "while the others have a quorum, wipe this member and let it rejoin";
+        let result =
+            keys.map(|keys| format!("{keys} keys")).map_err(|why| format!("{why}; {next}"));
+        preflight.preconditions.push(Precondition::of("keys", result));
+    }
+
     /// Checks that none of these members accepts a connection.
     pub(super) async fn silent(&self, names: Vec<&String>, each: Duration) -> Vec<Precondition> {
         let condition = |(name, answering): (String, Liveness)| {
@@ -232,13 +244,13 @@ impl EtcdAdapter {
                 self.own.server
             ));
         }
-        let state = running.map_or("stopped".to_owned(), |pid| format!("process {pid}"));
+        let state = running.as_ref().map_or("stopped".to_owned(), ToString::to_string);
         if !self.checks_command {
             return Ok(state);
         }
         let command = service.command().await?;
         let exists = |launch: &Launch| match launch.program() {
-            Some(program) if launch.find(program).is_some() => Ok(()),
+            Some(_) if service.finds_program(launch) => Ok(()),
             Some(program) => Err(format!("{} is not found; correct {setting}", program.display())),
             None => Err(format!("{setting} names no program; correct it")),
         };
@@ -248,15 +260,13 @@ impl EtcdAdapter {
             // A script of the operator's, which may call the gate.
             None if command.etcd_program().is_none() => return Ok(state),
             None => {
-                return Err(format!(
-                    "only the gate can start etcd alone; put `quorate gate --config FILE --` in \
-                     front of etcd in {setting}"
-                ));
+                let advice = service.gate_advice();
+                return Err(format!("only the gate can start etcd alone; {advice}"));
             }
         };
         exists(&launch)?;
         launch.with_etcd_settings(&[(FORCE_NEW_CLUSTER, "true")]).map_err(|it| it.to_string())?;
-        let actual = running.and_then(Launch::of_process).and_then(|it| it.etcd_config_file());
+        let actual = running.and_then(|run| Launch::of_process(run.pid()?)?.etcd_config_file());
         if launch.etcd_config_file().is_none() && actual.is_some() {
             return Err(format!(
                 "the running etcd reads a configuration file that the gate cannot see; pass \

@@ -1,36 +1,8 @@
 //! The `exec` adapter: one JSON document in, one JSON document out, through an operator's program.
 //!
-//! The program gets `{"call", "kind", "target", "params", ...}` on standard input and answers one
-//! document on standard output:
-//!
-//! | call | gets besides | answers |
-//! |--|--|--|
-//! | `probe` | | `{"signals": {name: value or null}}` |
-//! | `find` | | `{"findings": [{"signal", "target", "params": {name: value}, "evidence": [digest]}]}` |
-//! | `prepare` | | `{"witness": {..}, "changes": [name, ..], "preconditions": [{"name", "held", "fact"}]}` |
-//! | `position` | | `{"position": number or null}` |
-//! | `read`, `read_disk` | | a [reading](reading) of the running member, or of the stopped one's disk |
-//! | `execute`, `rollback` | `"order": {"proposal", "token", "deadline_ms"}`, `witness` | `{"answer": .., "detail": ..}` |
-//! | `verify` | `witness` | `{"effect": .., "witness": {..}, "difference": ..}` |
-//!
-//! `find` has no target, and is called only for the kinds that `finds` lists. In a witness `null`
-//! is *absent* and a missing name is *unreachable*. An answer counts only with exit code 0. A hang,
-//! a signal, another code or an answer that cannot be read is *unknown* for `execute`,
-//! *inconclusive* for `verify`, and no witness for `prepare`. At the deadline, and when operators
-//! abandon the action, the whole process group is killed.
-//!
-//! For the preflight, the answer to `prepare` may also have `position`, `kept`, `free_bytes`,
-//! `needed_bytes`, `estimate_ms` and `warnings`, and a precondition `"outage": true`. `position` has no
-//! target, and is called only with `position = true`; `read` and `read_disk` only with `readings = true`.
-//!
-//! The adapters `http` and `jsonrpc` send the same documents to a server ([`http`](super::http)).
-//!
-//! *Effective* must show in the witness. `changes` names, before the effect, the signals of the
-//! witness that it must change, each with a value or `null`; one that stays as it was is
-//! *ineffective*, one that cannot be measured any more *inconclusive*, whatever the program says.
-//! Other signals, such as a clock or a counter, prove nothing. After a rollback they must be as
-//! they were. A program whose work is already done reports a failed precondition. A refusal is
-//! accepted only if `verify` finds these signals unchanged.
+//! `docs/reference/exec.md` has the protocol. A program's *effective* counts only if the signals that it
+//! promised to change have changed. The adapters `http` and `jsonrpc` send the same documents to a server
+//! ([`http`](super::http)).
 
 mod caller;
 mod changes;

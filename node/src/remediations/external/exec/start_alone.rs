@@ -2,7 +2,7 @@
 //!
 //! The agent restarts the survivor through the gate, which appends the flag. The operator's program
 //! supplies the witness, further preconditions and the verdict; its `execute` and `rollback` are not
-//! called for `declare-dead`.
+//! called for `declare-dead`. With `first_start` and `cold_start` the same steps start a stopped cluster.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,28 +12,23 @@ use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::StartKind;
 use serde::Deserialize;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::ExecAdapter;
-use crate::action::role::Roles;
+use crate::action::role::{Roles, Starts};
 use crate::action::{
     Action, Adapter, Description, Execution, Observation, Order, PermitOffers, Plan, Precondition,
     Preflight, PrepareRefused, Prepared, Verdict,
 };
-use crate::probe::{Presence, Probe};
+use crate::probe::Probe;
 use crate::remediations::declare::survivor;
-use crate::remediations::declare::survivor::Survivor;
+use crate::remediations::declare::survivor::{ENDED, Survivor, can_stop, until_healthy};
 use crate::toolkit::copies::Copies;
-use crate::toolkit::service::Service;
+use crate::toolkit::service::{MANAGERS, Service};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::wait::Wait;
-
-const POLL: Duration = Duration::from_millis(100);
-/// The timeout of one probe.
-const PROBE: Duration = Duration::from_secs(2);
 
 /// The table `[adapter.exec.start_alone]`.
 #[derive(Debug, Deserialize)]
@@ -41,6 +36,12 @@ const PROBE: Duration = Duration::from_secs(2);
 pub(super) struct StartAloneTable {
     /// The directory for the copy of the survivor's data.
     forensic_dir: PathBuf,
+    /// Whether one member must start alone to found the cluster.
+    #[serde(default)]
+    first_start: bool,
+    /// Whether one member must start alone after a full stop, and the others then join it with their data.
+    #[serde(default)]
+    cold_start: bool,
 }
 
 /// An `exec` adapter whose declarations the agent executes.
@@ -53,6 +54,7 @@ struct StartAlone {
     service: Service,
     copies: Copies,
     permits: PermitOffers,
+    starts: Vec<StartKind>,
     /// The duration of the program's last `prepare`.
     prepare_took: watch::Sender<Duration>,
 }
@@ -72,14 +74,24 @@ pub(super) fn build(
         return Err(needs("declare-dead in kinds"));
     }
     let service = Service::of(site, table);
-    let service = service.ok_or_else(|| needs("[member_process] or [adapter.systemd] unit"))?;
+    let service = service.ok_or_else(|| needs(MANAGERS))?;
     let data_dir = site.gate.directory.clone().ok_or_else(|| needs("[gate] directory"))?;
     let own = site.probe.own.clone().ok_or_else(|| needs("[probe] address"))?;
     let forensic_dir = site.path(&config.forensic_dir);
     if forensic_dir.starts_with(&data_dir) {
         return Err(refuse("it is inside [gate] directory; choose a directory outside it"));
     }
+    let starts = [(config.first_start, StartKind::First), (config.cold_start, StartKind::Cold)];
+    let starts: Vec<StartKind> =
+        starts.into_iter().filter_map(|(is, it)| is.then_some(it)).collect();
+    if let Some(kind) = starts.first().filter(|_| !program.has_readings) {
+        let why = "it needs readings = true, and a program that answers `read` and `read_disk`";
+        let is_first = *kind == StartKind::First;
+        let key = if is_first { "start_alone.first_start" } else { "start_alone.cold_start" };
+        return Err(table.refuse(key, "true", why));
+    }
     Ok(Arc::new(StartAlone {
+        starts,
         program,
         member: site.member.clone(),
         own,
@@ -96,48 +108,21 @@ impl StartAlone {
         action.kind == Kind::DeclareDead && action.param("survivor") == Some(self.member.as_str())
     }
 
-    /// Checks that no member listed under one of `sets` accepts a connection.
-    async fn silent(&self, action: &Action, sets: &[&str]) -> Vec<Precondition> {
-        let mut probes = JoinSet::new();
-        for param in action.params.iter().filter(|param| sets.contains(&param.key.as_str())) {
-            let name = param.value.to_string();
-            let peer = self.peers.iter().find(|(member, _)| member.as_str() == name);
-            let probe = peer.map(|(_, probe)| probe.clone());
-            probes.spawn(async move {
-                let result = match probe {
-                    None => Err(format!("{name} cannot be probed; add a [[peer]] table for it")),
-                    Some(probe) if probe.presence(PROBE).await == Presence::Somebody => {
-                        Err(format!("{name} accepts connections; stop it first"))
-                    }
-                    Some(_) => Ok(format!("{name} does not answer")),
-                };
-                Precondition::of(&format!("silent-{name}"), result)
-            });
-        }
-        let mut conditions = probes.join_all().await;
-        conditions.sort_by(|one, other| one.name.cmp(&other.name));
-        conditions
-    }
-
     /// Checks that the agent can stop the member, and that its gate can start it alone.
     async fn startable(&self) -> Result<String, String> {
         let setting = self.service.command_setting();
-        self.service.remains.can_stop().await?;
-        let running = self.service.running().await?;
-        if running.is_none() && self.own.presence(PROBE).await == Presence::Somebody {
-            return Err(format!("the member answers, but no process of {setting} runs; stop it"));
-        }
+        let state = can_stop(&self.service, &self.own).await?;
         let command = self.service.command().await?;
         let member = command.behind_gate().filter(|_| command.has_alone_argument());
         let member = member.ok_or_else(|| {
             format!("put `quorate gate --config FILE --alone-argument=FLAG --` first in {setting}")
         })?;
         for launch in [&command, &member] {
-            if launch.program().and_then(|program| launch.find(program)).is_none() {
+            if !self.service.finds_program(launch) {
                 return Err(format!("a program in {setting} is not found; correct it"));
             }
         }
-        Ok(running.map_or("stopped".to_owned(), |pid| format!("process {pid}")))
+        Ok(state)
     }
 
     /// Returns the agent's own preconditions. Fenced members may still run before the decision.
@@ -145,7 +130,7 @@ impl StartAlone {
         if action.kind != Kind::DeclareDead {
             return Vec::new();
         }
-        let mut conditions = self.silent(action, silent).await;
+        let mut conditions = survivor::silent(&self.peers, action, silent).await;
         if self.survives(action) {
             let room = self.copies.room().map(|()| "the forensic copy fits".to_owned());
             conditions.push(Precondition::of("copy-space", room.map_err(|why| why.to_string())));
@@ -157,15 +142,7 @@ impl StartAlone {
     /// Starts the member and waits until its probe passes.
     async fn start(&self, end: Instant) -> Result<(), String> {
         self.service.start().await?;
-        while !self.own.confirms_health(PROBE).await {
-            if !self.service.is_starting_or_running().await {
-                return Err("the process ended during its start; see its log".to_owned());
-            }
-            Wait::until(end, POLL)
-                .again_or("its probe did not pass within action.execute_ms")
-                .await?;
-        }
-        Ok(())
+        until_healthy(&self.service, &self.own, end, "action.execute_ms").await
     }
 
     /// Repeats the program's checks, unless they would use up the time for the start. They have then
@@ -180,7 +157,6 @@ impl StartAlone {
     }
 
     async fn declare(&self, prepared: &Prepared, order: &Order) -> Execution {
-        const ENDED: &[&str] = &["dead", "fenced"];
         let action = &prepared.action;
         if !self.survives(action) {
             return Execution::refused(format!("{} is not the survivor", self.member));
@@ -195,12 +171,27 @@ impl StartAlone {
         }
         let survivor =
             Survivor { service: &self.service, copies: &self.copies, permits: &self.permits };
-        let silent = self.silent(action, ENDED);
+        let silent = survivor::silent(&self.peers, action, ENDED);
         let started = survivor.start_alone(order, Duration::MAX, silent, |end| self.start(end));
         match order.unless_abandoned(started).await {
             Some(Ok(((), detail))) => Execution::applied(detail),
             Some(Err(failed)) => failed,
             None => survivor.abandon().await,
+        }
+    }
+}
+
+#[async_trait]
+impl Starts for StartAlone {
+    fn needs(&self, start: StartKind) -> bool {
+        self.starts.contains(&start)
+    }
+
+    async fn follow(&self, _start: StartKind, _survivor: &MemberId) -> Result<(), String> {
+        if self.service.is_starting_or_running().await {
+            Ok(())
+        } else {
+            self.service.start().await
         }
     }
 }
@@ -212,7 +203,8 @@ impl Adapter for StartAlone {
     }
 
     fn roles(&self) -> Roles<'_> {
-        self.program.roles()
+        let starts = (!self.starts.is_empty()).then_some::<&dyn Starts>(self);
+        Roles { starts, ..self.program.roles() }
     }
 
     async fn probe(&self, action: &Action, deadline: Duration) -> Observation {

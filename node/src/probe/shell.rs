@@ -1,0 +1,129 @@
+//! The `system` probe runs the command of a system file against one member.
+//!
+//! A connection is opened only where the command cannot tell: some servers count every connection that
+//! ends before a login, and then block its host.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::MemberId;
+use tokio::sync::OnceCell;
+
+use super::{Examination, Reading, tcp};
+use crate::host::program::Program;
+use crate::transport::Failure;
+
+/// A name with an empty label, which no resolver is asked about.
+const NO_HOST: &str = "no..host";
+/// A command that has not passed by then has failed.
+const TRIAL: Duration = Duration::from_secs(10);
+
+/// Returns the environment variable that holds the value of a system file's placeholder.
+pub(crate) fn variable(placeholder: &str) -> String {
+    format!("QUORATE_VALUE_{}", placeholder.to_ascii_uppercase())
+}
+
+/// The probe command of an agent's system file.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct ShellProbe {
+    program: Arc<Program>,
+    /// The agent's own member, and the one that is probed.
+    own: MemberId,
+    member: MemberId,
+    /// Whether the command uses the probed member's host.
+    reaches_a_host: bool,
+    /// Whether it fails for [`NO_HOST`]. Clones share it.
+    can_fail: Arc<OnceCell<bool>>,
+}
+
+impl ShellProbe {
+    pub(crate) fn new(program: Program, own: MemberId, reaches_a_host: bool) -> Self {
+        let (program, member) = (Arc::new(program), own.clone());
+        Self { program, own, member, reaches_a_host, can_fail: Arc::default() }
+    }
+
+    pub(super) fn of(&self, member: &MemberId) -> Self {
+        Self { member: member.clone(), ..self.clone() }
+    }
+
+    fn at(&self, authority: &str) -> Program {
+        let (host, port) = authority.rsplit_once(':').unwrap_or((authority, ""));
+        let values = [
+            ("member", self.member.as_str()),
+            ("address", authority),
+            ("host", host.trim_matches(['[', ']'])),
+            ("port", port),
+        ];
+        values
+            .iter()
+            .fold((*self.program).clone(), |it, (name, value)| it.env(&variable(name), value))
+    }
+
+    /// Returns whether the command fails where no member can be. It is tried once.
+    pub(super) async fn can_fail(&self, authority: &str) -> bool {
+        let port = authority.rsplit(':').next().unwrap_or_default();
+        let trial = || async {
+            let ended = self.at(&format!("{NO_HOST}:{port}")).ask(TRIAL).await;
+            !ended.is_ok_and(|output| output.status.success())
+        };
+        self.reaches_a_host && *self.can_fail.get_or_init(trial).await
+    }
+
+    /// Runs the command once. Dropping the future kills it and its children.
+    pub(super) async fn check(&self, authority: &str) -> Result<Examination, Failure> {
+        let port = || async { Examination { reading: tcp::read(authority).await, warning: None } };
+        if !self.reaches_a_host && self.member != self.own {
+            return Ok(port().await);
+        }
+        let ended = Box::pin(self.at(authority).output(None)).await;
+        let output =
+            ended.map_err(|why| Failure::Local(format!("the system file's probe: {why}")))?;
+        match output.status.code() {
+            Some(0) if self.can_fail.get() == Some(&true) => Ok(Examination::of(true)),
+            Some(0) => {
+                if self.reaches_a_host && !self.can_fail.initialized() {
+                    let (this, authority) = (self.clone(), authority.to_owned());
+                    tokio::spawn(async move { this.can_fail(&authority).await });
+                }
+                Ok(port().await)
+            }
+            // The shell cannot run a program, which says nothing of the member.
+            Some(126 | 127) | None => Err(Failure::Local(format!(
+                "the system file's probe ended with {}",
+                output.summary()
+            ))),
+            // A host that cannot be reached may work for others.
+            Some(_) => Ok(match tcp::read(authority).await {
+                Reading::Unreachable => {
+                    Examination { reading: Reading::Unreachable, warning: None }
+                }
+                Reading::Up | Reading::Down => Examination::of(false),
+            }),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn no_command_makes_a_closed_port_look_alive() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let read = async |text: &str, reaches_a_host, member: &str| {
+            let program = Program::new(["/bin/sh", "-c", text]);
+            let probe = ShellProbe::new(program, "n1".parse().unwrap(), reaches_a_host);
+            probe.of(&member.parse().unwrap()).check(&address).await.ok().map(|it| it.reading)
+        };
+        let asks = "test $QUORATE_VALUE_HOST = 127.0.0.1";
+        assert_eq!(read(asks, true, "n2").await, Some(Reading::Up));
+        assert_eq!(read("false", true, "n2").await, Some(Reading::Down));
+        assert_eq!(read("false", false, "n2").await, Some(Reading::Up), "it speaks of n1 only");
+        assert_eq!(read("quorate-absent", true, "n2").await, None);
+        drop(listener);
+        for (reaches_a_host, member) in [(true, "n2"), (false, "n2"), (false, "n1")] {
+            assert_eq!(read("true", reaches_a_host, member).await, Some(Reading::Down));
+        }
+    }
+}

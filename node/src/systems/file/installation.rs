@@ -1,0 +1,156 @@
+//! A system file on one member's host: the table `[adapter.system]`, and the running of its commands.
+//! The adapter and the gate share it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ClusterId, MemberId};
+use serde::Deserialize;
+
+use super::placeholder::Values;
+use super::script::{SHELL, Script};
+use super::settings::SystemFile;
+use crate::host::place::resolved;
+use crate::host::program::{CallFailed, Output, Program, Stdout};
+use crate::host::{GateConfig, Place};
+use crate::profile::HostPort;
+
+/// The time limit of a command that only looks at something.
+pub(super) const ASK: Duration = Duration::from_secs(10);
+
+/// The table `[adapter.system]`.
+#[derive(Debug, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct SystemTable {
+    pub(super) file: PathBuf,
+    pub(super) forensic_dir: PathBuf,
+    pub(super) members: BTreeMap<String, String>,
+}
+
+#[derive(Debug, Clone)]
+pub(super) struct Installation {
+    pub(super) file: Arc<SystemFile>,
+    pub(super) cluster: ClusterId,
+    pub(super) member: MemberId,
+    /// The agent's folder, in which the commands run.
+    pub(super) folder: PathBuf,
+    /// The agent's data directory.
+    pub(super) state: PathBuf,
+    /// The member's data directory.
+    pub(super) data: PathBuf,
+    pub(super) gate: GateConfig,
+    configured: BTreeMap<MemberId, HostPort>,
+}
+
+impl Installation {
+    /// Combines the settings. The error names what is missing.
+    pub(super) fn new(
+        (file, table): (SystemFile, &SystemTable),
+        (cluster, member): (&ClusterId, &MemberId),
+        (folder, state): (&Path, &Path),
+        gate: &GateConfig,
+    ) -> Result<Self, String> {
+        let mut configured = BTreeMap::new();
+        for (name, address) in &table.members {
+            let name: MemberId = name.parse().map_err(|why| format!("in members: {why}"))?;
+            let address = address.parse().map_err(|why| format!("in members, {name}: {why}"))?;
+            configured.insert(name, address);
+        }
+        if !configured.contains_key(member) {
+            return Err(format!("add the address of {member} to [adapter.system.members]"));
+        }
+        let data = gate.directory.as_deref().ok_or("set [gate] directory to the member's data")?;
+        Ok(Self {
+            file: Arc::new(file),
+            cluster: cluster.clone(),
+            member: member.clone(),
+            folder: resolved(folder),
+            state: state.to_owned(),
+            data: resolved(data),
+            gate: gate.clone(),
+            configured,
+        })
+    }
+
+    /// Returns the members' client addresses, with the changes that `charter` records.
+    pub(super) fn members(&self, charter: Option<&Charter>) -> BTreeMap<MemberId, HostPort> {
+        let mut all = self.configured.clone();
+        let Some(charter) = charter else { return all };
+        for (member, recorded) in charter.member_addresses(&self.cluster) {
+            // A host that was replaced is still at its own address, and not at its successor's.
+            if member != self.member {
+                all.extend(recorded.client.parse().map(|address| (member, address)));
+            }
+        }
+        all.retain(|it, _| *it == self.member || charter.member(&self.cluster, it).is_some());
+        all
+    }
+
+    pub(super) fn values(&self, charter: Option<&Charter>) -> Values {
+        let all = self.members(charter);
+        let named = Values::new(self.cluster.as_str(), self.member.as_str());
+        let values = all.get(&self.member).into_iter().fold(named, Values::at);
+        let all = all.into_iter().map(|(member, address)| (member.to_string(), address));
+        values.with_data(&self.data.to_string_lossy()).among(all)
+    }
+
+    pub(super) fn program(&self, script: &Script, values: &Values) -> Program {
+        script.program(&self.folder, values)
+    }
+
+    /// Runs a command that only looks. Any exit status is `Ok`.
+    pub(super) async fn ask(
+        &self,
+        script: &Script,
+        values: &Values,
+        deadline: Duration,
+    ) -> Result<Output, String> {
+        let ended = self.program(script, values).ask(deadline).await;
+        ended.map_err(|why| format!("{}: {why}", script.setting))
+    }
+
+    /// Returns whether the data directory holds a member's data.
+    pub(super) async fn has_data(&self, values: &Values) -> Result<bool, String> {
+        let entries = Place::look(&self.gate).and_then(|place| place.data()).map_err(|why| {
+            format!(
+                "cannot read {}: {why}; give the agent's user access to it",
+                self.data.display()
+            )
+        })?;
+        let Some(script) = self.file.has_data.as_ref().filter(|_| !entries.is_empty()) else {
+            return Ok(!entries.is_empty());
+        };
+        let output = self.ask(script, values, ASK).await?;
+        match output.status.code() {
+            Some(0) => Ok(true),
+            // Many programs also fail with 1, and a member without data is overwritten.
+            Some(1) if !output.has_errors => Ok(false),
+            Some(_) | None => Err(script.failure(&output)),
+        }
+    }
+}
+
+impl Script {
+    pub(super) fn program(&self, folder: &Path, values: &Values) -> Program {
+        Program {
+            directory: Some(folder.to_owned()),
+            environment: self.environment(values),
+            stdout: Stdout::Text,
+            ..Program::new([SHELL, "-c", &self.text()])
+        }
+    }
+
+    /// Describes a run that has not given what it should.
+    pub(super) fn failure(&self, output: &Output) -> String {
+        format!("{} ended with {}", self.setting, output.summary())
+    }
+
+    /// Returns the output of a run that exited with 0.
+    pub(super) fn success(&self, ended: Result<Output, CallFailed>) -> Result<Output, String> {
+        let output = ended.map_err(|why| format!("{}: {why}", self.setting))?;
+        if output.status.success() { Ok(output) } else { Err(self.failure(&output)) }
+    }
+}

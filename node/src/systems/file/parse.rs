@@ -1,0 +1,517 @@
+//! Parses a system file. Each mistake is reported with its line and a remedy.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use quorate_attest::{redact, terminal};
+use toml::Spanned;
+use toml::de::{DeTable, DeValue};
+
+use super::placeholder::{
+    Mistake, OF_JOIN, OF_MEMBER, OF_NAMES, OF_PROBE, OF_WRITE, Text, Values, nearest,
+};
+use super::quoting::Rewritten;
+use super::script::Script;
+use super::settings::{
+    Alone, Join, Probe, Read, Source, Steps, SystemFile, SystemFileError, TestCommands,
+};
+use crate::host::launch::Launch;
+
+/// The keys of each table. The first row has those above the first table.
+const KEYS: &[(&str, &str)] = &[
+    (
+        "",
+        "port data has_data unit user command start_timeout probe not_copied snapshot functions \
+         service read alone first join test",
+    ),
+    ("service", "start stop running command"),
+    (
+        "read",
+        "participating serving role history position stopped_position stopped_history running \
+         stopped interval",
+    ),
+    ("alone", "before arguments after restart cold_start detect"),
+    ("first", "before arguments after"),
+    ("join", "before arguments on_survivor after keeps_data"),
+    ("test", "create command setup write read"),
+];
+/// The longest command. Linux passes at most 128 KiB in one argument, and quoting adds to the text.
+const SCRIPT_BYTES_MAX: usize = 16 << 10;
+/// A reading describes the present for 15 s, and a verdict waits 4 s for new ones.
+const INTERVAL_MAX: Duration = Duration::from_secs(4);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+/// The agent's time to verify is at most an hour, and must also hold the stability window.
+const START_TIMEOUT_MAX: Duration = Duration::from_secs(50 * 60);
+
+type Parsed<T> = Result<T, SystemFileError>;
+
+/// One table of the file.
+#[derive(Clone)]
+struct Section<'a> {
+    file: &'a str,
+    text: &'a str,
+    name: &'a str,
+    span: Range<usize>,
+    table: &'a DeTable<'a>,
+    functions: Rewritten,
+}
+
+fn line_at(text: &str, offset: usize) -> usize {
+    1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
+}
+
+impl<'a> Section<'a> {
+    fn get(&self, key: &str) -> Option<&'a Spanned<DeValue<'a>>> {
+        self.table.iter().find(|(name, _)| name.get_ref() == key).map(|(_, value)| value)
+    }
+
+    fn setting(&self, key: &str) -> String {
+        if self.name.is_empty() { key.to_owned() } else { format!("[{}] {key}", self.name) }
+    }
+
+    /// Returns the line of `key`, or that of the table if it has no such key.
+    fn line(&self, key: &str, at: &str) -> usize {
+        let span = self.get(key).map_or(self.span.clone(), Spanned::span);
+        let within = self.text.get(span.clone()).and_then(|value| value.find(at));
+        line_at(self.text, span.start + within.unwrap_or(0))
+    }
+
+    fn refuse_at(&self, key: &str, Mistake { at, why }: Mistake) -> SystemFileError {
+        let setting = self.setting(&terminal::escape(&redact::value(key)));
+        SystemFileError(format!("{}, line {}: {setting}: {why}", self.file, self.line(key, &at)))
+    }
+
+    fn refuse(&self, key: &str, why: impl Into<String>) -> SystemFileError {
+        self.refuse_at(key, Mistake::new(why))
+    }
+
+    fn need<T>(&self, key: &str, found: Option<T>, remedy: &str) -> Parsed<T> {
+        found.ok_or_else(|| self.refuse(key, format!("it is missing; {remedy}")))
+    }
+
+    fn check_keys(self) -> Parsed<Self> {
+        let own = KEYS.iter().filter(|(table, _)| *table == self.name);
+        let own: Vec<&str> = own.flat_map(|(_, keys)| keys.split(' ')).collect();
+        let unknown = self.table.keys().filter(|key| !own.contains(&&**key.get_ref()));
+        let Some(key) = unknown.min_by_key(|key| key.span().start) else { return Ok(self) };
+        let key: &str = key.get_ref();
+        let home = KEYS.iter().find(|(_, keys)| keys.split(' ').any(|it| it == key));
+        let remedy = match (home, nearest(key, &own)) {
+            (Some(("", _)), _) => "move it above the first table".to_owned(),
+            (Some((table, _)), _) => format!("it belongs in [{table}]"),
+            (None, Some(near)) => format!("did you mean {near}?"),
+            (None, None) => format!("the settings here are {}", own.join(", ")),
+        };
+        Err(self.refuse(key, format!("there is no such setting here; {remedy}")))
+    }
+
+    /// Reads `key` by `read`, which returns `None` for a value that is not what is `expected`.
+    fn value<T>(
+        &self,
+        key: &str,
+        expected: &str,
+        read: impl FnOnce(&'a DeValue<'a>) -> Option<T>,
+    ) -> Parsed<Option<T>> {
+        let checked = |value: &'a Spanned<DeValue<'a>>| {
+            read(value.get_ref()).ok_or_else(|| self.refuse(key, format!("write {expected}")))
+        };
+        self.get(key).map(checked).transpose()
+    }
+
+    fn table(&self, name: &'a str) -> Parsed<Option<Self>> {
+        let expected = format!("it as the table [{name}], with its settings below");
+        let table = self.value(name, &expected, DeValue::as_table)?;
+        let span = self.get(name).map(Spanned::span).unwrap_or_default();
+        table.map(|table| Self { name, span, table, ..self.clone() }.check_keys()).transpose()
+    }
+
+    fn string(&self, key: &str) -> Parsed<Option<&'a str>> {
+        match self.value(key, "it as one string in quotes", DeValue::as_str)? {
+            Some(text) if text.trim().is_empty() => {
+                Err(self.refuse(key, "it is empty; fill it in, or remove the line"))
+            }
+            Some(text) if text.contains('\0') => {
+                Err(self.refuse(key, "it contains a NUL character; remove that"))
+            }
+            Some(text) if text.len() > SCRIPT_BYTES_MAX => Err(self.refuse(
+                key,
+                format!("it has more than {SCRIPT_BYTES_MAX} bytes; move it into a script"),
+            )),
+            text => Ok(text),
+        }
+    }
+
+    fn strings(&self, key: &str) -> Parsed<Vec<&'a str>> {
+        let word =
+            |it: &'a Spanned<DeValue<'a>>| it.get_ref().as_str().filter(|it| !it.contains('\0'));
+        let list = |value: &'a DeValue<'a>| value.as_array()?.iter().map(word).collect();
+        Ok(self.value(key, "a list of strings, such as [\"a\", \"b\"]", list)?.unwrap_or_default())
+    }
+
+    fn flag(&self, key: &str) -> Parsed<Option<bool>> {
+        self.value(key, "true or false, without quotes", DeValue::as_bool)
+    }
+
+    fn time(&self, key: &str, max: Duration) -> Parsed<Option<Duration>> {
+        let expected =
+            format!("a time from \"1s\" to \"{}\", in quotes", humantime::format_duration(max));
+        self.value(key, &expected, |value| {
+            let time = humantime::parse_duration(value.as_str()?).ok()?;
+            (Duration::from_secs(1)..=max).contains(&time).then_some(time)
+        })
+    }
+
+    fn text(&self, key: &str, allowed: &[&str]) -> Parsed<Option<Text>> {
+        let parse = |text| Text::parse(text, allowed).map_err(|it| self.refuse_at(key, it));
+        self.string(key)?.map(parse).transpose()
+    }
+
+    fn script(&self, key: &str, allowed: &[&str]) -> Parsed<Option<Script>> {
+        let parse = |text| {
+            let place = (self.setting(key), self.line(key, ""));
+            Script::parse(text, allowed, &self.functions, place)
+                .map_err(|it| self.refuse_at(key, it))
+        };
+        self.string(key)?.map(parse).transpose()
+    }
+
+    fn steps(&self, allowed: &[&str]) -> Parsed<Steps> {
+        let parse = |word| Text::parse(word, allowed).map_err(|it| self.refuse_at("arguments", it));
+        Ok(Steps {
+            before: self.script("before", allowed)?,
+            arguments: self.strings("arguments")?.into_iter().map(parse).collect::<Parsed<_>>()?,
+            after: self.script("after", allowed)?,
+        })
+    }
+}
+
+impl SystemFile {
+    /// Parses `text` without running a shell. `name` is for messages.
+    pub(super) fn parse(name: &str, text: &str) -> Parsed<Self> {
+        // A carriage return inside a command would reach the shell.
+        let text = text.replace("\r\n", "\n");
+        let document = DeTable::parse(&text).map_err(|error| {
+            let line = line_at(&text, error.span().unwrap_or_default().start);
+            SystemFileError(format!(
+                "{name}, line {line}: this is not valid TOML ({}); write each setting once, as \
+                 key = \"text\", and put a command with quotes or backslashes between ''' and '''",
+                terminal::escape(error.message())
+            ))
+        })?;
+        let table = document.get_ref();
+        let functions = Rewritten::default();
+        let top = Section { file: name, text: &text, name: "", span: 0..0, table, functions };
+        let mut top = top.check_keys()?;
+        let functions = top.script("functions", OF_MEMBER)?;
+        top.functions = functions.as_ref().map(|it| it.own.clone()).unwrap_or_default();
+        // An unknown key often explains a missing one, so all tables are checked first.
+        let [service, read, alone, first, join, test] =
+            ["service", "read", "alone", "first", "join", "test"].map(|name| top.table(name));
+        let (service, read, alone, first, join, test) =
+            (service?, read?, alone?, first?, join?, test?);
+        let data = top.text("data", OF_NAMES)?;
+        let alone = top.need("[alone]", alone, ALONE)?;
+        let file = Self {
+            functions,
+            name: name.to_owned(),
+            port: top.value("port", "a number from 1 to 65535, without quotes", |value| {
+                let number = value.as_integer()?;
+                u16::from_str_radix(number.as_str(), number.radix()).ok().filter(|it| *it != 0)
+            })?,
+            data: top.need(
+                "data",
+                data,
+                "add the member's data directory: data = \"/var/lib/…\"",
+            )?,
+            has_data: top.script("has_data", OF_MEMBER)?,
+            unit: unit(&top)?,
+            command: top.script("command", OF_MEMBER)?,
+            service: service.map(|it| service_commands(&top, &it)).transpose()?.unwrap_or_default(),
+            user: top.value("user", "the name of a user, such as \"store\"", |value| {
+                let is_plain = |it: char| it.is_ascii_alphanumeric() || "_-.".contains(it);
+                let name = value.as_str().filter(|it| !it.is_empty() && it.chars().all(is_plain));
+                name.map(str::to_owned)
+            })?,
+            start_timeout: top.time("start_timeout", START_TIMEOUT_MAX)?.unwrap_or(START_TIMEOUT),
+            snapshot: top.script("snapshot", OF_MEMBER)?,
+            probe: probe(&top)?,
+            not_copied: not_copied(&top)?,
+            read: readings(&top.need(
+                "[read]",
+                read,
+                "add it, with participating and position",
+            )?)?,
+            alone: start_alone(&alone)?,
+            first: first.as_ref().map(first_start).transpose()?,
+            join: join.as_ref().map(joining).transpose()?.unwrap_or_default(),
+            test: test.as_ref().map(test_commands).transpose()?,
+            text: text.clone(),
+        };
+        if file.alone.cold_start && file.read.stopped.is_none() {
+            let why = "a cold start compares the stopped members; add stopped_position to [read]";
+            return Err(alone.refuse("cold_start", why));
+        }
+        check_command(&top, &file)?;
+        Ok(file)
+    }
+}
+
+impl TestCommands {
+    /// Parses the settings of a table `[test]` that stand in a text of their own.
+    pub fn parse(name: &str, text: &str) -> Result<Self, SystemFileError> {
+        let document =
+            DeTable::parse(text).map_err(|error| SystemFileError(format!("{name}: {error}")))?;
+        let (table, functions) = (document.get_ref(), Rewritten::default());
+        let test = Section { file: name, text, name: "test", span: 0..0, table, functions };
+        test_commands(&test.check_keys()?)
+    }
+}
+
+const ALONE: &str = "say how a survivor goes on without the others, in before, arguments or after \
+                     of [alone]";
+
+fn unit(top: &Section<'_>) -> Parsed<Option<Text>> {
+    if top.string("unit")?.is_some_and(|it| !it.ends_with(".service") || it.contains(['/', ' '])) {
+        return Err(top.refuse("unit", "write the full name of a service, which ends in .service"));
+    }
+    top.text("unit", OF_NAMES)
+}
+
+fn service_commands(
+    top: &Section<'_>,
+    service: &Section<'_>,
+) -> Parsed<Vec<(&'static str, Script)>> {
+    if top.get("unit").is_some() {
+        return Err(
+            top.refuse("unit", "[service] also says what runs the member; keep one of the two")
+        );
+    }
+    let command = |key| {
+        let remedy = "a service needs the commands start, stop and running";
+        Ok((key, service.need(key, service.script(key, OF_MEMBER)?, remedy)?))
+    };
+    let shown = service.script("command", OF_MEMBER)?.map(|script| Ok(("command", script)));
+    ["start", "stop", "running"].into_iter().map(command).chain(shown).collect()
+}
+
+/// Refuses a start command that would always start the member alone.
+fn check_command(top: &Section<'_>, file: &SystemFile) -> Parsed<()> {
+    let Some(command) = &file.command else { return Ok(()) };
+    let values = Values::default();
+    let launch = Launch::new(["sh", "-c", &command.own.text], [], None);
+    match file.alone_argument_in(&launch, &values) {
+        None => Ok(()),
+        Some(argument) => Err(top.refuse(
+            "command",
+            format!("{argument} would start the member alone every time; remove it here"),
+        )),
+    }
+}
+
+fn probe(top: &Section<'_>) -> Parsed<Probe> {
+    let scheme = top.string("probe")?.and_then(|text| text.split_once("://"));
+    let probe = if scheme.is_some_and(|(it, _)| it.bytes().all(|it| it.is_ascii_lowercase())) {
+        top.text("probe", OF_PROBE)?.map(Probe::Url)
+    } else {
+        top.script("probe", OF_PROBE)?.map(Probe::Command)
+    };
+    top.need("probe", probe, "add a command that exits with 0 if the member at {host} answers")
+}
+
+fn not_copied(top: &Section<'_>) -> Parsed<Vec<String>> {
+    let check = |pattern: &str| {
+        let is_inside = pattern.split('/').all(|part| !matches!(part, "" | "." | ".."));
+        if is_inside && !pattern.contains('{') && glob::Pattern::new(pattern).is_ok() {
+            return Ok(pattern.to_owned());
+        }
+        let why = "write paths relative to the data directory, such as \"cache\" or \"logs/*.old\"";
+        Err(top.refuse_at("not_copied", Mistake { at: pattern.to_owned(), why: why.to_owned() }))
+    };
+    top.strings("not_copied")?.into_iter().map(check).collect()
+}
+
+fn readings(read: &Section<'_>) -> Parsed<Read> {
+    let source = |whole: &str, prefix: &str, keys: &[&'static str], needed: &[&str]| {
+        let mut each = Vec::new();
+        for key in keys {
+            each.extend(read.script(&format!("{prefix}{key}"), OF_MEMBER)?.map(|it| (*key, it)));
+        }
+        match (read.script(whole, OF_MEMBER)?, each.first()) {
+            (Some(_), Some((key, _))) => Err(read.refuse(
+                &format!("{prefix}{key}"),
+                format!("{whole} gives this reading too; print {key}=… there, or remove {whole}"),
+            )),
+            (Some(script), None) => Ok(Some(Source::Lines(script))),
+            (None, None) => Ok(None),
+            (None, Some(_)) => {
+                for key in needed {
+                    let found = each.iter().find(|(it, _)| it == key);
+                    read.need(&format!("{prefix}{key}"), found, "add a command for this reading")?;
+                }
+                Ok(Some(Source::Each(each)))
+            }
+        }
+    };
+    let all = ["position", "participating", "serving", "role", "history"];
+    let running = source("running", "", &all, &["position", "participating"])?;
+    let remedy = "add participating and position, or one command `running` that prints both";
+    Ok(Read {
+        running: read.need("position", running, remedy)?,
+        stopped: source("stopped", "stopped_", &["position", "history"], &["position"])?,
+        interval: read.time("interval", INTERVAL_MAX)?,
+    })
+}
+
+fn start_alone(alone: &Section<'_>) -> Parsed<Alone> {
+    let steps = alone.steps(OF_MEMBER)?;
+    let restart = alone.flag("restart")?.unwrap_or(true);
+    if steps == Steps::default() {
+        return Err(alone.refuse("has no step", ALONE));
+    }
+    if !restart && !steps.arguments.is_empty() {
+        let why = "only a start takes arguments; remove them, or remove restart = false";
+        return Err(alone.refuse("arguments", why));
+    }
+    let cold_start = alone.flag("cold_start")?.unwrap_or(false);
+    Ok(Alone { steps, restart, cold_start, detect: alone.script("detect", OF_MEMBER)? })
+}
+
+fn first_start(first: &Section<'_>) -> Parsed<Steps> {
+    let steps = first.steps(OF_MEMBER)?;
+    if steps == Steps::default() {
+        let why = "add before, arguments or after, or remove the table if all members simply start";
+        return Err(first.refuse("has no step", why));
+    }
+    Ok(steps)
+}
+
+fn joining(join: &Section<'_>) -> Parsed<Join> {
+    Ok(Join {
+        steps: join.steps(OF_JOIN)?,
+        on_survivor: join.script("on_survivor", OF_JOIN)?,
+        keeps_data: join.flag("keeps_data")?.unwrap_or(false),
+    })
+}
+
+fn test_commands(test: &Section<'_>) -> Parsed<TestCommands> {
+    let write =
+        test.need("write", test.script("write", OF_WRITE)?, "add a command that writes {key}")?;
+    if !write.uses("key") {
+        return Err(test.refuse("write", "it must write {key}, which differs for every write"));
+    }
+    let read = test.script("read", OF_MEMBER)?;
+    Ok(TestCommands {
+        create: test.script("create", OF_MEMBER)?,
+        command: test.script("command", OF_MEMBER)?,
+        setup: test.script("setup", OF_MEMBER)?,
+        write,
+        read: test.need("read", read, "add a command that prints every key, one a line")?,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GOOD: &str = r#"port = 7000
+data = "/var/lib/{member}"
+unit = "store.service"
+probe = "store -h {host} ping"
+
+[read]
+participating = "store quorum"
+position = "store position | awk '{print $1}'"
+
+[alone]
+before = '''
+cd {data}
+touch alone
+'''
+
+[test]
+command = "stored --dir {data}"
+write = "store put {key}"
+read = "store list"
+"#;
+
+    #[test]
+    fn each_mistake_is_refused_with_its_line_and_a_remedy() {
+        for (right, wrong, line, remedy) in [
+            ("port = 7000", "port = \"7000\"", 1, "without quotes"),
+            ("port = 7000", "port = 70000", 1, "from 1 to 65535"),
+            ("port = 7000", "not_copied = [\"../x\"]", 1, "relative to the data directory"),
+            ("port = 7000", "functions = \"f() {\"", 1, "functions: the shell cannot parse it"),
+            ("[test]", "[service]\n[test]", 3, "keep one of the two"),
+            ("/var/lib/{member}", "/var/lib/{host}", 2, "may use {member} {cluster}"),
+            ("store.service", "store", 3, "ends in .service"),
+            ("ping\"", "ping", 4, "not valid TOML"),
+            ("{host} ping", "{data} ping", 4, "has no value here"),
+            ("probe = \"store -h {host} ping\"", "", 1, "probe: it is missing"),
+            ("[read]", "[reads]", 6, "did you mean read?"),
+            ("participating = \"store quorum\"", "", 6, "participating: it is missing"),
+            ("participating =", "particpating =", 7, "did you mean participating?"),
+            ("participating =", "port =", 7, "move it above the first table"),
+            ("participating =", "after =", 7, "belongs in [alone]"),
+            ("\"store quorum\"", "\" \"", 7, "it is empty"),
+            ("\"store quorum\"", "[\"store\"]", 7, "one string in quotes"),
+            ("\"store quorum\"", "\"store |\"", 7, "the shell cannot parse it"),
+            ("participating =", "running =", 8, "running gives this reading too"),
+            ("[alone]", "stopped_history = \"x\"\n[alone]", 6, "stopped_position: it is missing"),
+            ("[alone]", "interval = \"1h\"\n[alone]", 10, "from \"1s\" to \"4s\""),
+            ("[alone]", "[alone]\n[join]", 10, "has no step"),
+            ("[alone]", "[first]", 1, "[alone]: it is missing"),
+            ("[alone]", "[alone]\narguments = \"--new\"", 11, "a list of strings"),
+            ("[alone]", "[alone]\nrestart = false\narguments = [\"-n\"]", 12, "remove them"),
+            ("[alone]", "[alone]\ncold_start = \"yes\"", 11, "true or false"),
+            ("[alone]", "[alone]\ncold_start = true", 11, "add stopped_position"),
+            ("touch alone", "touch {dta}", 13, "did you mean {data}?"),
+            ("put {key}", "put 1", 18, "must write {key}"),
+        ] {
+            let refused = SystemFile::parse("s.toml", &GOOD.replace(right, wrong))
+                .and_then(SystemFile::checked)
+                .unwrap_err();
+            let refused = refused.to_string();
+            assert!(refused.starts_with(&format!("s.toml, line {line}: ")), "{wrong}: {refused}");
+            assert!(refused.contains(remedy), "{wrong}: {refused}");
+        }
+    }
+
+    #[test]
+    fn a_start_command_with_an_argument_of_a_start_alone_is_refused() {
+        let text = GOOD.replace("[alone]", "[alone]\narguments = [\"--new-cluster\"]");
+        let text = text.replace("port = 7000", "command = \"stored --new_cluster=1\"");
+        let refused = SystemFile::parse("s.toml", &text).unwrap_err().to_string();
+        assert!(refused.starts_with("s.toml, line 1: command: --new-cluster would"), "{refused}");
+    }
+
+    #[test]
+    fn every_shipped_file_is_valid() {
+        for (name, _) in super::super::settings::SHIPPED {
+            assert!(SystemFile::load(name).unwrap().for_test().is_some(), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_file_with_a_byte_order_mark_and_windows_line_ends_means_the_same() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("s.toml");
+        std::fs::write(&path, format!("\u{feff}{}", GOOD.replace('\n', "\r\n"))).unwrap();
+        let plain = SystemFile::parse(path.to_str().unwrap(), GOOD).unwrap();
+        assert_eq!(SystemFile::read(&path).unwrap(), plain);
+        assert_eq!(plain.data(&Values::new("shop", "n1")), "/var/lib/n1");
+    }
+
+    #[test]
+    fn the_file_for_a_test_runs_the_member_by_the_test_command() {
+        let text = SystemFile::parse("s.toml", GOOD).unwrap().for_test().unwrap();
+        let file = SystemFile::parse("t", &text).unwrap();
+        assert_eq!(file.unit, None);
+        let start = file.command.unwrap();
+        assert_eq!(
+            start.start_command(&Values::default().with_data("/d")),
+            ["stored", "--dir", "/d"]
+        );
+        let without = GOOD.replace("command = \"stored --dir {data}\"", "");
+        assert_eq!(SystemFile::parse("s.toml", &without).unwrap().for_test(), None);
+    }
+}

@@ -1,0 +1,217 @@
+//! The member's readings: the commands of `[read]`, and what their output means.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::join_all;
+use quorate_attest::id::ProposalId;
+use quorate_attest::reading::{Reading, Role};
+use quorate_attest::terminal;
+use tokio_util::sync::CancellationToken;
+
+use super::adapter::FileAdapter;
+use super::pending::Pending;
+use super::placeholder::nearest;
+use super::script::Script;
+use super::settings::Source;
+use crate::action::MemberReader;
+
+const KEYS: [&str; 5] = ["participating", "serving", "role", "history", "position"];
+
+#[async_trait]
+impl MemberReader for FileAdapter {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        // The command that reads the disk may start the program, whose answers are not the member's.
+        if self.disk.is_being_read() {
+            return Err("it is stopped, and its disk is being read".to_owned());
+        }
+        self.marker.remember(&self.here.data);
+        let source = &self.here.file.read.running;
+        let mut reading = self.read(source, None, deadline, &CancellationToken::new()).await?;
+        if reading.position.is_some() && reading.history.is_none() {
+            reading.history = self.here.cluster.as_str().parse().ok();
+        }
+        reading.forks = self.lineage.forks_of(reading.history.as_ref());
+        reading.serving = reading.serving.or(reading.participating);
+        if reading.participating == Some(true) {
+            self.note_participation();
+        } else if reading.participating == Some(false) {
+            let why = "it is not part of a quorum; start or reconnect the other members";
+            reading.problem = Some(why.to_owned());
+        }
+        Ok(reading)
+    }
+
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+        self.read_stopped().await
+    }
+
+    fn interval(&self) -> Option<Duration> {
+        self.here.file.read.interval
+    }
+}
+
+impl FileAdapter {
+    /// Ends a join, whose state transfer may also have removed the gate's marker.
+    fn note_participation(&self) {
+        let state = &self.here.state;
+        let restored = self.marker.restore(&self.here.data).map_err(|why| why.to_string());
+        let ended = match Pending::read(state) {
+            Ok(Some(Pending::Join(_))) => Pending::remove(state),
+            Ok(Some(Pending::Alone(_)) | None) | Err(_) => Ok(()),
+        };
+        if let Err(why) = restored.and(ended) {
+            tracing::warn!(why, "the member's next start may be refused");
+        }
+    }
+
+    /// Runs the commands of `source`. Their processes carry `order`, by which they can be found.
+    pub(super) async fn read(
+        &self,
+        source: &Source,
+        order: Option<&ProposalId>,
+        deadline: Duration,
+        stop: &CancellationToken,
+    ) -> Result<Reading, String> {
+        let values = &self.values();
+        let run = |script: &Script| {
+            let program = self.here.program(script, values);
+            async move { program.run(order, deadline, stop).await }
+        };
+        let each = match source {
+            Source::Lines(script) => {
+                let output = script.success(run(script).await)?;
+                let printed = String::from_utf8_lossy(&output.stdout);
+                let found = lines(&printed).map_err(|why| format!("{}: {why}", script.setting))?;
+                if found.is_empty() {
+                    return Err(format!("{}; it printed no reading", script.failure(&output)));
+                }
+                return reading_of(&found).map_err(|why| format!("{}: {why}", script.setting));
+            }
+            Source::Each(each) => each,
+        };
+        let mut ended = Vec::new();
+        if order.is_some() {
+            // Two commands that open the data would lock each other out.
+            for (_, script) in each {
+                ended.push(run(script).await);
+            }
+        } else {
+            ended = join_all(each.iter().map(|(_, script)| run(script)).collect::<Vec<_>>()).await;
+        }
+        let mut found = BTreeMap::new();
+        for ((key, script), ended) in each.iter().zip(ended) {
+            let is_question = matches!(*key, "participating" | "serving");
+            let value = match ended {
+                // The shell has 126 and 127 for a program that it cannot run.
+                Ok(output) if is_question && matches!(output.status.code(), Some(0..=125)) => {
+                    output.status.success().to_string()
+                }
+                ended => {
+                    let output = script.success(ended)?;
+                    let printed = String::from_utf8_lossy(&output.stdout);
+                    let last = printed.trim().lines().next_back().unwrap_or_default().trim();
+                    // A pipeline hides the failure of its first command.
+                    if last.is_empty() && *key == "position" {
+                        return Err(format!("{}; it printed nothing", script.failure(&output)));
+                    }
+                    last.to_owned()
+                }
+            };
+            found.insert(*key, value);
+        }
+        reading_of(&found).map_err(|why| format!("[read]: {why}"))
+    }
+}
+
+/// Collects the `key=value` lines. Other lines are a client's chatter, unless they misspell a key.
+fn lines(printed: &str) -> Result<BTreeMap<&'static str, String>, String> {
+    let mut found = BTreeMap::new();
+    for (key, value) in printed.lines().filter_map(|line| line.split_once('=')) {
+        let (key, value) = (key.trim(), value.trim());
+        match nearest(key, &KEYS).filter(|_| !key.contains(' ')) {
+            Some(known) if known != key => {
+                return Err(format!("it printed {}=; did you mean {known}=?", shown(key)));
+            }
+            Some(known) if !value.is_empty() => drop(found.insert(known, value.to_owned())),
+            Some(_) | None => {}
+        }
+    }
+    Ok(found)
+}
+
+fn shown(value: &str) -> String {
+    let start: String = value.chars().take(40).collect();
+    let cut = if start.len() < value.len() { "…" } else { "" };
+    format!("{}{cut}", terminal::escape(&start))
+}
+
+fn reading_of(found: &BTreeMap<&str, String>) -> Result<Reading, String> {
+    let mut reading = Reading::default();
+    for (key, value) in found.iter().filter(|(_, value)| !value.is_empty()) {
+        let wrong = |expected| format!("{key} is \"{}\"; print {expected}", shown(value));
+        let word = value.to_ascii_lowercase();
+        let answer = || match word.as_str() {
+            "yes" | "true" | "on" | "1" => Ok(Some(true)),
+            "no" | "false" | "off" | "0" => Ok(Some(false)),
+            _ => Err(wrong("yes or no")),
+        };
+        match *key {
+            "participating" => reading.participating = answer()?,
+            "serving" => reading.serving = answer()?,
+            "role" => {
+                reading.role = Some(match word.as_str() {
+                    "writer" | "leader" | "primary" => Role::Writer,
+                    "follower" | "candidate" | "secondary" | "standby" | "replica" => {
+                        Role::Follower
+                    }
+                    "none" => Role::NotApplicable,
+                    _ => return Err(wrong("writer, follower or none")),
+                });
+            }
+            "history" => {
+                // A fork adds the number of its decision to the name.
+                let history = value.parse().ok().filter(|_| value.len() <= 160);
+                let expected = "1 to 160 ASCII characters without spaces";
+                reading.history = Some(history.ok_or_else(|| wrong(expected))?);
+            }
+            _ if value.parse::<i64>().is_ok_and(|number| number < 0) => {}
+            _ => reading.position = Some(value.parse().map_err(|_| wrong("only a number"))?),
+        }
+    }
+    Ok(reading)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn read(printed: &str) -> Result<Reading, String> {
+        reading_of(&lines(printed)?)
+    }
+
+    #[test]
+    fn lines_become_a_reading_in_which_unknown_is_not_zero() {
+        let reading =
+            read("Connecting to x?a=b\nposition=7\r\nrole=Leader\nserving=\nparticipating=ON");
+        let Reading { position, role, serving, participating, .. } = reading.unwrap();
+        assert_eq!((position, role), (Some(7), Some(Role::Writer)));
+        assert_eq!((serving, participating), (None, Some(true)));
+        assert_eq!(read("position=-1").unwrap().position, None);
+    }
+
+    #[test]
+    fn a_value_that_means_nothing_is_an_error() {
+        for (printed, remedy) in [
+            ("postion=7", "did you mean position=?"),
+            ("position=0x7", "only a number"),
+            ("position=99999999999999999999999", "only a number"),
+            ("serving=maybe", "yes or no"),
+            ("role=arbiter", "writer, follower or none"),
+            ("history=a b", "without spaces"),
+        ] {
+            assert!(read(printed).unwrap_err().contains(remedy), "{printed}");
+        }
+    }
+}

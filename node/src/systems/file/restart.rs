@@ -1,0 +1,136 @@
+//! Restarts of a member: one is executed only if the member can find its cluster again.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::join_all;
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
+
+use super::adapter::{AGAIN, FileAdapter, PATIENCE, data_in, witness_of};
+use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::probe::Presence;
+use crate::toolkit::wait::Wait;
+
+const LOOK: Duration = Duration::from_secs(1);
+
+/// The other members that are not declared dead, and how many of them accept connections.
+struct Others {
+    all: usize,
+    present: usize,
+}
+
+impl Others {
+    /// Returns whether they and this member are a majority.
+    fn make_a_quorum(&self) -> bool {
+        2 * (self.present + 1) > self.all + 1
+    }
+
+    fn fact(&self) -> String {
+        format!("{} of {} other members accept connections", self.present, self.all)
+    }
+}
+
+impl FileAdapter {
+    async fn others(&self) -> Others {
+        let view = self.agent.view();
+        let known = view.history().and_then(|log| log.cluster(&self.here.cluster));
+        let mut ports = self.ports();
+        ports.retain(|(name, _)| {
+            *name != self.here.member
+                && known.is_none_or(|it| !it.standing.dead_members.contains_key(name))
+        });
+        let found =
+            join_all(ports.iter().map(|(_, port)| port.presence(LOOK)).collect::<Vec<_>>()).await;
+        Others {
+            all: found.len(),
+            present: found.iter().filter(|it| **it == Presence::Somebody).count(),
+        }
+    }
+
+    /// Returns whether a decided restart has this agent as its executor.
+    fn is_restarting(&self) -> bool {
+        let (view, readings) = (self.agent.view(), self.agent.readings());
+        let slot = view.history().and_then(|log| log.cluster(&self.here.cluster)?.slot());
+        slot.zip(readings).is_some_and(|(slot, own)| {
+            slot.kind == Kind::Restart && slot.executors.contains(&own.name)
+        })
+    }
+
+    async fn rejoins(&self, has_data: bool) -> Result<String, String> {
+        let (file, others) = (&self.here.file, self.others().await);
+        let needs_start = if has_data { file.alone.cold_start } else { file.first.is_some() };
+        if needs_start && others.present == 0 {
+            let start = shell::quorate("system start");
+            return Err(format!(
+                "{}, so after a restart it would wait for them: {start}",
+                others.fact()
+            ));
+        }
+        if others.make_a_quorum() || !self.service.is_starting_or_running().await {
+            return Ok(others.fact());
+        }
+        Err(format!(
+            "{}: after a restart it would serve nothing; start the other members, or run `quorate \
+             status` for the declare-dead command",
+            others.fact()
+        ))
+    }
+}
+
+#[async_trait]
+impl RestartJudge for FileAdapter {
+    async fn before(&self, _deadline: Duration) -> (Witness, Vec<Precondition>) {
+        if self.is_restarting() {
+            // The locks of a reading would look like a member that has not stopped.
+            drop(self.disk.take(PATIENCE).await);
+        }
+        let (member, last) = (&self.here.member, self.lineage.last().unwrap_or_default());
+        let has_data = self.here.has_data(&self.values()).await != Ok(false);
+        let mut conditions = vec![Precondition::of("rejoins", self.rejoins(has_data).await)];
+        if !has_data && last.position > Some(0) {
+            let rejoin = shell::quorate("proposal create rejoin")
+                .argument(format_args!("member:{member}"))
+                .option("--reason", "data lost");
+            let fact =
+                format!("{member} has lost its data, which no restart brings back: {rejoin}");
+            conditions.push(Precondition::of("has-data", Err(fact)));
+        }
+        (witness_of(&last), conditions)
+    }
+
+    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+        let (wait, was) = (Wait::at_most(deadline, AGAIN), data_in(before));
+        loop {
+            let now = self.now().await;
+            let after = witness_of(now.as_ref().unwrap_or(&Default::default()));
+            let why = match now {
+                Ok(now) if now.participating == Some(true) => {
+                    let shown =
+                        |it: Option<u64>| it.map_or("unknown".to_owned(), |it| it.to_string());
+                    let difference = format!(
+                        "it participates at position {}, before {}",
+                        shown(now.position),
+                        shown(was.position)
+                    );
+                    if now.history != was.history || now.position >= was.position {
+                        return Verdict { effect: Effect::Effective, after, difference };
+                    }
+                    difference
+                }
+                Ok(_) => "it runs, but does not participate".to_owned(),
+                Err(why) => format!("it runs, but cannot be read: {why}"),
+            };
+            let others = self.others().await;
+            let difference = if !others.make_a_quorum() {
+                format!("it runs and waits for a quorum: {}", others.fact())
+            } else if wait.again().await {
+                continue;
+            } else {
+                why
+            };
+            return Verdict { effect: Effect::Ineffective, after, difference };
+        }
+    }
+}

@@ -1,0 +1,237 @@
+//! The checked settings of a system file.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_attest::start::StartKind;
+use quorate_proto::file;
+use thiserror::Error;
+
+use super::placeholder::{Text, Values};
+use super::script::Script;
+use crate::host::launch::Launch;
+
+/// The files in `deploy/systems`, by the name that `--system` takes.
+pub(super) const SHIPPED: &[(&str, &str)] = &[
+    ("consul", include_str!("../../../../deploy/systems/consul.toml")),
+    ("galera", include_str!("../../../../deploy/systems/galera.toml")),
+    ("mongodb", include_str!("../../../../deploy/systems/mongodb.toml")),
+];
+
+/// A system file that cannot be read or has a mistake. The text names the line and the remedy.
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{0}")]
+#[non_exhaustive]
+pub struct SystemFileError(pub(super) String);
+
+/// The description of a guarded system by plain commands.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct SystemFile {
+    /// Its path, or its name if it is shipped.
+    pub name: String,
+    /// Its contents, with plain line ends.
+    pub text: String,
+    /// The default client port.
+    pub port: Option<u16>,
+    /// The commands of `quorate system test`.
+    pub test: Option<TestCommands>,
+    pub(super) functions: Option<Script>,
+    pub(super) data: Text,
+    /// Exits with 0 if the data directory holds a member's data.
+    pub(super) has_data: Option<Script>,
+    pub(super) unit: Option<Text>,
+    pub(super) command: Option<Script>,
+    /// The commands of `[service]`, by key.
+    pub(super) service: Vec<(&'static str, Script)>,
+    /// The user as which the unit runs the member.
+    pub(super) user: Option<String>,
+    pub(super) start_timeout: Duration,
+    /// Writes a consistent copy of the running member's data into `$QUORATE_DIR`.
+    pub(super) snapshot: Option<Script>,
+    pub(super) probe: Probe,
+    pub(super) not_copied: Vec<String>,
+    pub(super) read: Read,
+    pub(super) alone: Alone,
+    pub(super) first: Option<Steps>,
+    pub(super) join: Join,
+}
+
+/// The table `[test]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct TestCommands {
+    /// Creates a throw-away member's data and configuration.
+    pub create: Option<Script>,
+    /// Starts that member in the foreground, if the file's own `command` does not.
+    pub command: Option<Script>,
+    /// Prepares the new cluster for `write`. It runs on one member, once that serves.
+    pub setup: Option<Script>,
+    /// Writes `{key}`, and exits with 0 only if the write was acknowledged.
+    pub write: Script,
+    /// Prints every key, one a line.
+    pub read: Script,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Probe {
+    Url(Text),
+    Command(Script),
+}
+
+/// The table `[read]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Read {
+    pub(super) running: Source,
+    pub(super) stopped: Option<Source>,
+    pub(super) interval: Option<Duration>,
+}
+
+/// The commands that give one reading.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) enum Source {
+    /// One command that prints `key=value` lines.
+    Lines(Script),
+    /// One command for each key.
+    Each(Vec<(&'static str, Script)>),
+}
+
+/// The steps around one start.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Steps {
+    pub(super) before: Option<Script>,
+    pub(super) arguments: Vec<Text>,
+    pub(super) after: Option<Script>,
+}
+
+impl Steps {
+    pub(super) fn arguments(&self, values: &Values) -> Vec<String> {
+        self.arguments.iter().map(|argument| argument.fill(values)).collect()
+    }
+}
+
+/// The table `[alone]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Alone {
+    pub(super) steps: Steps,
+    pub(super) restart: bool,
+    pub(super) cold_start: bool,
+    pub(super) detect: Option<Script>,
+}
+
+/// The table `[join]`.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub(super) struct Join {
+    pub(super) steps: Steps,
+    pub(super) on_survivor: Option<Script>,
+    pub(super) keeps_data: bool,
+}
+
+impl SystemFile {
+    /// Loads the file at `name`, or else the shipped file of that name. This call blocks.
+    pub fn load(name: &str) -> Result<Self, SystemFileError> {
+        let shipped = SHIPPED.iter().find(|(known, _)| *known == name);
+        match shipped.filter(|_| !Path::new(name).is_file()) {
+            Some((_, text)) => Self::parse(name, text)?.checked(),
+            None if Path::new(name).exists() => Self::read(Path::new(name))?.checked(),
+            None => {
+                let shipped: Vec<&str> = SHIPPED.iter().map(|(name, _)| *name).collect();
+                Err(SystemFileError(format!(
+                    "{name}: there is no such file; give the path of a system file, or one of {}",
+                    shipped.join(", ")
+                )))
+            }
+        }
+    }
+
+    /// Returns whether a shipped file has this name.
+    pub(crate) fn is_shipped(name: &str) -> bool {
+        SHIPPED.iter().any(|(known, _)| *known == name)
+    }
+
+    /// Reads and parses the file at `path`. This call blocks.
+    pub(crate) fn read(path: &Path) -> Result<Self, SystemFileError> {
+        let name = path.display().to_string();
+        let text = file::read_edited(path, file::TEXT_BYTES_MAX)
+            .map_err(|why| SystemFileError(format!("cannot read {name}: {why}")))?;
+        Self::parse(&name, &text)
+    }
+
+    /// Has the shell check each command. This call blocks.
+    pub(super) fn checked(self) -> Result<Self, SystemFileError> {
+        let (file, name) = (&self, &self.name);
+        let functions = file.functions.iter();
+        for script in functions.chain(file.scripts()).chain(file.test_scripts()) {
+            let Script { line, setting, .. } = script;
+            let refused = |why| SystemFileError(format!("{name}, line {line}: {setting}: {why}"));
+            script.check_syntax().map_err(refused)?;
+        }
+        Ok(self)
+    }
+
+    /// Returns the data directory of the member that `values` names.
+    pub fn data(&self, values: &Values) -> String {
+        self.data.fill(values)
+    }
+
+    /// Returns whether one member must start alone after every full stop.
+    pub const fn needs_cold_start(&self) -> bool {
+        self.alone.cold_start
+    }
+
+    /// Returns the text of this file for throw-away members, which their agents run by `[test] command`
+    /// or else by `command`. Returns `None` if it has neither.
+    pub fn for_test(&self) -> Option<String> {
+        let mut file: toml::Table = self.text.parse().ok()?;
+        let own = file.get("test").and_then(|test| test.get("command"));
+        let command = own.or(file.get("command"))?.clone();
+        file.retain(|key, _| !matches!(key, "unit" | "user" | "service"));
+        file.insert("command".to_owned(), command);
+        toml::to_string(&file).ok()
+    }
+
+    /// Returns the steps of a start alone on this occasion.
+    pub(super) fn steps_alone(&self, start: Option<StartKind>) -> &Steps {
+        self.first.as_ref().filter(|_| start == Some(StartKind::First)).unwrap_or(&self.alone.steps)
+    }
+
+    /// Returns an option of `[alone]` or `[first]` that `launch` contains. One that `[join]` has too
+    /// founds no cluster.
+    pub(super) fn alone_argument_in(&self, launch: &Launch, values: &Values) -> Option<String> {
+        let of_join = self.join.steps.arguments(values);
+        [&self.alone.steps].into_iter().chain(&self.first).find_map(|steps| {
+            let all = steps.arguments(values);
+            let options = all.chunk_by(|_, next| !next.starts_with('-'));
+            let mut options = options.filter(|it| !of_join.windows(it.len()).any(|of| of == *it));
+            options
+                .find_map(|it| launch.contains_option(&Vec::from_iter(it.iter().map(Into::into))))
+        })
+    }
+
+    /// Returns the commands that an agent may run.
+    pub(super) fn scripts(&self) -> Vec<&Script> {
+        let mut all = Vec::from_iter(self.service.iter().map(|(_, script)| script));
+        all.extend([&self.command, &self.has_data, &self.snapshot].into_iter().flatten());
+        if let Probe::Command(script) = &self.probe {
+            all.push(script);
+        }
+        for source in [&self.read.running].into_iter().chain(&self.read.stopped) {
+            match source {
+                Source::Lines(script) => all.push(script),
+                Source::Each(each) => all.extend(each.iter().map(|(_, script)| script)),
+            }
+        }
+        for steps in [&self.alone.steps, &self.join.steps].into_iter().chain(&self.first) {
+            all.extend(steps.before.iter().chain(&steps.after));
+        }
+        all.extend(self.alone.detect.iter().chain(&self.join.on_survivor));
+        all
+    }
+
+    fn test_scripts(&self) -> impl Iterator<Item = &Script> {
+        self.test.iter().flat_map(|test| {
+            let optional = [&test.create, &test.command, &test.setup];
+            optional.into_iter().flatten().chain([&test.write, &test.read])
+        })
+    }
+}

@@ -1,0 +1,24 @@
+//! A system that a file describes, through the command line. The members are FAKES; `quorate system
+//! test` runs the same procedures on real programs.
+
+use quorate_tests::manual;
+
+fn run(name: &str) {
+    let scripts = ["disaster/system_file/site", &format!("disaster/system_file/{name}")];
+    manual::run_script(&scripts, "", "10m");
+}
+
+#[test]
+fn mistakes_are_refused_with_their_line_and_an_unknown_adapter_gets_a_warning() {
+    run("mistakes");
+}
+
+#[test]
+fn a_survivor_starts_alone_by_a_flag_and_only_data_that_was_not_given_up_is_kept() {
+    run("by_flag");
+}
+
+#[test]
+fn a_survivor_goes_on_alone_by_a_call_that_uses_the_gates_permission() {
+    run("by_call");
+}

@@ -1,0 +1,60 @@
+# shellcheck shell=bash
+# A deployment of three FAKE members (`store`), which a system file describes. Their folders have a name
+# that a shell would misread.
+
+POLL_SECONDS=0.3
+cc -o listen "$ROOT/tests/tests/disaster/system_file/listen.c"
+cp "$ROOT/tests/tests/disaster/system_file/store" .
+export PATH=$PWD:$PATH
+data() { echo "$PWD/n$1'\$(x);*"; }
+
+# Writes store.toml, with the table [alone] from standard input.
+describe() {
+    cat > store.toml << END
+data = "$PWD/{member}'\$(x);*"
+command = "store run {data} {port} $*"
+probe = "store ping {host} {port}"
+not_copied = ["cache"]
+
+[read]
+running = "store state {data} {port}"
+stopped_position = "echo read >> {data}.reads; wc -l < {data}/log"
+
+[first]
+arguments = ["--found"]
+
+[join]
+on_survivor = "store add {survivor_port} {port}"
+keeps_data = true
+
+[alone]
+$(cat)
+END
+}
+
+# Deploys store.toml, and founds the cluster.
+found() {
+    says 'quorate system start' init --system store.toml --members "$(members)"
+    many_actions
+    no_automation
+    start_daemons
+    eventually voters 1 2 3
+    eventually quorate system start --wait
+    DECISION=1
+}
+
+put() { store put "$(data "$1")" "$2"; }
+log_of() { xargs < "$(data "$1")/log"; }
+hold() { eventually quorate agent hold --config "$(config "$1")" --reason test --wait; }
+release() { quorate agent release --config "$(config "$1")" --wait; }
+
+# Declares n2 and n3 dead by their signed stops, which spares the waits.
+declare_n1() {
+    eventually propose declare-dead --survivor n1 --dead n2=stop --dead n3=stop "$@"
+    decide
+}
+
+rejoin() {
+    eventually propose rejoin "member:n$1"
+    decide
+}
