@@ -25,7 +25,7 @@
 //! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
 //!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`], [`reading`].
 //! 4. Approval: [`remediation`], [`quorum`], [`ladder`], [`closing`], [`drill`].
-//! 5. Leaves and their validation: [`leaf`], [`declaration`], [`evidence`], [`history`],
+//! 5. Leaves and their validation: [`leaf`], [`declaration`], [`start`], [`evidence`], [`history`],
 //!    [`certificate`], [`export`].
 //! 6. Utilities: [`shared`], [`reason`], [`shell`], [`terminal`], [`redact`]; for tests,
 //!    [`failpoint`] and [`mutant`].
@@ -36,6 +36,7 @@ pub mod agent_statement;
 mod capacity;
 pub mod certificate;
 pub mod charter;
+mod charter_error;
 pub mod checkpoint;
 pub mod closing;
 pub mod cosignature;
@@ -46,6 +47,7 @@ pub mod evidence;
 pub mod executors;
 pub mod export;
 pub mod failpoint;
+mod gate_wait;
 pub mod head;
 pub mod history;
 pub mod host_permit;
@@ -75,13 +77,17 @@ pub mod redact;
 pub mod refusal;
 pub mod remediation;
 mod scan;
+mod scope;
 pub mod shared;
 pub mod shell;
 pub mod signed;
+pub mod start;
 pub mod terminal;
 pub mod text;
 pub mod tiles;
+mod version;
 pub mod vote;
+mod word;
 
 pub use encoding::hex;
 pub use ladder::terms;

@@ -1,8 +1,6 @@
 //! Operator statements other than votes: overrides, acts, pauses and incarnations. Each becomes a
 //! leaf, so that replay and cosigners can verify its consequences.
 
-use std::fmt::{self, Display, Formatter};
-
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::id::{
@@ -12,9 +10,9 @@ use crate::id::{
 use crate::log_time::{LogTime, Span};
 use crate::merkle::Hash;
 use crate::number::{Epoch, FencingToken, TreeSize};
+pub use crate::scope::Scope;
 use crate::text::{
-    Repeat, Statement, TextError, TextReader, TextWriter, borsh_as_text, or_word, unless, words,
-    zero_or,
+    Repeat, Statement, TextError, TextReader, TextWriter, borsh_as_text, or_word, words, zero_or,
 };
 
 /// The longest an override lasts: one hour.
@@ -61,7 +59,7 @@ impl Override {
     pub fn operators_needed(rule: &RuleName) -> Option<u32> {
         match rule.as_str() {
             "one-survivor" | "tombstone" | "dead-stays-dead" | "fail-closed" | "ladder"
-            | "stop-proven" | "former-hosts" | "held" | "planned" => None,
+            | "stop-proven" | "former-hosts" | "cluster-start" | "held" | "planned" => None,
             "quorum-floor" | "partition-not-death" | "once-open" | "survivor-known" => Some(2),
             _ => Some(1),
         }
@@ -249,31 +247,6 @@ pub enum Automation {
 }
 
 words!(Automation { Paused => "paused", Running => "running" });
-
-/// All clusters (`*`) or one. Sorts as the grammar does: `*` first.
-#[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, BorshSerialize, BorshDeserialize)]
-pub enum Scope {
-    /// `*`.
-    All,
-    /// One guarded cluster.
-    Cluster(ClusterId),
-}
-
-impl Scope {
-    /// Reads `*` or a cluster.
-    pub(crate) fn read(word: &str) -> Option<Self> {
-        unless("*", word).map(|cluster| cluster.map_or(Self::All, Self::Cluster))
-    }
-}
-
-impl Display for Scope {
-    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::All => formatter.write_str("*"),
-            Self::Cluster(cluster) => write!(formatter, "{cluster}"),
-        }
-    }
-}
 
 /// `quorate-pause/v1`.
 #[derive(Debug, Clone, PartialEq, Eq)]

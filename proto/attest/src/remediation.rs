@@ -5,7 +5,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::text::words;
+use crate::word::words;
 
 /// The approval class of a remediation. Discriminants are stored: only append.
 #[derive(

@@ -7,6 +7,7 @@
 
 mod address;
 mod agent_keys;
+pub(crate) mod electorate;
 mod hosts;
 mod limits;
 mod line;
@@ -23,10 +24,11 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
 pub use crate::capacity::ClusterLimits;
+pub use crate::charter_error::{CHARTER_BYTES_MAX, CharterError, Excess, Limit};
+pub use crate::version::Version;
 pub use address::{CoordinatorAddress, MemberAddress};
 pub use agent_keys::RETIRED_OFF;
 pub use hosts::HOST_RULE_PREFIX;
-pub use limits::{Excess, Limit};
 pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
@@ -35,8 +37,7 @@ pub use reach::{CharterWarning, Missing};
 pub use roster::QuorumKind;
 pub use settlement::Settlement;
 pub use timing::{WORK_MAX, WORK_PARAM};
-pub use validate::CharterError;
-pub use version::{VERSION_RULE, Version};
+pub use version::VERSION_RULE;
 
 use crate::id::{CharterId, ClusterId, KeyName, MemberId, Origin, RuleName};
 use crate::key::VerifierKey;
@@ -46,9 +47,6 @@ use crate::number::Epoch;
 use crate::operator_statement::Scope;
 use crate::remediation::Class;
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, borsh_as_text, unless};
-
-/// Longest charter of version 1 in bytes. [`Limit::Bytes`] gives it for every version.
-pub const CHARTER_BYTES_MAX: usize = 40_000;
 
 /// `quorate-charter/v1`.
 ///

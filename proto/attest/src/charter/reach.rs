@@ -6,10 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::{self, Display, Formatter};
 
+use super::electorate::Electorate;
 use super::{Charter, CharterError, ClusterLine, MemberLine};
 use crate::id::{ClusterId, Domain, KeyName, MemberId};
 use crate::operator_statement::Scope;
-use crate::quorum::Electorate;
 use crate::remediation::{Class, Kind};
 
 /// One kind for each electorate that a charter gives: of each class, with a probe and without.

@@ -2,104 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use thiserror::Error;
-
-use super::{Charter, ClassLine, Gate};
-use crate::id::{ClusterId, KeyName, MemberId};
+use super::electorate::coordinator_threshold;
+use super::{Charter, CharterError, ClassLine, Gate};
+use crate::id::{ClusterId, MemberId};
 use crate::key::{KeyType, VerifierKey};
 use crate::log_time::Span;
 use crate::operator_statement::Scope;
-use crate::quorum::coordinator_threshold;
-use crate::remediation::{Class, Kind};
-
-/// The reason why a well-formed charter is invalid.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[allow(missing_docs, reason = "the messages describe the fields")]
-pub enum CharterError {
-    /// `previous` is set in epoch 1, or missing in a later epoch.
-    #[error("`previous` does not match epoch {epoch}: only epoch 1 has no previous charter")]
-    Previous { epoch: u64 },
-    /// n is not 3, 4, 5 or 7. A recovered log may have 1 or 2 until it has grown back.
-    #[error("{coordinators} coordinators: only 3, 4, 5 or 7 are supported")]
-    Coordinators { coordinators: u32 },
-    /// f > ⌊(n − 1) / 3⌋.
-    #[error("{coordinators} coordinators tolerate at most {max} Byzantine faults, not {faults}")]
-    Faults { coordinators: u32, faults: u32, max: u32 },
-    /// k is not ⌊(n + f) / 2⌋ + 1.
-    #[error(
-        "the threshold is {written}, but {coordinators} coordinators with {faults} Byzantine \
-             faults need {needed}"
-    )]
-    Threshold { coordinators: u32, faults: u32, written: u32, needed: u32 },
-    #[error("{what} must be above 0")]
-    ZeroSpan { what: &'static str },
-    #[error("the key of {name} has type {found:?}, but its line requires {expected:?}")]
-    KeyType { name: KeyName, expected: KeyType, found: KeyType },
-    /// A key that is not named by network, role and id, or a log key not named like the origin.
-    #[error("the key {name} must be called {expected}")]
-    KeyNameForm { name: KeyName, expected: String },
-    /// One public key in two lines, which would count as two signers.
-    #[error("{first} and {second} have the same public key")]
-    SameKey { first: KeyName, second: KeyName },
-    #[error("two keys are called {name}")]
-    SameName { name: KeyName },
-    /// More log keys than coordinators.
-    #[error("{keys} log keys for {coordinators} coordinators: at most one each is allowed")]
-    LogKeys { keys: usize, coordinators: u32 },
-    /// Two lines that configure the same thing.
-    #[error("duplicate {key:?} lines for {about}")]
-    LineTwice { key: &'static str, about: String },
-    #[error("a {key:?} line names the cluster {cluster}, which the charter does not define")]
-    UnknownCluster { key: &'static str, cluster: ClusterId },
-    #[error("the cluster {cluster} has no member")]
-    NoMember { cluster: ClusterId },
-    #[error("{agent} is the agent of {cluster}/{member}, which the charter does not define")]
-    UnknownMember { agent: KeyName, cluster: ClusterId, member: MemberId },
-    /// A class without a line for `*`. There are no built-in defaults.
-    #[error("the class {class} has no line for *")]
-    ClassMissing { class: Class },
-    #[error("the charter class must have exactly one line, for *, with both spans 0")]
-    CharterClassForm,
-    /// A charter class below the minimum: more than half of the operators, and at least 2.
-    #[error("the charter class must require more than half of the operators and at least 2")]
-    CharterClassWeak,
-    /// An invalid fraction, or a class that requires no approval.
-    #[error(
-        "the class {class} for {scope} has an invalid threshold: {numerator}/{denominator}, \
-             min {min}"
-    )]
-    Share { class: Class, scope: Scope, numerator: u32, denominator: u32, min: u32 },
-    /// A class whose decisions could never start.
-    #[error("the class {class} for {scope} has no start window")]
-    NoStartWindow { class: Class, scope: Scope },
-    /// A class that even all voters together cannot approve.
-    #[error("{kind} ({class}) on {} of {cluster} is unreachable: {have} approvals of {need}, {operators_have} operators of {operators_need}", target.as_ref().map_or("no member", MemberId::as_str))]
-    Unreachable {
-        cluster: ClusterId,
-        class: Class,
-        kind: Kind,
-        target: Option<MemberId>,
-        have: u32,
-        need: u32,
-        operators_have: u32,
-        operators_need: u32,
-    },
-    /// Even all operators together cannot amend this charter.
-    #[error("the charter class is unreachable: {have} operators, {need} needed")]
-    CharterUnreachable { have: u32, need: u32 },
-    /// A `version` line for a single cluster, or of a version that this build does not implement.
-    #[error(
-        "`rule {line}` is not supported: the line must be `rule * version <n>` with n from 1 to \
-         {}; a higher version needs a newer release of quorate",
-        super::Version::LATEST
-    )]
-    Version {
-        /// The line, without its key.
-        line: String,
-    },
-    #[error("{0}")]
-    Limit(super::Excess),
-}
+use crate::remediation::Class;
 
 impl Charter {
     /// Checks the invariants of a [parsed](crate::text::Statement::parse) charter.

@@ -19,6 +19,8 @@ pub use writer::TextWriter;
 
 use crate::id::{Digest, Sentence};
 use crate::redact;
+pub use crate::word::UnknownWord;
+pub(crate) use crate::word::words;
 
 /// Longest line of a statement, without its line feed. A reason has its own limit.
 pub const LINE_BYTES_MAX: usize = 1_024;
@@ -130,7 +132,7 @@ pub enum TextError {
     #[error("invalid value {found:?} of {key:?}: {why}")]
     Contradiction { key: &'static str, found: String, why: &'static str },
     #[error(transparent)]
-    Charter(#[from] crate::charter::CharterError),
+    Charter(#[from] crate::charter_error::CharterError),
     #[error("the text of {first_line:?} is not in its canonical form")]
     NotCanonical { first_line: &'static str },
 }
@@ -189,49 +191,3 @@ macro_rules! borsh_as_text {
     };
 }
 pub(crate) use borsh_as_text;
-
-/// Implements `Display` and `FromStr` for an enum of fixed words.
-macro_rules! words {
-    ($name:ident { $($variant:ident => $word:literal),+ $(,)? }) => {
-        impl $name {
-            /// Every value, in the order of the grammar.
-            pub const ALL: &'static [Self] = &[$(Self::$variant),+];
-
-            /// Returns the word of the grammar.
-            pub const fn as_str(self) -> &'static str {
-                match self { $(Self::$variant => $word),+ }
-            }
-        }
-
-        impl std::fmt::Display for $name {
-            fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                formatter.pad(self.as_str())
-            }
-        }
-
-        impl std::str::FromStr for $name {
-            type Err = $crate::text::UnknownWord;
-
-            fn from_str(word: &str) -> Result<Self, Self::Err> {
-                match word {
-                    $($word => Ok(Self::$variant),)+
-                    other => Err($crate::text::UnknownWord {
-                        kind: stringify!($name),
-                        word: other.chars().take(64).collect(),
-                    }),
-                }
-            }
-        }
-    };
-}
-pub(crate) use words;
-
-/// A word that is not allowed in this position.
-#[derive(Debug, Clone, PartialEq, Eq, Error)]
-#[error("{:?} is not a valid {kind}", redact::value(word))]
-pub struct UnknownWord {
-    /// The expected type.
-    pub kind: &'static str,
-    /// The word, cut to 64 characters.
-    pub word: String,
-}
