@@ -16,8 +16,9 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 use tokio::task::spawn_blocking;
 
-use super::bolt::{Bolt, damaged};
 use super::measure::KeyspaceSummary;
+use crate::toolkit::bolt::{Bolt, Visit, damaged};
+use crate::toolkit::crc::crc32c;
 
 /// The store's file, relative to the data directory.
 pub(super) const DB: &str = "member/snap/db";
@@ -74,16 +75,18 @@ impl std::fmt::Debug for Sample {
 pub(super) struct Store {
     pub(super) path: PathBuf,
     last: Arc<Mutex<Option<Arc<Scan>>>>,
+    /// Held during a rehearsed scan, which goes on if its caller stops waiting.
+    rehearsing: Arc<Mutex<()>>,
 }
 
 impl Store {
     pub(super) fn new(data_dir: &Path) -> Self {
-        Self { path: data_dir.join(DB), last: Arc::default() }
+        Self { path: data_dir.join(DB), last: Arc::default(), rehearsing: Arc::default() }
     }
 
     /// Returns the store in another data directory, whose scan becomes this store's last one.
     pub(super) fn sharing_scans_with(&self, data_dir: &Path) -> Self {
-        Self { path: data_dir.join(DB), last: Arc::clone(&self.last) }
+        Self { path: data_dir.join(DB), ..self.clone() }
     }
 
     pub(super) async fn summary(&self) -> Result<Summary, String> {
@@ -110,6 +113,19 @@ impl Store {
             })?;
             *last = Some(Arc::clone(&found));
             Ok(found)
+        })
+        .await
+    }
+
+    /// Reads what [`Self::scan`] would, beside an etcd that takes writes, and returns the number of keys.
+    /// A compaction may change the store meanwhile, so this is no witness.
+    pub(super) async fn rehearse_scan(&self) -> Result<u64, String> {
+        let alone = Arc::clone(&self.rehearsing).lock_owned().await;
+        on_a_thread(self.path.clone(), move |path| {
+            let _alone = alone;
+            let (revision, compacted) = Bolt::read(path, revisions)?;
+            let found = scan_by(&|visit| Bolt::sweep(path, "key", visit), revision, compacted)?;
+            Ok(found.held.keys.unsigned_abs())
         })
         .await
     }
@@ -220,9 +236,19 @@ fn revision_in(bytes: &[u8]) -> io::Result<i64> {
 
 /// Counts the keys at `revision` and computes the hash that etcd's `HashKV` returns for it.
 fn scan(bolt: &Bolt, revision: i64, compacted: i64) -> io::Result<Scan> {
+    let found = scan_by(&|visit| bolt.each("key", visit), revision, compacted)?;
+    Ok(Scan { inode: bolt.inode(), ..found })
+}
+
+/// Scans the entries that `each` visits, in the order of their revisions.
+fn scan_by(
+    each: &dyn Fn(Visit<'_>) -> io::Result<()>,
+    revision: i64,
+    compacted: i64,
+) -> io::Result<Scan> {
     // Entries are in the order of their revisions, so a key's last entry is its current value.
     let (mut newest, mut entries) = (HashMap::new(), 0_usize);
-    bolt.each("key", &mut |stored, value| {
+    each(&mut |stored, value| {
         if revision_in(stored)? <= revision {
             let digest: [u8; 32] = Sha256::digest(key_in(value)?).into();
             let key = digest.first_chunk().map_or(0, |half| u128::from_ne_bytes(*half));
@@ -242,7 +268,7 @@ fn scan(bolt: &Bolt, revision: i64, compacted: i64) -> io::Result<Scan> {
     let (mut is_live, stride) = (is_live.into_iter(), keys.div_ceil(SAMPLES));
     let (mut hash, mut live_bytes, mut left) = (crc32c(0, b"key"), 0, keys);
     let mut samples = Vec::new();
-    bolt.each("key", &mut |stored, value| {
+    each(&mut |stored, value| {
         let Some(is_live) = is_live.next() else { return Ok(()) };
         if is_live || revision_in(stored)? > compacted {
             hash = crc32c(crc32c(hash, stored), value);
@@ -263,7 +289,7 @@ fn scan(bolt: &Bolt, revision: i64, compacted: i64) -> io::Result<Scan> {
     })?;
     let keys = i64::try_from(keys).map_err(io::Error::other)?;
     let held = KeyspaceSummary { revision, keys, hash: Some((hash, compacted)) };
-    Ok(Scan { held, live_bytes, samples, inode: bolt.inode() })
+    Ok(Scan { held, live_bytes, samples, inode: 0 })
 }
 
 /// Returns the first field of an encoded `KeyValue` without copying its value.
@@ -272,26 +298,4 @@ fn key_in(encoded: &[u8]) -> io::Result<&[u8]> {
     let mut rest = encoded.strip_prefix(&[0x0a]).ok_or_else(missing)?;
     let length = prost::decode_length_delimiter(&mut rest)?;
     rest.get(..length).ok_or_else(missing)
-}
-
-/// Continues a CRC-32 with the Castagnoli polynomial.
-pub(super) fn crc32c(crc: u32, bytes: &[u8]) -> u32 {
-    static TABLE: [u32; 256] = {
-        let (mut table, mut byte) = ([0; 256], 0_u32);
-        while byte < 256 {
-            let (mut crc, mut bit) = (byte, 0);
-            while bit < 8 {
-                crc = (crc >> 1) ^ (0x82F6_3B78 * (crc & 1));
-                bit += 1;
-            }
-            table[byte as usize] = crc;
-            byte += 1;
-        }
-        table
-    };
-    let mut crc = !crc;
-    for byte in bytes {
-        crc = TABLE[((crc ^ *byte as u32) & 0xff) as usize] ^ (crc >> 8);
-    }
-    !crc
 }

@@ -18,8 +18,8 @@ use std::path::{Path, PathBuf};
 use prost::Message as _;
 use rustix::fs::{FlockOperation, fcntl_lock};
 
-use super::bolt::damaged;
-use super::store::crc32c;
+use crate::toolkit::bolt::damaged;
+use crate::toolkit::crc::crc32c;
 
 /// The log's default place, relative to the data directory.
 pub(super) const WAL: &str = "member/wal";

@@ -8,11 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::reading::{Reading, Role};
-use quorate_proto::resolve;
+use quorate_proto::{blocking, resolve};
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
-use crate::action::MemberReader;
+use crate::action::{MemberReader, NO_DISK_READING};
+use crate::host::place;
 
 /// The time that the other nodes get to name their leader.
 const OTHERS: Duration = Duration::from_secs(1);
@@ -45,6 +46,21 @@ impl MemberReader for LedgerAdapter {
         };
         reading.problem = problem;
         Ok(reading)
+    }
+
+    /// Only a disk without data has a position. Version A discards its state at a start, and version B
+    /// finds its heights only by executing its write-ahead log.
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+        let directory = self.directory.clone().ok_or(NO_DISK_READING)?;
+        let failed = format!("cannot list {}", directory.display());
+        let names = blocking::run(move || place::entries(&directory)).await;
+        let names =
+            names.map_err(|why| why.to_string())?.map_err(|why| format!("{failed}: {why}"))?;
+        // Quorate's own files are hidden.
+        if names.iter().all(|name| name == "node_id" || name.as_encoded_bytes().starts_with(b".")) {
+            return Ok(Reading::at(Some(0)));
+        }
+        Err(format!("{NO_DISK_READING}: only a start of the Ledger gives its heights"))
     }
 }
 

@@ -13,8 +13,10 @@
 mod chain;
 mod conditions;
 mod consensus_log;
+mod database;
 pub(crate) mod evidence;
 pub(super) mod init;
+mod leveldb;
 mod neo_go;
 pub(super) mod profile;
 mod reading;

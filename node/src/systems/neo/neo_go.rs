@@ -3,10 +3,14 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use quorate_attest::reading::Reading;
 use quorate_proto::file;
 
 use super::VERIFY_BLOCKS;
+use super::database::Database;
+use crate::action::NO_DISK_READING;
 use crate::host::ProcessConfig;
+use crate::host::launch::Launch;
 use crate::host::launch::yaml::Document;
 
 const PROTOCOL: &str = "ProtocolConfiguration";
@@ -28,6 +32,8 @@ pub struct NeoGoConfig {
     pub p2p_addresses: Vec<String>,
     /// `Consensus.UnlockWallet.Path`.
     pub wallet: Option<PathBuf>,
+    /// `DBConfiguration`, unless the chain is kept in memory.
+    database: Option<Database>,
 }
 
 impl NeoGoConfig {
@@ -52,7 +58,15 @@ impl NeoGoConfig {
             Ok(Some(parsed).filter(|parsed| !parsed.is_zero()))
         };
         let addresses = document.at(&[APPLICATION, "P2P", "Addresses"]);
+        let stored = |keys: &[&str]| one(&[&[APPLICATION, "DBConfiguration"], keys].concat());
+        let path = |keys: [&str; 2]| stored(&keys).map(PathBuf::from);
+        let database = match stored(&["Type"]).as_deref() {
+            Some("leveldb") => path(["LevelDBOptions", "DataDirectoryPath"]).map(Database::Level),
+            Some("boltdb") => path(["BoltDBOptions", "FilePath"]).map(Database::Bolt),
+            Some(_) | None => None,
+        };
         Ok(Self {
+            database,
             time_per_block: duration("TimePerBlock")?,
             max_time_per_block: duration("MaxTimePerBlock")?,
             log_path: one(&[APPLICATION, "LogPath"]).map(PathBuf::from),
@@ -90,6 +104,8 @@ pub(super) struct Files {
     base: PathBuf,
     /// The file that receives the process's output.
     output: Option<PathBuf>,
+    /// Whether the start command runs neo-go itself, and not in a script or a container with other paths.
+    is_direct: bool,
 }
 
 impl Files {
@@ -108,7 +124,11 @@ impl Files {
         let in_folder =
             || Some(format!("{}/protocol.{network}.yml", value(command, "config-path")?));
         let named = value(command, "config-file").map(str::to_owned).or_else(in_folder);
+        let launch = Launch::new(command, [], None);
         Self {
+            is_direct: launch.arguments_of("neo-go").is_some()
+                && launch.script_at().is_none()
+                && launch.container().is_none(),
             config: config.or_else(|| Some(directory.join(named?))),
             base: directory.join(value(command, "relative-path").unwrap_or_default()),
             output: process.log_file.clone(),
@@ -118,6 +138,20 @@ impl Files {
     /// Reads the configuration anew. Returns the defaults if no file is known.
     pub(super) fn config(&self) -> Result<NeoGoConfig, String> {
         self.config.as_deref().map_or_else(|| Ok(NeoGoConfig::default()), NeoGoConfig::read)
+    }
+
+    /// Reads the node's database. This call blocks.
+    pub(super) fn read_database(&self) -> Result<Reading, String> {
+        let unknown = || format!("{NO_DISK_READING}: neo-go's database was not found");
+        let database = self.config()?.database.ok_or_else(unknown)?.below(&self.base);
+        let failed = |why: std::io::Error| {
+            let path = database.path().display();
+            format!("cannot read {path}: {why}; check that the agent's user may read it")
+        };
+        if !self.is_direct && !database.exists().map_err(failed)? {
+            return Err(unknown());
+        }
+        database.read().map_err(failed)
     }
 
     /// Returns the file that holds the node's consensus messages.

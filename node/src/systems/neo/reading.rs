@@ -7,11 +7,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::reading::{Reading, Role};
-use quorate_proto::resolve;
+use quorate_proto::{blocking, resolve};
 
 use super::NeoAdapter;
 use super::chain::Node;
-use crate::action::MemberReader;
+use crate::action::{MemberReader, NO_DISK_READING};
 
 /// The blocks by which a node may trail, because nodes are not asked at one instant.
 const LAG_MAX: u32 = 2;
@@ -48,6 +48,11 @@ impl MemberReader for NeoAdapter {
             });
         }
         Ok(reading)
+    }
+
+    async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+        let files = self.files.clone().ok_or(NO_DISK_READING)?;
+        blocking::run(move || files.read_database()).await.map_err(|why| why.to_string())?
     }
 }
 

@@ -1,7 +1,8 @@
 //! A storage node's readings, from the state of the one engine.
 //!
 //! The engine holds the data of all nodes and never deletes an object, so every node's position is the
-//! engine's number of objects. The engine has no history, and no disk to read.
+//! engine's number of objects. A node that is stopped is therefore read like any other. The engine has no
+//! history, and no disk to read: it keeps everything in memory.
 
 use std::time::Duration;
 

@@ -11,7 +11,9 @@ use quorate_node::gate::{GateConfig, Permits};
 use quorate_node::plan::plan_of;
 use quorate_node::witness::Measure;
 
-use super::ledger_dead_cluster::{DeadCluster, RESTS, all_built, kept, long, prepared, unmet};
+use super::ledger_dead_cluster::{
+    DeadCluster, RESTS, all_built, built, kept, long, prepared, unmet,
+};
 use super::tls::Pki;
 use crate::common::adapter::{SOON, action_with, order};
 use crate::common::eventually;
@@ -242,4 +244,20 @@ async fn a_leader_is_the_writer_only_with_a_majority() {
     pair.world.lock().await.empty(1);
     let emptied = read(&pair, "n1").await;
     assert_eq!((emptied.participating, emptied.position), (Some(false), None));
+}
+
+#[tokio::test]
+async fn only_a_disk_without_data_has_a_position() {
+    let dead = DeadCluster::new(RESTS).await;
+    let adapter = dead.beside("n1", &Permits::default(), "");
+    let reader = adapter.roles().reader.expect("a reader");
+    let refused = reader.read_disk(SOON).await.expect_err("it holds data");
+    assert!(refused.contains("only a start"), "{refused}");
+    let data = dead.base.path().join("fresh");
+    std::fs::create_dir(&data).expect("a directory");
+    std::fs::write(data.join("node_id"), "7").expect("a file");
+    let (table, permits) = (dead.table(&data, ""), Permits::default());
+    let fresh = built(&table, "n2", &dead.seat, &permits).expect("the table is good");
+    let reading = fresh.roles().reader.expect("a reader").read_disk(SOON).await;
+    assert_eq!(reading.expect("a reading").position, Some(0));
 }

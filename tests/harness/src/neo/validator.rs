@@ -58,12 +58,16 @@ pub struct Validator {
 }
 
 impl Validator {
-    /// Writes the configuration file, as JSON, which is also YAML.
+    /// Writes the configuration file, as JSON, which is also YAML. n4 uses BoltDB, and the others LevelDB.
     pub(super) fn configure(&self, protocol: &Value, runs_consensus: bool) {
-        let database = self.config.with_extension("db");
+        let path = self.config.with_extension("db");
+        let database = match self.name.as_str() {
+            "n4" => json!({"Type": "boltdb", "BoltDBOptions": {"FilePath": path}}),
+            _ => json!({"Type": "leveldb", "LevelDBOptions": {"DataDirectoryPath": path}}),
+        };
         let application = json!({
             "LogPath": self.log,
-            "DBConfiguration": {"Type": "leveldb", "LevelDBOptions": {"DataDirectoryPath": database}},
+            "DBConfiguration": database,
             "P2P": {
                 "Addresses": [self.p2p], "MinPeers": 2, "AttemptConnPeers": 4, "DialTimeout": "1s",
                 "ProtoTickInterval": "1s", "PingInterval": "3s", "PingTimeout": "9s",

@@ -1,5 +1,7 @@
 //! The readings of a real validator, by the adapter that `init` configures.
 
+use std::fs;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::reading::Role;
@@ -36,5 +38,55 @@ async fn a_validator_at_the_best_height_participates_also_in_a_stall() {
 
     guarded.kill_host(0);
     reader.read_running(TIMEOUT).await.expect_err("it is stopped");
-    reader.read_disk(TIMEOUT).await.expect_err("its database is not read");
+}
+
+/// Returns the files of a database with their contents.
+fn files(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
+    let mut paths = match fs::read_dir(path) {
+        Ok(entries) => entries.map(|entry| entry.expect("an entry").path()).collect(),
+        Err(_) => vec![path.to_owned()],
+    };
+    paths.sort();
+    paths.into_iter().map(|path| (path.clone(), fs::read(path).expect("a file"))).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs neo-go; about 1 min"]
+async fn a_killed_validator_is_read_from_leveldb_and_from_boltdb() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let mut guarded = Guarded::start(&binary::quorate(), dir.path(), Options::default());
+    // LevelDB has compacted its tables by then.
+    wait::until("15 blocks", TIMEOUT * 2, async || (guarded.network.height() >= 15).then_some(()))
+        .await;
+    guarded.kill_host(1);
+    guarded.kill_host(2);
+    for at in [0, 3] {
+        let config = Config::load(&guarded.agent_config(at)).expect("a configuration");
+        let adapters = config.adapters(&Permits::default()).expect("adapters");
+        let adapter = adapters.of(Kind::ForceViewChange).expect("an adapter");
+        let reader = adapter.roles().reader.expect("a reader");
+        // A round that was under way may still end.
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let height = wait::until("the stalled chain is on disk", TIMEOUT, async || {
+            let disk = reader.read_disk(TIMEOUT).await.expect("a reading beside the node");
+            guarded.network.height_of(at).filter(|height| disk.position == Some(*height))
+        })
+        .await;
+        guarded.kill_host(at);
+        let path = guarded.network.validator(at).config.with_extension("db");
+        let before = files(&path);
+        let disk = reader.read_disk(TIMEOUT).await.expect("a reading");
+        let magic = guarded.network.magic().to_string().parse().ok();
+        assert_eq!((disk.position, disk.history), (Some(height), magic));
+        assert!(files(&path) == before, "the reading changed the database");
+
+        for (file, bytes) in before.iter().filter(|it| !it.0.to_string_lossy().contains("MANIFEST"))
+        {
+            fs::write(file, &bytes[..bytes.len().min(64)]).expect("it is cut");
+        }
+        let cut = reader.read_disk(TIMEOUT).await;
+        assert!(cut.as_ref().is_err_and(|why| why.contains("cannot read")), "{cut:?}");
+        fs::rename(&path, path.with_extension("gone")).expect("it is moved");
+        assert_eq!(reader.read_disk(TIMEOUT).await.expect("a reading").position, Some(0));
+    }
 }

@@ -1,7 +1,7 @@
-//! A reader of bbolt files, the format of etcd's `member/snap/db`. It takes no lock and writes nothing.
+//! A reader of bbolt files. It takes no lock and writes nothing.
 //!
 //! bbolt never overwrites a page of its newest transaction. A read is therefore consistent, even
-//! beside a running etcd, if the newest transaction is the same before and after it.
+//! beside a running writer, if the newest transaction is the same before and after it.
 
 use std::fs::File;
 use std::io;
@@ -18,14 +18,16 @@ const DEPTH_MAX: usize = 64;
 /// The largest page with its overflow; etcd's requests are limited to 1.5 MiB by default.
 const PAGE_BYTES_MAX: u64 = 256 << 20;
 const ATTEMPTS: usize = 5;
+/// The bytes that a sweep reads in one transaction, and how often it tries each such step.
+const STEP: (usize, usize) = (64 << 10, 20);
 
 /// A function that receives keys and values in the order of the keys.
-type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<()>;
+pub(crate) type Visit<'a> = &'a mut dyn FnMut(&[u8], &[u8]) -> io::Result<()>;
 
-pub(super) struct Bolt {
+pub(crate) struct Bolt {
     file: File,
     meta: Meta,
-    pub(super) length: u64,
+    pub(crate) length: u64,
     inode: u64,
 }
 
@@ -42,13 +44,20 @@ enum Range {
     Last,
 }
 
-pub(super) fn damaged(what: &str) -> io::Error {
+/// Consecutive entries, up to the leaf in which they reach a number of bytes.
+struct Batch {
+    entries: Vec<(Vec<u8>, Vec<u8>)>,
+    bytes_left: usize,
+    pages_left: u64,
+}
+
+pub(crate) fn damaged(what: &str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidData, format!("it is damaged: {what}"))
 }
 
 impl Bolt {
     /// Runs `read` on one transaction, again if a writer committed meanwhile.
-    pub(super) fn read<T>(path: &Path, read: impl Fn(&Self) -> io::Result<T>) -> io::Result<T> {
+    pub(crate) fn read<T>(path: &Path, read: impl Fn(&Self) -> io::Result<T>) -> io::Result<T> {
         for _ in 0..ATTEMPTS {
             let file = File::open(path)?;
             let (meta, metadata) = (newest(&file)?, file.metadata()?);
@@ -58,21 +67,88 @@ impl Bolt {
                 return result;
             }
         }
-        Err(io::Error::other("etcd keeps writing to it"))
+        Err(io::Error::new(io::ErrorKind::WouldBlock, "the member keeps writing to it"))
+    }
+
+    /// Visits a top-level bucket beside a writer that never pauses, in short steps of one transaction each.
+    pub(crate) fn sweep(path: &Path, bucket: &str, visit: Visit<'_>) -> io::Result<()> {
+        let mut next = Vec::new();
+        loop {
+            let step = || Self::read(path, |bolt| bolt.entries_from(bucket, &next, STEP.0));
+            let is_final = |read: &io::Result<_>| {
+                !read.as_ref().is_err_and(|why| why.kind() == io::ErrorKind::WouldBlock)
+            };
+            let entries = (1..STEP.1).map(|_| step()).find(is_final).unwrap_or_else(step)?;
+            let Some((last, _)) = entries.last() else { return Ok(()) };
+            next = [last.as_slice(), &[0]].concat();
+            entries.iter().try_for_each(|(key, value)| visit(key, value))?;
+        }
+    }
+
+    /// Returns the value of `key` in a top-level bucket.
+    pub(crate) fn get(&self, bucket: &str, key: &[u8]) -> io::Result<Option<Vec<u8>>> {
+        let first = self.entries_from(bucket, key, 1)?.into_iter().next();
+        Ok(first.filter(|(found, _)| found == key).map(|(_, value)| value))
+    }
+
+    fn entries_from(
+        &self,
+        bucket: &str,
+        key: &[u8],
+        bytes: usize,
+    ) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+        let mut batch = Batch { entries: Vec::new(), bytes_left: bytes, pages_left: self.pages() };
+        if let Some(root) = self.root_of(bucket)? {
+            self.gather(&root, key, 0, &mut batch)?;
+        }
+        Ok(batch.entries)
+    }
+
+    /// Adds the entries below `page` from `key` on, until the batch is full.
+    fn gather(&self, page: &[u8], key: &[u8], depth: usize, batch: &mut Batch) -> io::Result<()> {
+        let Batch { entries, bytes_left, pages_left } = batch;
+        if u16::from_ne_bytes(bytes(page, 8)?) != BRANCH {
+            return self.walk(page, Range::All, depth, pages_left, &mut |found, value| {
+                if found >= key {
+                    *bytes_left = bytes_left.saturating_sub(found.len() + value.len());
+                    entries.push((found.to_vec(), value.to_vec()));
+                }
+                Ok(())
+            });
+        }
+        count_page(pages_left, depth)?;
+        let count = usize::from(u16::from_ne_bytes(bytes(page, 10)?));
+        for element in 1..=count {
+            let (at, next) = (element * HEADER, (element + 1) * HEADER);
+            // Each element has the lowest key of its child.
+            if element < count {
+                let start = next + size(page, next)?;
+                let lowest = page.get(start..start + size(page, next + 4)?);
+                if lowest.ok_or_else(|| damaged("an entry exceeds its page"))? <= key {
+                    continue;
+                }
+            }
+            let child = self.page(u64::from_ne_bytes(bytes(page, at + 8)?))?;
+            self.gather(&child, key, depth + 1, batch)?;
+            if batch.bytes_left == 0 {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// Returns a value that changes whenever the file is replaced.
-    pub(super) fn inode(&self) -> u64 {
+    pub(crate) fn inode(&self) -> u64 {
         self.inode
     }
 
     /// Visits every entry of a top-level bucket. A missing bucket has none.
-    pub(super) fn each(&self, bucket: &str, visit: Visit<'_>) -> io::Result<()> {
+    pub(crate) fn each(&self, bucket: &str, visit: Visit<'_>) -> io::Result<()> {
         self.bucket(bucket, Range::All, visit)
     }
 
     /// Returns the greatest key of a top-level bucket.
-    pub(super) fn last_key(&self, bucket: &str) -> io::Result<Option<Vec<u8>>> {
+    pub(crate) fn last_key(&self, bucket: &str) -> io::Result<Option<Vec<u8>>> {
         let mut last = None;
         self.bucket(bucket, Range::Last, &mut |key, _| {
             last = Some(key.to_vec());
@@ -82,7 +158,7 @@ impl Bolt {
     }
 
     /// Returns all entries of a small top-level bucket.
-    pub(super) fn entries(&self, bucket: &str) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
+    pub(crate) fn entries(&self, bucket: &str) -> io::Result<Vec<(Vec<u8>, Vec<u8>)>> {
         let mut entries = Vec::new();
         self.each(bucket, &mut |key, value| {
             entries.push((key.to_vec(), value.to_vec()));
@@ -92,6 +168,16 @@ impl Bolt {
     }
 
     fn bucket(&self, name: &str, range: Range, visit: Visit<'_>) -> io::Result<()> {
+        let Some(root) = self.root_of(name)? else { return Ok(()) };
+        self.walk(&root, range, 0, &mut self.pages(), visit)
+    }
+
+    /// Returns the number of pages in the file. A tree has no more, unless it contains a cycle.
+    const fn pages(&self) -> u64 {
+        self.length / self.meta.page_size
+    }
+
+    fn root_of(&self, name: &str) -> io::Result<Option<Vec<u8>>> {
         let mut header = None;
         let mut find = |key: &[u8], value: &[u8]| {
             if key == name.as_bytes() {
@@ -99,16 +185,13 @@ impl Bolt {
             }
             Ok(())
         };
-        // A tree has no more pages than its file, unless it contains a cycle.
-        let pages = self.length / self.meta.page_size;
-        self.walk(&self.page(self.meta.root)?, Range::All, 0, &mut { pages }, &mut find)?;
-        let Some(header) = header else { return Ok(()) };
-        let page = match u64::from_ne_bytes(bytes(&header, 0)?) {
+        self.walk(&self.page(self.meta.root)?, Range::All, 0, &mut self.pages(), &mut find)?;
+        let Some(header) = header else { return Ok(None) };
+        Ok(Some(match u64::from_ne_bytes(bytes(&header, 0)?) {
             // A small bucket is stored inline.
             0 => header.get(HEADER..).unwrap_or_default().to_vec(),
             root => self.page(root)?,
-        };
-        self.walk(&page, range, 0, &mut { pages }, visit)
+        }))
     }
 
     fn walk(
@@ -119,8 +202,7 @@ impl Bolt {
         pages: &mut u64,
         visit: Visit<'_>,
     ) -> io::Result<()> {
-        let left = pages.checked_sub(1).filter(|_| depth < DEPTH_MAX);
-        *pages = left.ok_or_else(|| damaged("its pages form a cycle"))?;
+        count_page(pages, depth)?;
         let flags = u16::from_ne_bytes(bytes(page, 8)?);
         let count = usize::from(u16::from_ne_bytes(bytes(page, 10)?));
         let first = if range == Range::Last { count.saturating_sub(1) } else { 0 };
@@ -131,7 +213,7 @@ impl Bolt {
                     self.walk(&child, range, depth + 1, pages, visit)?;
                 }
                 LEAF => {
-                    let size = |at| bytes(page, at).map(|it| u32::from_ne_bytes(it) as usize);
+                    let size = |at| size(page, at);
                     let key = at + size(at + 4)?;
                     let value = key + size(at + 8)?;
                     let entry = page.get(key..value).zip(page.get(value..value + size(at + 12)?));
@@ -162,6 +244,16 @@ impl Bolt {
             overflow => read(1 + u64::from(overflow)),
         }
     }
+}
+
+fn count_page(pages: &mut u64, depth: usize) -> io::Result<()> {
+    let left = pages.checked_sub(1).filter(|_| depth < DEPTH_MAX);
+    *pages = left.ok_or_else(|| damaged("its pages form a cycle"))?;
+    Ok(())
+}
+
+fn size(page: &[u8], at: usize) -> io::Result<usize> {
+    bytes(page, at).map(|it| u32::from_ne_bytes(it) as usize)
 }
 
 /// Returns the valid meta page with the higher transaction id.
