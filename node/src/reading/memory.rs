@@ -52,8 +52,19 @@ impl Memory {
         self.note.as_ref()
     }
 
+    /// Returns whether the member is known to have held data on this host.
+    pub(crate) fn has_seen_data(&self) -> bool {
+        let has_data = |it: &ReadingNote| it.highest.is_some() || it.reading.position > Some(0);
+        self.peak.is_some_and(|(peak, _)| peak > 0) || self.note.as_ref().is_some_and(has_data)
+    }
+
     pub(crate) const fn data_decision(&self) -> u64 {
         self.data_decision
+    }
+
+    /// Returns whether the member has held data as a part of its cluster.
+    pub(super) fn has_held_data(&self) -> bool {
+        self.peak.is_some_and(|(position, _)| position > 0)
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -134,6 +145,10 @@ impl Memory {
                 note.reading.serving = stopped.filter(|_| note.reading.problem.is_none());
                 note.reading.participating = stopped;
                 note.reading.copies = note.reading.copies.or(last.and_then(|it| it.reading.copies));
+                // Only the running member could tell that nothing was written after its last save.
+                let gap = last.and_then(|it| it.reading.gap.clone());
+                let gap = gap.filter(|gap| Some(gap.from) == note.reading.position);
+                note.reading.gap = gap.or(note.reading.gap);
             }
             Attempt::Failed { why, is_stopped } => {
                 if last.is_none() && why.is_none() {
@@ -165,8 +180,16 @@ impl Memory {
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let key = |it: &Self| {
             let note = it.note.as_ref().map(|note| {
-                let Reading { role, history, .. } = note.reading.clone();
-                (note.source, note.decided, note.joined, role, history)
+                let Reading { role, history, copies, gap, .. } = note.reading.clone();
+                (
+                    note.source,
+                    note.decided,
+                    note.joined,
+                    role,
+                    history,
+                    copies,
+                    gap.map(|it| it.from),
+                )
             });
             (note, it.data_decision, it.may_fall)
         };

@@ -61,6 +61,17 @@ pub struct Verified {
     pub time_ms: u64,
 }
 
+/// The state of one member's backups.
+#[derive(Debug, Default)]
+pub(crate) struct BackupState {
+    /// The newest verified one.
+    pub(crate) last: Option<Backup>,
+    /// The description of an unexplained fall.
+    pub(crate) fall: Option<String>,
+    /// The description of the backups that are damaged or cannot be read, whoever took them.
+    pub(crate) omission: Option<String>,
+}
+
 /// The scratch folder, locked against other processes. Dropping it deletes its contents.
 struct Scratch {
     folder: PathBuf,
@@ -131,14 +142,14 @@ impl Backups {
 
     /// Returns the newest verified backup of this agent's member.
     pub async fn last_verified(&self) -> Result<Option<Backup>, BackupError> {
-        Ok(self.state().await?.0)
+        Ok(self.state().await?.last)
     }
 
-    /// Returns the member's newest verified backup, and the description of its unexplained fall.
-    pub(crate) async fn state(&self) -> Result<(Option<Backup>, Option<String>), BackupError> {
+    pub(crate) async fn state(&self) -> Result<BackupState, BackupError> {
         let catalog = self.catalog().await?;
         let last = catalog.backups.iter().find(|it| self.is_own(it) && it.verified_ms.is_some());
-        Ok((last.cloned(), catalog.problem_of(&self.member)))
+        let (fall, omission) = (catalog.problem_of(&self.member), catalog.omission());
+        Ok(BackupState { last: last.cloned(), fall, omission })
     }
 
     /// Chooses the backup of `catalog` to restore on this agent's member, and says what speaks against
@@ -245,7 +256,12 @@ impl Backups {
         let has_command = self.system.has("snapshot") || self.system.has("check");
         let is_root = rustix::process::geteuid().is_root();
         if !(self.is_scratch_default && is_root && has_command && is_shut_out) {
-            return self.scratch.join("data");
+            // It is deleted after each use, and a configured folder may hold a `data` of its own.
+            return self.scratch.join(if self.is_scratch_default {
+                "data"
+            } else {
+                "quorate-scratch"
+            });
         }
         let mut beside = self.directory.path.clone().into_os_string();
         beside.push(format!("{OWN}scratch"));
@@ -327,6 +343,14 @@ impl Backups {
             let why = "the member's role or history changed during the copy; repeat the backup";
             return Err(BackupError::Failed(why.to_owned()));
         }
+        let copy = (root, root == self.directory.path);
+        if let Some(older) = self.system.older_copy(copy, &manifest.reading(), ASK).await {
+            manifest.position = older.position;
+            if let Some(history) = older.history {
+                manifest.history = Some(history.to_string());
+                manifest.forks = older.forks.iter().map(ToString::to_string).collect();
+            }
+        }
         let directory = self.directory.clone();
         manifest.links = on_a_thread(move || Ok(links::of(&directory))).await?;
         manifest.links.retain(|link, _| entries.iter().any(|it| it.path == Path::new(link)));
@@ -337,7 +361,7 @@ impl Backups {
     async fn hold_before(&self, next: &Manifest, catalog: &Catalog) -> Result<(), BackupError> {
         let (own, is_unexplained) =
             (catalog.of(&self.member), self.deployment().facts().has_fallen);
-        let last = own.iter().find(|it| it.manifest.position.is_some());
+        let last = own.iter().find(|it| it.manifest.known_position().is_some());
         let is_restart =
             !is_unexplained && last.is_some_and(|it| fall::is_restart(next, &it.manifest));
         let record = Fall { position: next.position_max, decision: next.decision, is_restart };
@@ -359,6 +383,8 @@ impl Backups {
         }
         volume::check_mounted(&self.directory.path)?;
         let catalog = self.catalog().await?;
+        // Without any of the member's earlier backups, a fall would go unnoticed.
+        catalog.failure().filter(|_| catalog.of(&self.member).is_empty()).map_or(Ok(()), Err)?;
         self.repository.folder().map_or(Ok(()), volume::check_creatable)?;
         let mut manifest = Box::pin(self.begin(&catalog)).await?;
         let is_copy = self.snapshot(scratch, progress).await?;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::ProposalId;
+use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{Reading, Role};
 use tokio_util::sync::CancellationToken;
 
@@ -102,6 +103,24 @@ impl System {
         self.guarded.reader()?.read_copy(folder, deadline).await.ok()
     }
 
+    /// Returns what is known of the copy in `folder` if it may hold less than the running member did at
+    /// the reading `before`. `is_in_place` says that no snapshot was taken.
+    pub(super) async fn older_copy(
+        &self,
+        (folder, is_in_place): (&Path, bool),
+        before: &Reading,
+        deadline: Duration,
+    ) -> Option<Reading> {
+        let reader = self.guarded.reader().filter(|_| before.position.is_some())?;
+        if !self.has("position")
+            && let Ok(copy) = reader.read_copy(folder, deadline).await
+            && copy.position.is_some()
+        {
+            return (before.ahead_of(&copy) != Loss::NONE).then_some(copy);
+        }
+        (is_in_place && reader.has_unsaved_data(deadline).await).then(Reading::default)
+    }
+
     /// Returns the role in which the member starts on any data, if its settings decide that.
     pub(super) async fn configured_role(&self) -> Option<Role> {
         self.guarded.reader().filter(|_| !self.has("role"))?.configured_role().await
@@ -165,7 +184,7 @@ fn set_position(reading: &mut Reading, position: Option<u64>) {
     if position.is_none() || position != reading.position {
         (reading.history, reading.forks) = (None, Vec::new());
     }
-    (reading.position, reading.copies) = (position, None);
+    (reading.position, reading.copies, reading.gap) = (position, None, None);
 }
 
 /// Runs the command `key`, and returns the last line of its output. Only exit code 0 is a success.

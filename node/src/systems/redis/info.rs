@@ -87,6 +87,21 @@ impl Info {
         self.number("connected_slaves").is_some_and(|count| count > 0)
     }
 
+    /// Returns whether it has no append-only file, and data that its snapshot lacks.
+    pub(super) fn has_unsaved_data(&self) -> bool {
+        !self.is("aof_enabled", "1") && !self.is("rdb_changes_since_last_save", "0")
+    }
+
+    /// Returns the time of its last save or else of its start, if its snapshot holds all its data.
+    pub(super) fn saved_at(&self) -> Option<u64> {
+        let is_saved = self.is("aof_enabled", "0") && !self.has_unsaved_data();
+        self.number("rdb_last_save_time").filter(|_| is_saved)
+    }
+
+    pub(super) fn has_never_saved(&self) -> bool {
+        self.is("rdb_saves", "0")
+    }
+
     /// Returns whether it belongs to a Redis Cluster, which has one primary for each shard.
     fn is_sharded(&self) -> bool {
         self.is("cluster_enabled", "1")

@@ -4,21 +4,22 @@
 //! or outside the cluster, and a backup connects like one. So it is the *writer* once any member has
 //! been seen as a replica, and has no role if every other member has answered as something else.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use quorate_attest::reading::{Reading, Role};
+use quorate_attest::reading::{Gap, Reading, Role};
 use quorate_proto::blocking;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::info::Info;
 use super::settings::Settings;
-use super::snapshot;
+use super::snapshot::{self, PING_BYTES};
 use crate::action::{MemberReader, NO_DISK_READING};
 use crate::host::launch::Launch;
 use crate::probe::Probe;
@@ -30,6 +31,9 @@ use crate::transport::{Access, Server};
 const SURVEY_EVERY: Duration = Duration::from_secs(10);
 /// The time that the other members have to answer.
 const SURVEY_WITHIN: Duration = Duration::from_secs(1);
+
+/// The most seconds from the renaming of a new snapshot until Redis notes its save.
+const SAVE_NOTED_WITHIN: u64 = 2;
 
 /// Returns the reader, if the agent's probe or its member's command is Redis's.
 pub(super) fn build(site: &Site<'_>, service: Option<Service>) -> Option<Arc<dyn MemberReader>> {
@@ -82,6 +86,8 @@ struct Seen {
     /// The indices of the peers that have answered.
     answered: BTreeSet<usize>,
     surveyed: Option<Instant>,
+    /// The last reading of a primary without unsaved data, the time of its save, and its gap.
+    saved: Option<(Reading, u64, Option<Gap>)>,
 }
 
 impl Reader {
@@ -125,13 +131,53 @@ impl Reader {
         }
     }
 
+    /// Returns the snapshot that a start in `folder`, or else in the member's directory, would load.
+    fn snapshot_in(
+        &self,
+        folder: Option<&Path>,
+        (settings, launch): (&Settings, &Launch),
+    ) -> Option<PathBuf> {
+        let own = || self.directory.clone().or_else(|| settings.directory(launch));
+        Some(folder.map(Path::to_owned).or_else(own)?.join(settings.snapshot()?))
+    }
+
+    /// Returns the offsets since the last save of a primary, if they hold no write.
+    async fn gap(&self, info: &Info, now: &Reading) -> Option<Gap> {
+        let saved_at = info.saved_at().filter(|_| now.role == Some(Role::Writer))?;
+        if let Some((then, at, gap)) = &self.seen.lock().await.saved
+            && (then, *at) == (now, saved_at)
+        {
+            return gap.clone();
+        }
+        let gap = self.read_gap(info, now, saved_at).await;
+        self.seen.lock().await.saved = Some((now.clone(), saved_at, gap.clone()));
+        gap
+    }
+
+    async fn read_gap(&self, info: &Info, now: &Reading, saved_at: u64) -> Option<Gap> {
+        let (history, position) = now.history.clone().zip(now.position)?;
+        let (settings, launch) = self.settings().await.ok()?;
+        let path = self.snapshot_in(None, (&settings, &launch))?;
+        let read = move || Some((path.metadata().ok()?.ctime(), snapshot::read(&path).ok()?));
+        let (changed, saved) = blocking::run(read).await.ok()??;
+        let from = saved.position.filter(|at| (1..=position).contains(at))?;
+        // The file must be the one that it saved or loaded: `CONFIG SET` can name another.
+        let is_its_own = if info.has_never_saved() {
+            now.forks
+                .iter()
+                .any(|it| (Some(&it.history), it.position) == (saved.history.as_ref(), from))
+        } else {
+            saved.is_related_to(now)
+                && u64::try_from(changed).is_ok_and(|it| it + SAVE_NOTED_WITHIN >= saved_at)
+        };
+        // One more ping may reach the replicas before the next reading.
+        is_its_own.then(|| Gap::new(history, from, position.saturating_add(PING_BYTES)))
+    }
+
     async fn read_stopped(&self, folder: Option<&Path>) -> Result<Reading, String> {
         let (settings, launch) = self.settings().await?;
-        let own = || self.directory.clone().or_else(|| settings.directory(&launch));
-        let folder = folder.map(Path::to_owned).or_else(own);
         let mut reading = Reading::default();
-        if let Some((folder, name)) = folder.zip(settings.snapshot()) {
-            let path = folder.join(name);
+        if let Some(path) = self.snapshot_in(folder, (&settings, &launch)) {
             let failed = format!("cannot read {}", path.display());
             let read = blocking::run(move || snapshot::read(&path)).await;
             reading = read.map_err(|why| format!("{failed}: {why}"))?.map_err(|why| {
@@ -141,6 +187,7 @@ impl Reader {
         reading.role = self.role_by(&settings).await;
         if !matches!(reading.role, Some(Role::Writer | Role::Follower)) {
             (reading.history, reading.position) = (None, reading.position.filter(|it| *it == 0));
+            reading.gap = None;
         }
         Ok(reading)
     }
@@ -164,7 +211,9 @@ impl MemberReader for Reader {
         } else {
             Some(Role::NotApplicable)
         };
-        Ok(info.reading(role))
+        let mut reading = info.reading(role);
+        reading.gap = self.gap(&info, &reading).await;
+        Ok(reading)
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
@@ -173,6 +222,20 @@ impl MemberReader for Reader {
 
     async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
         self.read_stopped(Some(folder)).await
+    }
+
+    async fn check_files(&self, files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
+        self.settings().await.map_or(Ok(()), |(settings, _)| settings.check_files(files))
+    }
+
+    async fn has_unsaved_data(&self, deadline: Duration) -> bool {
+        if let Some(own) = &self.own
+            && let Ok(info) = Info::ask(own, deadline).await
+        {
+            return info.has_unsaved_data();
+        }
+        // A command may give the position of a server that refuses this agent's login.
+        self.settings().await.map_or(true, |(settings, _)| settings.snapshot().is_some())
     }
 
     /// Assumes the writer in doubt, because replicas that are down would follow it later.

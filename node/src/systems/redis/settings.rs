@@ -80,11 +80,79 @@ impl Settings {
     pub(super) fn snapshot(&self) -> Option<&str> {
         (!self.is_on("appendonly")).then(|| self.0.get("dbfilename").map_or("dump.rdb", |it| it))
     }
+
+    /// Checks that a start would load the data in `files`. Redis reads only the file that its settings
+    /// name, and starts empty without it.
+    pub(super) fn check_files(&self, files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
+        let written = |name: &str| files.iter().find(|it| it.0.ends_with(name)).map(|it| *it.1);
+        let newest = |kind: &str| {
+            let all = files.iter().filter(|it| it.0.extension().is_some_and(|it| it == kind));
+            all.max_by_key(|it| it.1)
+        };
+        let (log, dump) = (newest("aof"), newest("rdb"));
+        let (loaded, is_loaded) = if let Some(name) = self.snapshot() {
+            (name.to_owned(), written(name).is_some_and(|at| log.is_none_or(|it| *it.1 <= at)))
+        } else {
+            let folder = self.0.get("appenddirname").map_or("appendonlydir", |it| it);
+            let name = self.0.get("appendfilename").map_or("appendonly.aof", |it| it);
+            let manifest = format!("{folder}/{name}.manifest");
+            // Redis 6 has a single file, which Redis 7 also loads.
+            let is_loaded = written(&manifest).or_else(|| written(name)).is_some();
+            (manifest, is_loaded)
+        };
+        let Some((path, _)) = log.or(dump).filter(|_| !is_loaded) else { return Ok(()) };
+        let next = match (log.is_some(), self.snapshot().is_some()) {
+            (true, true) => "configure `appendonly yes`",
+            (true, false) => "configure that appenddirname and appendfilename",
+            (false, true) => "configure that dbfilename",
+            (false, false) => {
+                "configure `appendonly no`, restore it, and then run CONFIG SET appendonly yes and \
+                 CONFIG REWRITE"
+            }
+        };
+        Err(format!(
+            "the backup's data is in {}, which Redis would ignore, because its settings name {loaded}; \
+             {next}",
+            path.display()
+        ))
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn data_in_a_file_that_the_settings_do_not_name_is_refused() {
+        let (manifest, log) =
+            ("appendonlydir/appendonly.aof.manifest", "appendonlydir/a.1.incr.aof");
+        for (arguments, files, refusal) in [
+            ("", &[("dump.rdb", 1)][..], None),
+            ("", &[("6379/dump.rdb", 2), (manifest, 1), (log, 1)], None),
+            ("", &[("users.acl", 1)], None),
+            ("", &[(manifest, 1), (log, 1)], Some("`appendonly yes`")),
+            ("", &[("dump.rdb", 1), (manifest, 1), (log, 2)], Some("`appendonly yes`")),
+            (" --dbfilename other.rdb", &[("dump.rdb", 1)], Some("that dbfilename")),
+            (" --appendonly yes", &[("dump.rdb", 2), (manifest, 1), (log, 1)], None),
+            (" --appendonly yes", &[("appendonly.aof", 1)], None),
+            (" --appendonly yes", &[("dump.rdb", 1)], Some("`appendonly no`")),
+            (
+                " --appendonly yes --appenddirname x",
+                &[(manifest, 1), (log, 1)],
+                Some("appenddirname"),
+            ),
+        ] {
+            let command = format!("redis-server{arguments}");
+            let settings = Settings::read(&Launch::new(command.split(' '), [], None)).unwrap();
+            let checked =
+                settings.check_files(&files.iter().map(|it| (it.0.into(), it.1)).collect());
+            let is_right = match (&checked, refusal) {
+                (Err(why), Some(part)) => why.contains(part),
+                (checked, refusal) => checked.is_ok() && refusal.is_none(),
+            };
+            assert!(is_right, "{command} {files:?}: {checked:?}");
+        }
+    }
 
     #[test]
     fn the_last_directive_of_files_includes_and_arguments_decides() {

@@ -6,11 +6,13 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
-use quorate_attest::reading::Reading;
+use quorate_attest::reading::{Gap, Reading};
 
 use crate::remediations::data::RUN_HISTORY;
 
 const HEADER_BYTES_MAX: u64 = 4_096;
+/// The length of a ping in the replication stream. Every write is longer.
+pub(super) const PING_BYTES: u64 = 14;
 /// The marks of a field of the header, and of the file's end.
 const FIELD: u8 = 0xFA;
 const END: u8 = 0xFF;
@@ -45,6 +47,8 @@ fn parse(header: &[u8]) -> Option<Reading> {
     let offset = fields.get("repl-offset")?.parse().ok().filter(|offset| *offset > 0)?;
     let mut reading = Reading::at(Some(offset));
     reading.history = Some(format!("{RUN_HISTORY}{}", fields.get("repl-id")?).parse().ok()?);
+    let ping = |history| Gap::new(history, offset, offset.saturating_add(PING_BYTES));
+    reading.gap = reading.history.clone().map(ping);
     Some(reading)
 }
 

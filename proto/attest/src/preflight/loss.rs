@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
-use crate::proposal::Proposal;
+use crate::proposal::{Param, Proposal};
 use crate::text::{UnknownWord, decimal};
 
 /// The parameter that states the [`AcceptedLoss`] in the voted text.
@@ -81,11 +81,15 @@ impl AcceptedLoss {
     /// Reads it from a proposal. A text without the parameter accepts no known loss; one whose
     /// parameter is unreadable or repeated accepts no loss at all.
     pub fn of(proposal: &Proposal) -> Self {
-        if proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
-            return Self::UpTo(Loss::UNKNOWN);
-        }
-        let param = proposal.single(ACCEPT_LOSS_PARAM).filter(|param| param.extra.is_none());
-        param.and_then(|param| param.value.as_str().parse().ok()).unwrap_or(Self::UpTo(Loss::NONE))
+        Self::among(&proposal.param)
+    }
+
+    /// Reads it from the parameters of a proposal, like [`Self::of`].
+    pub fn among(params: &[Param]) -> Self {
+        let mut stated = params.iter().filter(|param| param.key.as_str() == ACCEPT_LOSS_PARAM);
+        let Some(param) = stated.next() else { return Self::UpTo(Loss::UNKNOWN) };
+        let is_single = param.extra.is_none() && stated.next().is_none();
+        param.value.as_str().parse().ok().filter(|_| is_single).unwrap_or(Self::UpTo(Loss::NONE))
     }
 
     /// Returns whether `loss` stays within it.

@@ -167,10 +167,28 @@ impl ClusterReadings {
         })
     }
 
-    /// Returns how far `member` is behind the [leading](Self::leading) data; `None` if they do not compare.
+    /// Returns how far `member` is behind the [leading](Self::leading) data; `None` if they do not compare,
+    /// or `member` holds data that the leading one lacks.
     pub fn lag(&self, member: &MemberId) -> Option<u64> {
-        let lag = self.leading()?.1.reading.ahead_of(&self.of(member)?.reading);
-        (!lag.has_unknown).then_some(lag.known)
+        let ((_, leading), own) = (self.leading()?, &self.of(member)?.reading);
+        // One that keeps up with the writer's own history is ahead only because it was read later.
+        let follows = own.participating == Some(true)
+            && own.history == leading.reading.history
+            && leading.highest.is_none();
+        let has_more = !follows && self.without_gap(own).ahead_of(&leading.reading).known > 0;
+        let lag = leading.reading.ahead_of(own);
+        (!lag.has_unknown && !has_more).then_some(lag.known)
+    }
+
+    /// Returns `reading` at the lowest position that is known to have the same data.
+    pub fn without_gap(&self, reading: &Reading) -> Reading {
+        let gaps = self.known().filter_map(|(_, note)| note.reading.gap.as_ref());
+        let around = gaps.filter(|gap| {
+            reading.history.as_ref() == Some(&gap.history)
+                && reading.position.is_some_and(|at| (gap.from..=gap.to).contains(&at))
+        });
+        let position = around.map(|gap| gap.from).min().or(reading.position);
+        Reading { position, ..reading.clone() }
     }
 
     /// Returns the acknowledged data that is lost if the cluster goes on from `kept`. `keeper` is the member
@@ -235,6 +253,7 @@ impl ClusterReadings {
         let Some(note) = self.of(member) else { return Loss::UNKNOWN };
         let is_final = self.is_current(note) && note.reading.serving == Some(false);
         let is_exact = is_final || mutant::is("old-reading-is-final");
-        note.reading.ahead_of(kept).or(if is_exact { Loss::NONE } else { Loss::UNKNOWN })
+        let ahead = self.without_gap(&note.reading).ahead_of(kept);
+        ahead.or(if is_exact { Loss::NONE } else { Loss::UNKNOWN })
     }
 }

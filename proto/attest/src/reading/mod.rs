@@ -64,6 +64,36 @@ impl FromStr for Fork {
     }
 }
 
+/// Positions of a history that add no data, because the system counts pings too: the data at `to` is
+/// that at `from`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the type's description names the fields")]
+pub struct Gap {
+    pub history: Word,
+    pub from: u64,
+    pub to: u64,
+}
+
+impl Gap {
+    /// Returns the gap of `history` between the two positions.
+    pub const fn new(history: Word, from: u64, to: u64) -> Self {
+        Self { history, from, to }
+    }
+
+    fn parse(line: &str) -> Option<Self> {
+        let (start, to) = line.rsplit_once(' ')?;
+        let Fork { history, position } = start.parse().ok()?;
+        Some(Self::new(history, position, to.parse().ok()?))
+    }
+}
+
+impl Display for Gap {
+    fn fmt(&self, formatter: &mut Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{} {} {}", self.history, self.from, self.to)
+    }
+}
+
 /// The state of one member, or of one copy of its data. `None` is unknown, never zero.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 #[non_exhaustive]
@@ -83,6 +113,8 @@ pub struct Reading {
     /// For a writer that acknowledges a write only once several members' positions cover it: their
     /// number, itself included. Without it, every position counts as acknowledged.
     pub copies: Option<u32>,
+    /// The newest gap that it knows of. A gap holds for every member with that history.
+    pub gap: Option<Gap>,
     /// The reason why it does not participate or cannot be read, with the next step.
     pub problem: Option<String>,
 }

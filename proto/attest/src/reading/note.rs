@@ -1,6 +1,6 @@
 //! The signed statement of a reading.
 
-use super::{FORKS_MAX, Reading};
+use super::{FORKS_MAX, Gap, Reading};
 use crate::charter::Charter;
 use crate::id::{ClusterId, KeyName, MemberId, Origin};
 use crate::log_time::{LogTime, Span};
@@ -156,6 +156,7 @@ impl Statement for ReadingNote {
             .lines("fork", &reading.forks)
             .line("position", or_word(reading.position.as_ref(), UNKNOWN))
             .lines("copies", reading.copies)
+            .lines("gap", &reading.gap)
             .lines("problem", &reading.problem);
     }
 
@@ -181,6 +182,7 @@ impl Statement for ReadingNote {
                 forks: reader.values("fork", Repeat::up_to(FORKS_MAX))?,
                 position: reader.value_with("position", |word| unless(UNKNOWN, word))?,
                 copies: reader.optional_with("copies", |word| word.parse().ok())?,
+                gap: reader.optional_with("gap", Gap::parse)?,
                 problem: reader
                     .optional_with("problem", |text| Some(printable(text, PROSE_BYTES_MAX)))?,
             },

@@ -3,7 +3,7 @@
 use quorate_attest::id::MemberId;
 use quorate_attest::position::Position;
 use quorate_attest::reading::{
-    ClusterReadings, FORKS_MAX, Fork, Reading, ReadingNote, Role, Source,
+    ClusterReadings, FORKS_MAX, Fork, Gap, Reading, ReadingNote, Role, Source,
 };
 use quorate_attest::signed::Signed;
 
@@ -47,6 +47,7 @@ fn the_largest_reading_reads_back_with_its_newest_forks() {
     let mut large = standby(&format!("{} {}", u64::MAX, "h".repeat(200)));
     large.reading.forks = (0..99).map(|nth| format!("t{nth} {nth}").parse().unwrap()).collect();
     large.reading.problem = Some("\u{1b}[2J\n".repeat(500));
+    large.reading.gap = Some(Gap::new("h".repeat(200).parse().unwrap(), u64::MAX, u64::MAX));
     let large = large.bounded();
     let read =
         Signed::<ReadingNote>::parse(&signed(large.clone(), &["agent/neo-1"]).to_bytes()).unwrap();
@@ -160,4 +161,35 @@ fn a_newer_position_corrects_what_a_restarted_agent_remembers() {
     let all = ClusterReadings::verified((&charter(), &cluster), &readings, &positions, at(100_000));
     let note = all.iter().find_map(|(_, note)| note).unwrap();
     assert_eq!((note.source, note.reading.position), (Source::Memory, Some(130)));
+}
+
+#[test]
+fn a_follower_with_data_that_its_writer_lacks_has_no_lag() {
+    let lag = |writer: &ReadingNote, text: &str, participating| {
+        let mut follower = standby(text);
+        follower.reading.participating = participating;
+        cluster(&[writer.clone(), follower]).lag(&member(1))
+    };
+    let mut writer = note(Source::Running, Role::Writer, "100 b a 80");
+    assert_eq!(lag(&writer, "90 b a 80", Some(false)), Some(10));
+    assert_eq!(lag(&writer, "110 b a 80", Some(true)), Some(0), "it was read a moment later");
+    assert_eq!(lag(&writer, "110 b a 80", Some(false)), None);
+    assert_eq!(lag(&writer, "110 b a 80", None), None);
+    assert_eq!(lag(&writer, "80 a", Some(false)), Some(20));
+    assert_eq!(lag(&writer, "90 a", Some(true)), None, "it went on beyond the fork");
+    writer.highest = Some((110, at(1)));
+    assert_eq!(lag(&writer, "110 b a 80", Some(true)), None, "the writer fell");
+}
+
+#[test]
+fn positions_in_a_gap_are_no_loss() {
+    let mut crashed = note(Source::Disk, Role::Writer, "100 a");
+    crashed.reading.gap = Some(Gap::new("a".parse().unwrap(), 100, 142));
+    let loss = |other: &str, kept: &str| {
+        cluster(&[crashed.clone(), standby(other)]).loss(&data(kept), None).to_string()
+    };
+    assert_eq!(loss("142 a", "100 a"), "0");
+    assert_eq!(loss("142 a", "90 a"), "10");
+    assert_eq!(loss("143 a", "100 a"), "43");
+    assert_eq!(loss("142 b a 100", "100 a"), "42");
 }

@@ -111,3 +111,27 @@ fn a_repair_of_a_redis_primary_cuts_no_replica_unless_the_loss_is_accepted() {
 fn redis_is_read_and_restored_without_a_position_command() {
     run("redis_readings", "");
 }
+
+#[test]
+#[ignore = "three minutes; needs redis-server"]
+fn redis_with_only_snapshots_loses_its_unsaved_writes_and_no_pings() {
+    run("redis_snapshots", "");
+}
+
+#[test]
+#[ignore = "a minute; needs etcd, etcdctl and curl"]
+fn a_backup_of_a_full_etcd_is_restored_and_none_is_taken_of_a_corrupt_one() {
+    run("etcd_alarms", "");
+}
+
+#[test]
+#[ignore = "half a minute; needs redis-server"]
+fn a_backup_that_redis_would_ignore_is_refused_before_the_vote() {
+    run("redis_formats", "");
+}
+
+#[test]
+#[ignore = "two minutes; needs root and PostgreSQL"]
+fn a_restore_of_a_standby_is_effective_only_if_it_follows_again() {
+    run("postgresql_standby", "");
+}
