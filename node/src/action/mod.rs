@@ -434,6 +434,17 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         Ok(Preflight { position, ..Preflight::new(prepared.preconditions) })
     }
 
+    /// Prepares the action for its executor, which also needs the data that the action keeps. An adapter
+    /// that measures both at once returns that part of its [`preflight`](Self::preflight) too.
+    async fn prepare_to_execute(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
+        Ok((self.prepare(action, plan, deadline).await?, None))
+    }
+
     /// Executes the action within the order's deadline.
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution;
 

@@ -73,14 +73,14 @@ impl Executor {
         };
         let plan = plan_of(&line.adapter, &order.action);
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
-        let preparing = adapter.prepare(&order.action, &plan, self.deadlines.measure);
+        let preparing = adapter.prepare_to_execute(&order.action, &plan, self.deadlines.measure);
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
         let preparing = quorate_proto::resolve::timeout(action::PREFLIGHT_MAX, preparing);
         let versions = Versions::measure(&self.adapters, charter, &order.decision().proposal);
         let (prepared, versions) = futures::future::join(preparing, versions).await;
         match prepared {
             Ok(prepared) => {
-                let mut prepared = prepared?;
+                let (mut prepared, measured) = prepared?;
                 prepared.witness = versions.add_to(prepared.witness);
                 if let Some(limit) = self.copy_limit(&*adapter, &order.action).await {
                     let limit = Measure::Value(limit.as_millis().to_string());
@@ -90,7 +90,7 @@ impl Executor {
                 if order.orders == Orders::Action {
                     versions.check(&order.action, &mut prepared.preconditions);
                 }
-                Box::pin(self.check_cluster(order, &*adapter, &mut prepared)).await?;
+                Box::pin(self.check_cluster(order, &*adapter, (&mut prepared, measured))).await?;
                 Ok(prepared)
             }
             Err(_) => Err(waits("the adapter's measurement timed out")),

@@ -7,7 +7,8 @@ use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 
-use super::promote::{Promote, SILENCE};
+use super::promote::Promote;
+use super::survey::SILENCE;
 use crate::action::Finding;
 use crate::action::role::Detector;
 
@@ -47,7 +48,6 @@ impl Promote {
         for member in &self.group.members {
             if !self.fence.is_fenced(member) {
                 members.push(member.clone());
-                // A primary without writes sends nothing, so only the probe shows that it is just slow.
                 probes.push(self.fence.works(member, SILENCE));
             }
         }
@@ -60,7 +60,8 @@ impl Promote {
             return Ok(None);
         }
         let left = deadline.saturating_sub(began.elapsed());
-        let survey = self.survey(&members, left * 19 / 20).await;
+        let (survey, accepts) =
+            tokio::join!(self.survey(&members, left * 19 / 20), self.fence.any_accepts(&members));
         if survey.primary()?.is_some() {
             return Ok(None);
         }
@@ -68,7 +69,7 @@ impl Promote {
         survey.successor(None, 0)?;
         // This agent reports what its own member sees. Each voter asks every standby.
         let own = &self.fence.own;
-        survey.is_silent(SILENCE, |standby| standby == own || survey.status(own).is_none())?;
+        survey.is_silent(accepts, |standby| standby == own || survey.status(own).is_none())?;
         Ok(Some(lost.clone()))
     }
 }

@@ -35,17 +35,19 @@ pub(super) struct Fence {
     pub(super) own: MemberId,
     pub(super) agent: AgentState,
     devices: BTreeMap<MemberId, Device>,
-    probes: BTreeMap<MemberId, Probe>,
+    /// The configured probes, the own member's first.
+    probes: Vec<(MemberId, Probe)>,
 }
 
 impl Fence {
     pub(super) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
-        let mut probes: BTreeMap<_, _> = site.probe.peers.iter().cloned().collect();
-        probes.extend(site.probe.own.clone().map(|probe| (site.member.clone(), probe)));
+        let own = site.probe.own.clone().map(|probe| (site.member.clone(), probe));
+        let probes: Vec<_> = own.into_iter().chain(site.probe.peers.iter().cloned()).collect();
         let mut devices = BTreeMap::new();
         for (name, device) in table.clone().read::<FenceTable>()?.devices {
             let member = name.parse::<MemberId>().ok();
-            let member = member.filter(|it| probes.contains_key(it) || it == site.member);
+            let member =
+                member.filter(|it| probes.iter().any(|(of, _)| of == it) || it == site.member);
             let unknown = "it is neither this agent's member nor a [[peer]]";
             let member = member.ok_or_else(|| table.refuse("devices", &name, unknown))?;
             devices.insert(member, Device::new(site, table, device)?);
@@ -55,7 +57,16 @@ impl Fence {
     }
 
     pub(super) fn has_probe(&self, member: &MemberId) -> bool {
-        self.probes.contains_key(member)
+        self.probe(member).is_some()
+    }
+
+    /// Returns the probe of `member`, at the charter's address if another member has moved.
+    fn probe(&self, member: &MemberId) -> Option<Probe> {
+        let moved = self.agent.address(&self.cluster, member).filter(|_| *member != self.own);
+        let configured = || self.probes.iter().find(|(of, _)| of == member).map(|it| it.1.clone());
+        moved
+            .and_then(|address| Probe::recorded(member, &address, &self.probes))
+            .or_else(configured)
     }
 
     /// Returns the device of another member. An agent never powers off its own host.
@@ -106,7 +117,7 @@ impl Fence {
 
     /// Returns whether `member` passes its probe.
     pub(super) async fn works(&self, member: &MemberId, deadline: Duration) -> bool {
-        match self.probes.get(member) {
+        match self.probe(member) {
             Some(probe) => probe.read(deadline).await == Reading::Up,
             None => false,
         }
@@ -114,14 +125,24 @@ impl Fence {
 
     /// Returns whether `member` itself reports that it works.
     pub(super) async fn is_healthy(&self, member: &MemberId, deadline: Duration) -> Option<bool> {
-        Some(self.probes.get(member)?.confirms_health(deadline).await)
+        Some(self.probe(member)?.confirms_health(deadline).await)
     }
 
     async fn presence(&self, member: &MemberId) -> Presence {
-        match self.probes.get(member) {
+        match self.probe(member) {
             Some(probe) => probe.presence(LOOK).await,
             None => Presence::Unknown,
         }
+    }
+
+    /// Returns whether one of `members` accepts connections, however slowly it answers them.
+    pub(super) async fn any_accepts(&self, members: &[MemberId]) -> bool {
+        for member in members.iter().filter(|it| !self.is_fenced(it)) {
+            if self.presence(member).await == Presence::Somebody {
+                return true;
+            }
+        }
+        false
     }
 
     /// Checks that nothing accepts connections at a fenced member's address. This catches a device

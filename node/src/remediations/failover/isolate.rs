@@ -7,7 +7,6 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
-use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 
 use super::device::Power;
@@ -71,7 +70,7 @@ impl Isolate {
     }
 
     fn service(&self) -> Result<&Service, String> {
-        let missing = "this agent has neither [member_process] nor an [adapter.systemd] unit; \
+        let missing = "this agent has no [member_process], [adapter.systemd] unit or [adapter.service]; \
                        add one, or name another agent with --executor";
         self.service.as_ref().ok_or_else(|| missing.to_owned())
     }
@@ -101,10 +100,7 @@ impl Isolate {
         if is_own {
             self.service()?;
             return Ok(match self.way_back().await? {
-                Return::Unchanged => {
-                    self.is_no_second_writer().await?;
-                    format!("this agent starts {member}")
-                }
+                Return::Unchanged => format!("this agent starts {member}"),
                 Return::Demoted(..) => format!("this agent starts {member} as a standby"),
             });
         }
@@ -116,25 +112,6 @@ impl Isolate {
         let no_device = |_| format!("this agent has no fencing device for {member}; {advice}");
         let device = self.fence.device(member).map_err(no_device)?;
         Ok(format!("{} reports {member} as {}", device.name(), device.status().await?))
-    }
-
-    /// Checks that the own data would not start as a writer beside another one, even a stopped one
-    /// whose gate is open (*one-writer*).
-    async fn is_no_second_writer(&self) -> Result<(), String> {
-        let Some(group) = self.group.as_ref().filter(|it| it.driver.reads_disks()) else {
-            return Ok(());
-        };
-        let (own, all) = (&self.fence.own, self.fence.agent.cluster_readings().await?);
-        let writes =
-            |it: &MemberId| all.of(it).is_some_and(|it| it.reading.role == Some(Role::Writer));
-        let mut others = group.members.iter().filter(|it| *it != own && !self.fence.is_fenced(it));
-        match others.find(|it| writes(own) && writes(it)) {
-            Some(other) => Err(format!(
-                "{own} would start as a primary beside {other}; save its data and rebuild it as a \
-                 standby, or isolate {other}"
-            )),
-            None => Ok(()),
-        }
     }
 
     async fn way_back(&self) -> Result<Return<'_>, String> {

@@ -3,13 +3,12 @@
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
-use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
+use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 
 use super::fence::{Fence, POLL};
 use super::replication::Group;
 use super::survey::Survey;
-use crate::action::Action;
 use crate::log::trust::Succession;
 use crate::toolkit::wait::Wait;
 
@@ -56,12 +55,4 @@ pub(super) async fn measure(
         |it: &MemberId| fence.isolation(it).is_some_and(|it| it.succession == Succession::Replaced);
     all.retain(|it| group.members.contains(it) && (lost.contains(it) || !is_replaced(it)));
     all.loss(&kept.reading, Some(next))
-}
-
-/// Returns the loss that `action` accepts: without the parameter, any that is not known.
-pub(super) fn accepted(action: &Action) -> AcceptedLoss {
-    match action.param(ACCEPT_LOSS_PARAM) {
-        Some(text) => text.parse().unwrap_or(AcceptedLoss::UpTo(Loss::NONE)),
-        None => AcceptedLoss::UpTo(Loss::UNKNOWN),
-    }
 }

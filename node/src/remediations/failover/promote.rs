@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::MemberId;
-use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, Loss, PreflightFailure};
+use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss, PreflightFailure};
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 use tokio::sync::Mutex;
@@ -47,8 +47,6 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
 const POSITION: &str = "position";
 /// The time limit of the probe in a preparation.
 const PROBE: Duration = Duration::from_secs(1);
-/// How long a primary must have sent nothing to any standby, to count as lost.
-pub(super) const SILENCE: Duration = Duration::from_secs(3);
 /// The precondition that the primary does not answer.
 const PRIMARY_DOWN: &str = "primary-down";
 /// The time limit of a status request outside a preparation.
@@ -143,14 +141,14 @@ impl Promote {
         &self,
         action: &Action,
         lost: &[MemberId],
-        survey: &Survey,
+        (survey, accepts): (&Survey, bool),
     ) -> Result<(), String> {
         let is_fenced = lost.iter().all(|member| self.fence.is_fenced(member));
         // Standbys may already follow the primary of an earlier attempt.
         if action.kind != Kind::Failover || is_fenced || survey.primary() != Ok(None) {
             return Ok(());
         }
-        survey.is_silent(SILENCE, |_| true)
+        survey.is_silent(accepts, |_| true)
     }
 
     /// Checks that the promotion of `next` loses no more than `action` accepts.
@@ -161,7 +159,7 @@ impl Promote {
         next: (&Survey, &MemberId),
     ) -> Result<(), Execution> {
         let loss = loss::measure((&self.group, &self.fence), lost, next).await;
-        let accepted = loss::accepted(action);
+        let accepted = AcceptedLoss::among(&action.params);
         // The preflight of an irreversible kind has judged what is unknown, before the hosts went off.
         let is_judged = action.kind == Kind::ActivateRegion;
         if accepted.covers(Loss { has_unknown: loss.has_unknown && !is_judged, ..loss }) {
@@ -215,15 +213,18 @@ impl Promote {
         let lost = self.lost(action)?;
         // A lost region may still answer here; the operators have decided to give it up.
         let probed = if action.kind == Kind::Failover { lost.as_slice() } else { &[] };
-        let (survey, works) =
-            tokio::join!(self.survey(&lost, deadline * 9 / 10), self.any_works(probed));
+        let (survey, works, accepts) = tokio::join!(
+            self.survey(&lost, deadline * 9 / 10),
+            self.any_works(probed),
+            self.fence.any_accepts(probed)
+        );
         let is_down = match works {
             Some(member) => {
                 Err(format!("{member} works; for a planned switchover, isolate it first"))
             }
             None => Ok("it is fenced, fails its probe, or is given up".to_owned()),
         };
-        let is_silent = self.is_cut_off(action, &lost, &survey);
+        let is_silent = self.is_cut_off(action, &lost, (&survey, accepts));
         let next = self.successor(action, &lost, &survey);
         let preconditions = vec![
             self.fence.gates_hold(&lost),
@@ -238,12 +239,35 @@ impl Promote {
         Ok((preconditions, survey))
     }
 
+    /// Examines the action, and measures the data that it keeps.
+    async fn forecast(
+        &self,
+        action: &Action,
+        deadline: Duration,
+    ) -> Result<(Preflight, Survey), PrepareRefused> {
+        let lost = self.lost(action)?;
+        // The executor computes the loss from the readings that it fetches after this.
+        let _awaited = loss::final_readings((&self.group, &self.fence), &lost).await;
+        let (preconditions, mut survey) = self.examine(action, deadline).await?;
+        let mut preflight = Preflight::new(preconditions);
+        preflight.keeper = self.successor(action, &lost, &survey).ok();
+        if let Some(next) = &preflight.keeper {
+            survey.catch_up(&self.group, next).await;
+            preflight.kept = survey.status(next).map(|status| status.reading.clone());
+        }
+        // It starts to write only after the fence, so it is no second writer.
+        preflight.kept.iter_mut().for_each(|kept| kept.role = Some(Role::Follower));
+        (preflight.position, preflight.members) = (survey.furthest(), survey.readings());
+        Ok((preflight, survey))
+    }
+
     async fn run(&self, action: &Action, order: &Order) -> Result<String, Execution> {
         self.is_at_rest.store(true, SeqCst);
         let lost = self.lost(action).map_err(Execution::refused)?;
-        let survey = self.survey(&lost, ASK).await;
+        let (survey, accepts) =
+            tokio::join!(self.survey(&lost, ASK), self.fence.any_accepts(&lost));
         self.promotable(action, &lost, &survey).map_err(Execution::refused)?;
-        self.is_cut_off(action, &lost, &survey).map_err(Execution::refused)?;
+        self.is_cut_off(action, &lost, (&survey, accepts)).map_err(Execution::refused)?;
         self.fence.cut(&lost, order).await?;
         // Positions are final only now that the primary is off.
         let mut survey = self.survey(&lost, ASK).await;
@@ -277,6 +301,16 @@ impl Promote {
         }
         Ok(format!("{primary} is the only primary, at {position} (witness {least})"))
     }
+}
+
+fn prepared(
+    (action, plan): (&Action, &Plan),
+    preconditions: Vec<Precondition>,
+    survey: &Survey,
+) -> Prepared {
+    let furthest = survey.furthest().map_or(Measure::Absent, |it| Measure::Value(it.to_string()));
+    let witness = survey.witness().with(POSITION, furthest);
+    Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions }
 }
 
 #[async_trait]
@@ -319,10 +353,17 @@ impl Adapter for Promote {
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
         let (preconditions, survey) = self.examine(action, deadline).await?;
-        let furthest =
-            survey.furthest().map_or(Measure::Absent, |it| Measure::Value(it.to_string()));
-        let witness = survey.witness().with(POSITION, furthest);
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
+        Ok(prepared((action, plan), preconditions, &survey))
+    }
+
+    async fn prepare_to_execute(
+        &self,
+        action: &Action,
+        plan: &Plan,
+        deadline: Duration,
+    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
+        let (preflight, survey) = self.forecast(action, deadline).await?;
+        Ok((prepared((action, plan), preflight.preconditions.clone(), &survey), Some(preflight)))
     }
 
     async fn preflight(
@@ -332,20 +373,13 @@ impl Adapter for Promote {
         deadline: Duration,
     ) -> Result<Preflight, PrepareRefused> {
         let lost = self.lost(action)?;
-        // The executor computes the loss from the readings that it fetches after this.
-        let _awaited = loss::final_readings((&self.group, &self.fence), &lost).await;
-        let (mut preconditions, mut survey) = self.examine(action, deadline).await?;
-        let works = preconditions.iter().any(|it| it.name == PRIMARY_DOWN && !it.holds());
+        let (mut preflight, survey) = self.forecast(action, deadline).await?;
+        let works = preflight.preconditions.iter().any(|it| it.name == PRIMARY_DOWN && !it.holds());
         for member in &lost {
-            preconditions.push(Precondition::of("device", self.fence.can_fence(member).await));
+            let can_fence = self.fence.can_fence(member).await;
+            preflight.preconditions.push(Precondition::of("device", can_fence));
         }
-        let mut preflight = Preflight::new(preconditions);
-        let next = self.successor(action, &lost, &survey);
-        if let Ok(next) = &next {
-            survey.catch_up(&self.group, next).await;
-        }
-        (preflight.position, preflight.members) = (survey.furthest(), survey.readings());
-        let Ok(next) = next else { return Ok(preflight) };
+        let Some(next) = preflight.keeper.clone() else { return Ok(preflight) };
         let standbys = survey.standbys();
         if standbys.contains(&&next) {
             let primary = lost.first().filter(|_| works);
@@ -356,10 +390,6 @@ impl Adapter for Promote {
         for (member, reading) in preflight.members.iter().filter(|_| works) {
             preflight.warnings.extend(reading.problem.iter().map(|why| format!("{member}: {why}")));
         }
-        preflight.kept = preflight.members.get(&next).cloned();
-        // It starts to write only after the fence, so it is no second writer.
-        preflight.kept.iter_mut().for_each(|kept| kept.role = Some(Role::Follower));
-        preflight.keeper = Some(next);
         Ok(preflight)
     }
 

@@ -23,6 +23,10 @@ pub(crate) struct Status {
     pub(crate) is_delayed: bool,
     /// The time since a standby last heard from its primary, if it is connected.
     pub(crate) silence: Option<Duration>,
+    /// The longest time for which a working primary without writes sends it nothing.
+    pub(crate) heartbeat: Duration,
+    /// The reason why a standby must not be promoted, with the next step.
+    pub(crate) obstacle: Option<String>,
 }
 
 impl Status {

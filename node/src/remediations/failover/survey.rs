@@ -13,6 +13,8 @@ use super::replication::{Group, Status};
 use crate::action::{Measure, Witness};
 use crate::toolkit::wait::Wait;
 
+/// How long a primary must have sent nothing to any standby, to count as lost.
+pub(super) const SILENCE: Duration = Duration::from_secs(3);
 /// How long a standby within `max_lag` may take to reach the most advanced one.
 const CATCH_UP: Duration = Duration::from_secs(5);
 
@@ -93,14 +95,18 @@ impl Survey {
         }
     }
 
-    /// Checks that no standby that `counts` has heard from a primary for `time`.
+    /// Checks that no standby that `counts` still hears from a primary. One that `accepts` connections may
+    /// only be slow and have nothing to send, so it must also have missed its heartbeat.
     pub(super) fn is_silent(
         &self,
-        time: Duration,
+        accepts: bool,
         counts: impl Fn(&MemberId) -> bool,
     ) -> Result<(), String> {
-        let mut counted = self.answers().filter(|(member, _)| counts(member));
-        match counted.find(|(_, status)| status.silence.is_some_and(|it| it < time)) {
+        let hears = |status: &Status| {
+            let heartbeat = if accepts { status.heartbeat } else { Duration::ZERO };
+            status.silence.is_some_and(|it| it < SILENCE.saturating_add(heartbeat))
+        };
+        match self.answers().find(|(member, status)| counts(member) && hears(status)) {
             Some((member, _)) => Err(format!(
                 "{member} still receives the primary's log; to replace a primary that works, \
                  isolate it first"
@@ -114,15 +120,16 @@ impl Survey {
     }
 
     /// Returns the most advanced standby, or `wanted` if that is at most `max_lag` behind it. Among
-    /// equals it prefers one without a delay, and then the one that has applied the most.
+    /// equals it prefers one that can be promoted, one without a delay, and then the one that has applied the most.
     pub(super) fn successor(
         &self,
         wanted: Option<&str>,
         max_lag: u64,
     ) -> Result<&MemberId, String> {
         let standbys = || self.answers().filter(|(_, status)| !status.is_primary());
-        let best =
-            standbys().max_by_key(|(_, it)| (it.reading.position, !it.is_delayed, it.applied));
+        let best = standbys().max_by_key(|(_, it)| {
+            (it.reading.position, it.obstacle.is_none(), !it.is_delayed, it.applied)
+        });
         let (best, furthest) = best.ok_or("no standby is left")?;
         // A standby whose position is unknown, or on another branch, may hold the newest data.
         let lead = |status: &Status| status.reading.ahead_of(&furthest.reading);
@@ -132,10 +139,13 @@ impl Survey {
                  histories differ; repair it, or give one up with an isolate-member"
             ));
         }
-        let Some(wanted) = wanted else { return Ok(best) };
+        let wanted = wanted.unwrap_or(best.as_str());
         let found = standbys().find(|(member, _)| member.as_str() == wanted);
         let (member, status) =
             found.ok_or_else(|| format!("{wanted} is not a standby that answers"))?;
+        if let Some(why) = &status.obstacle {
+            return Err(format!("{wanted} cannot be promoted: {why}"));
+        }
         match furthest.reading.ahead_of(&status.reading).known {
             lag if lag > max_lag => Err(format!("{wanted} is {lag} behind {best}; promote {best}")),
             _ => Ok(member),
@@ -186,6 +196,28 @@ mod tests {
         second(&mut two).reading.position = None;
         for wanted in [None, Some("n1"), Some("n2")] {
             assert!(two.successor(wanted, 99).unwrap_err().contains("n2 may hold data"));
+        }
+    }
+
+    #[test]
+    fn a_standby_that_cannot_be_promoted_loses_a_tie_and_is_never_passed_over() {
+        let mut two = survey(&["standby 10", "standby 10"]);
+        second(&mut two).obstacle = Some("it has a target".to_owned());
+        assert_eq!(two.successor(None, 0).unwrap().as_str(), "n1");
+        assert!(two.successor(Some("n2"), 0).unwrap_err().contains("it has a target"));
+        second(&mut two).reading.position = Some(11);
+        assert!(two.successor(None, 0).unwrap_err().contains("n2 cannot be promoted"));
+    }
+
+    #[test]
+    fn a_primary_that_accepts_connections_is_silent_only_after_its_heartbeat() {
+        let mut two = survey(&["standby 10", "standby 10"]);
+        second(&mut two).heartbeat = Duration::from_secs(30);
+        for (seconds, accepts, is_silent) in
+            [(2, false, false), (4, false, true), (32, true, false), (34, true, true)]
+        {
+            second(&mut two).silence = Some(Duration::from_secs(seconds));
+            assert_eq!(two.is_silent(accepts, |_| true).is_ok(), is_silent, "{seconds}");
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::id::MemberId;
-use quorate_attest::reading::Reading;
+use quorate_attest::reading::{FRESH, Reading};
 
 use super::server::{Server, State};
 use super::session::Session;
@@ -32,6 +32,14 @@ impl Postgres {
         Session::open(&self.client.psql(member)?).map(Server::new)
     }
 
+    /// Returns whether the own member was read lately, and every commit then had several copies. That
+    /// reading outlives a restart of the server and of this agent.
+    fn was_synchronous(&self) -> bool {
+        let Some(readings) = self.agent.readings() else { return false };
+        let last = readings.own().filter(|it| readings.clock.now().since(it.measured) <= FRESH);
+        last.is_some_and(|it| it.reading.copies.is_some())
+    }
+
     pub(super) async fn state(&self, member: &MemberId, limit: Duration) -> Result<State, String> {
         let state = within(limit, self.connect(member)?.state()).await;
         state.map_err(|why| format!("{member}: {why}"))
@@ -52,6 +60,9 @@ impl MemberReader for Postgres {
                 return Ok(status.reading);
             }
             let mut server = self.connect(&self.own)?;
+            if !self.was_synchronous() {
+                server.assume_alone();
+            }
             let status = server.status(&members).await?;
             *kept = Some(server);
             Ok(status.reading)
@@ -105,16 +116,6 @@ impl Replication for Postgres {
     }
 
     async fn promote(&self, member: &MemberId, order: &Order) -> Execution {
-        match self.state(member, ASK).await.map(|state| state.target) {
-            Ok(None) => {}
-            Ok(Some(target)) => {
-                return Execution::failed(format!(
-                    "{member} would discard the WAL after its {target}; remove that setting, \
-                     restart the server, and propose the failover again"
-                ));
-            }
-            Err(why) => return Execution::failed(why),
-        }
         // Before the promotion, so that no commit is confirmed by another consumer of WAL.
         let psql = match self.name_members(member, order).await.and(self.client.psql(member)) {
             Ok(psql) => psql.with_input(PROMOTE),

@@ -1,5 +1,7 @@
 //! Readings of a running server.
 
+use std::time::Duration;
+
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Fork, Reading, Role};
 use serde::Deserialize;
@@ -17,6 +19,7 @@ const STATE: &str = "SELECT json_build_object(
     'timeline', CASE WHEN pg_is_in_recovery() THEN received_tli
         ELSE ('x' || left(pg_walfile_name(pg_current_wal_lsn()), 8))::bit(32)::int END,
     'silence_ms', (abs(extract(epoch FROM clock_timestamp() - last_msg_receipt_time)) * 1000)::bigint,
+    'timeout_ms', (SELECT setting::bigint FROM pg_settings WHERE name = 'wal_receiver_timeout'),
     'delay', current_setting('recovery_min_apply_delay'),
     'is_paused', CASE WHEN pg_is_in_recovery() THEN pg_is_wal_replay_paused() ELSE false END,
     'target', (SELECT min(name) FROM pg_settings WHERE pg_is_in_recovery() AND setting <> ''
@@ -24,9 +27,9 @@ const STATE: &str = "SELECT json_build_object(
     'standby_names', current_setting('synchronous_standby_names'),
     'commit', current_setting('synchronous_commit'),
     'is_read_only', current_setting('default_transaction_read_only')::bool,
-    'confirmed', (SELECT max(CASE WHEN (flush_lsn - '0/0') % 1024 = 0
-        THEN coalesce(replay_lsn, flush_lsn) - '0/0' ELSE flush_lsn - '0/0' END)
-        FROM pg_stat_replication WHERE sync_priority > 0),
+    'confirmed', ARRAY(SELECT CASE WHEN (flush_lsn - '0/0') % 1024 = 0
+        THEN coalesce(replay_lsn, flush_lsn) - '0/0' ELSE flush_lsn - '0/0' END
+        FROM pg_stat_replication WHERE sync_priority > 0 AND flush_lsn IS NOT NULL ORDER BY 1 DESC),
     'confirming', (SELECT count(*) FROM pg_stat_replication
         WHERE state = 'streaming' AND sync_state IN ('sync', 'quorum')))
     FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver ON status = 'streaming'";
@@ -46,16 +49,18 @@ pub(super) struct State {
     timeline: Option<u32>,
     /// The time since the last message from its upstream server; unset if it does not stream.
     silence_ms: Option<u64>,
+    /// After half of this silence, a standby asks its upstream server for a message. 0 means never.
+    timeout_ms: u64,
     pub(super) delay: String,
     is_paused: bool,
     /// The setting at which a standby's recovery ends, whatever WAL it has received.
-    pub(super) target: Option<String>,
+    target: Option<String>,
     standby_names: String,
     commit: String,
     is_read_only: bool,
-    /// The most that a connected consumer of the synchronous set has confirmed. The end of a page may
-    /// lie inside a record, which a standby's position leaves out, so its replay counts instead.
-    confirmed: Option<u64>,
+    /// What each connected consumer of the synchronous set has confirmed, the most first. The end of a
+    /// page may lie inside a record, which a standby's position leaves out, so its replay counts instead.
+    confirmed: Vec<u64>,
     /// The synchronous standbys that are connected.
     confirming: usize,
 }
@@ -78,6 +83,20 @@ impl State {
     /// Returns the synchronous set if a commit waits until the set has flushed it.
     fn durable_set(&self) -> Option<SynchronousSet> {
         self.synchronous_set().filter(|_| matches!(self.commit.as_str(), "on" | "remote_apply"))
+    }
+
+    /// Returns the end of the WAL that as many consumers have confirmed as a commit waits for.
+    fn acknowledged(&self) -> Option<u64> {
+        self.confirmed.get(self.awaited().saturating_sub(1)).copied()
+    }
+
+    fn obstacle(&self) -> Option<String> {
+        self.target.as_ref().map(|target| {
+            format!(
+                "a promotion would discard the WAL after its {target}; remove that setting and \
+                 restart the server"
+            )
+        })
     }
 
     fn as_primary(&self, members: &[MemberId], reading: &mut Reading) {
@@ -114,11 +133,8 @@ impl State {
             format!("this standby does not stream from a primary: {cause}")
         });
         // At a target, resuming would promote it.
-        if let Some(target) = &self.target {
-            reading.problem = Some(format!(
-                "a promotion would discard the WAL after its {target}; remove that setting and \
-                 restart the server"
-            ));
+        if self.target.is_some() {
+            reading.problem = self.obstacle();
         } else if self.is_paused {
             reading.problem = Some(
                 "its replay is paused, so it cannot follow a new primary; run \
@@ -147,6 +163,11 @@ pub(super) struct Server {
 impl Server {
     pub(super) const fn new(session: Session) -> Self {
         Self { session, end: None, forks: None, written: None, alone: None }
+    }
+
+    /// Assumes that a primary has acknowledged all of its WAL alone, until standbys confirm it.
+    pub(super) const fn assume_alone(&mut self) {
+        self.alone = Some(u64::MAX);
     }
 
     pub(super) async fn state(&mut self) -> Result<State, String> {
@@ -178,14 +199,19 @@ impl Server {
                 return Some(u64::MAX);
             }
             let end = self.alone?.min(flushed);
-            (state.confirming < state.awaited() || state.confirmed < Some(end)).then_some(end)
+            (state.confirming < state.awaited() || state.acknowledged() < Some(end)).then_some(end)
         });
         reading.copies = reading.copies.filter(|_| self.alone.is_none());
         Ok(Status {
             reading,
             applied: state.replayed,
             is_delayed: state.is_delayed(),
-            silence: state.silence_ms.map(std::time::Duration::from_millis),
+            silence: state.silence_ms.map(Duration::from_millis),
+            heartbeat: match state.timeout_ms {
+                0 => Duration::MAX,
+                timeout => Duration::from_millis(timeout / 2),
+            },
+            obstacle: state.obstacle(),
         })
     }
 
@@ -195,7 +221,7 @@ impl Server {
         let is_open = state.durable_set().is_some_and(|set| set.stranger(members).is_some());
         // Consumers that left before this connection began may have confirmed everything.
         let position = match self.written.filter(|_| is_open) {
-            Some(last) => last.max(state.confirmed.unwrap_or(0)).min(flushed),
+            Some(last) => last.max(state.acknowledged().unwrap_or(0)).min(flushed),
             None => flushed,
         };
         *self.written.insert(position)

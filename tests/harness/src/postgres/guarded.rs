@@ -74,6 +74,12 @@ impl Guarded {
         ));
     }
 
+    /// Kills the agent that [`Self::start`] started on a host, and starts another. Call it once.
+    pub fn restart_agent(&mut self, at: u8) {
+        drop(self.agents.remove(usize::from(at)));
+        self.start_agent(at);
+    }
+
     /// Runs `quorate ARGUMENTS --config agent.toml` on a host.
     #[must_use]
     pub fn quorate_on(&self, at: u8, arguments: &[&str]) -> Output {

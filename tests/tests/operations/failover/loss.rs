@@ -148,7 +148,29 @@ fn part_of_a_large_record_is_no_loss() {
 #[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
 fn commits_from_before_replication_became_synchronous_count_as_lost() {
-    let site = Site::start();
+    loses_the_commits_of_an_asynchronous_interval(|_| {});
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn an_asynchronous_interval_outlasts_restarts_of_the_agent_and_the_server() {
+    loses_the_commits_of_an_asynchronous_interval(|site| {
+        assert!(site.quorate("automation pause --for 1h --reason test").0);
+        site.stop_server(0);
+        site.guarded.restart_agent(0);
+        site.wait("the new agent reads the disk", || {
+            !site.quorate("status").1.contains("commits wait")
+        });
+        site.wait("the server is back", || {
+            drop(site.guarded.quorate_on(0, &["agent", "start-member"]));
+            site.hosts().sql(&[0], "SELECT 1").is_some()
+        });
+        site.wait("the new agent reads it", || site.quorate("status").1.contains("commits wait"));
+    });
+}
+
+fn loses_the_commits_of_an_asynchronous_interval(afterwards: fn(&mut Site)) {
+    let mut site = Site::start();
     let names = site.sql(0, "SHOW synchronous_standby_names");
     let says = |words: &str| site.quorate("status").1.contains(words);
     [1, 2].into_iter().for_each(|at| site.set(at, "primary_conninfo", ""));
@@ -158,6 +180,7 @@ fn commits_from_before_replication_became_synchronous_count_as_lost() {
     site.wait("the primary commits alone", || !says("commits wait"));
     site.set(0, "synchronous_standby_names", &names);
     site.wait("commits wait again", || says("commits wait"));
+    afterwards(&mut site);
     site.decide(&format!("isolate-member {SWITCHOVER}"), &[]);
     let create = format!("proposal create failover {SWITCHOVER} --param to=n2 --reason test");
     let (is_done, shown) = site.quorate(&format!("{create} --approve --confirm=db"));

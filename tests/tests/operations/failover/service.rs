@@ -61,6 +61,64 @@ fn a_paused_standby_is_named_and_one_promoted_by_hand_does_not_return_as_a_prima
     site.decide(&format!("isolate-member member:n3 {playbook}"), &[]);
     let dry_run = "proposal create unisolate-member member:n3 --reason test --dry-run";
     site.wait("the return is refused", || {
-        site.quorate(dry_run).1.contains("as a primary beside n1")
+        site.quorate(dry_run).1.contains("as a writer beside n1")
     });
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn an_idle_primary_with_slow_logins_keeps_its_power() {
+    let site = Site::start();
+    site.set(0, "pre_auth_delay", "8");
+    let silence =
+        "SELECT clock_timestamp() - last_msg_receipt_time > '20 s' FROM pg_stat_wal_receiver";
+    site.wait("the primary has nothing to send", || site.sql(1, silence) == "t");
+    std::thread::sleep(Duration::from_secs(30));
+    assert!(site.guarded.deployment.agent_log("n2").contains("still receives the primary's log"));
+    assert_eq!((site.read("n1.power"), site.newest("failover")), ("on".into(), String::new()));
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn a_standby_with_a_recovery_target_is_not_promoted() {
+    let site = Site::start();
+    // n3 would win a tie.
+    site.set(2, "recovery_target_name", "never");
+    site.stop_server(2);
+    site.wait("status names the target", || {
+        drop(site.guarded.quorate_on(2, &["agent", "start-member"]));
+        site.quorate("status").1.contains("after its recovery_target_name")
+    });
+    site.sql(0, "INSERT INTO t VALUES (1)");
+    let has_row = |at: u8| site.sql(at, "SELECT count(*) FROM t") == "1";
+    site.wait("both standbys have the row", || has_row(1) && has_row(2));
+    let dry_run = "proposal create failover member:n1 --param gate=closed --param to=n3";
+    let shown = site.quorate(&format!("{dry_run} --reason test --dry-run")).1;
+    assert!(shown.contains("n3 cannot be promoted"), "{shown}");
+    site.lose_host(0);
+    let shown = site.effective("failover");
+    assert!(shown.contains("promoted n2"), "{shown}");
+    assert!(has_row(1));
+}
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn a_member_whose_timeline_number_was_used_twice_does_not_rejoin() {
+    let site = Site::start();
+    let switchover = "member:n1 --playbook quorate/agent-n1/playbooks/s43-switchover.toml";
+    site.decide(&format!("isolate-member {switchover}"), &[]);
+    site.decide(&format!("failover {switchover} --param to=n2"), &[]);
+    // The end of an archive recovery promotes the stopped n1 to timeline 2 as well.
+    let script = r#"touch "$1/recovery.signal" && echo 'INSERT INTO t VALUES (1)' |
+        "$0" --single -D "$1" -c restore_command=false -c synchronous_standby_names= postgres"#;
+    let words = ["sh", "-c", script, &Hosts::program("postgres"), "quorate/agent-n1/member"];
+    let promoted = site.hosts().command(0, &words).output().expect("postgres runs");
+    assert!(site.path("quorate/agent-n1/member/pg_wal/00000002.history").exists(), "{promoted:?}");
+
+    site.approve("unisolate-member member:n1", &[]);
+    site.wait("the rejoin fails", || {
+        site.newest("unisolate-member").contains("another promotion has used the timeline number")
+    });
+    assert_eq!(site.hosts().sql(&[0], "SELECT 1"), None);
+    assert_eq!(site.primaries(), ["n1", "n2"]);
 }
