@@ -108,11 +108,11 @@ async fn inspect(
     let (process, verify, permits) =
         (config.member_process.as_ref(), config.verify, &Permits::default());
     let site = Site { cluster, member, file, probe, process, verify, gate, permits };
-    let (systemd, fence) = (config.adapter.get("systemd"), config.adapter.get("fence"));
-    let rehearsal = Rehearsal { site, systemd, fence, adapters, charter, system };
+    let fence = config.adapter.get("fence");
+    let rehearsal = Rehearsal { site, fence, adapters, charter, system };
     let ((), restore, hindrances) = tokio::join!(
         Box::pin(rehearsal.run(&mut inspection)),
-        Box::pin(restore(config, charter, adapters)),
+        Box::pin(restore(config, &rehearsal)),
         Box::pin(hindrances::checks(config, charter, adapters))
     );
     inspection.checks.extend(restore.into_iter().chain(hindrances));
@@ -124,17 +124,20 @@ async fn inspect(
 }
 
 /// Rehearses the restore of the newest backup. Without one, the check `member-backups` says so.
-async fn restore(config: &Config, charter: &Charter, adapters: &Adapters) -> Vec<HostCheck> {
+async fn restore(config: &Config, rehearsal: &Rehearsal<'_>) -> Vec<HostCheck> {
+    let Rehearsal { adapters, charter, .. } = *rehearsal;
+    let checks = |measured| rehearsal::checks("restore", &measured, HostCheckResult::Failed);
     let rehearsing = async {
         let backup = adapters.backups()?.latest().await.ok()??;
         let place = (&config.cluster, &config.member);
-        Some(crate::drill::rehearse_restore(adapters, charter, place, &backup).await)
+        let mut found =
+            checks(crate::drill::rehearse_restore(adapters, charter, place, &backup).await);
+        found.extend(rehearsal.restore_beside_writer(&backup).await);
+        Some(found)
     };
-    let late = |_| Some(Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs())));
-    let measured = tokio::time::timeout(PREFLIGHT_MAX, rehearsing).await.unwrap_or_else(late);
-    measured
-        .map(|it| rehearsal::checks("restore", &it, HostCheckResult::Failed))
-        .unwrap_or_default()
+    let late =
+        |_| Some(checks(Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs()))));
+    tokio::time::timeout(PREFLIGHT_MAX, rehearsing).await.unwrap_or_else(late).unwrap_or_default()
 }
 
 /// Makes the checks that read files. This call blocks.

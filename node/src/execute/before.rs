@@ -3,16 +3,16 @@
 use quorate_attest::history::Orders;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{self, AcceptedLoss, Loss, PreflightFailure};
-use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::StartKind;
 use tokio::sync::watch;
 
 use super::act::PrepareError;
-use super::preflight::{Discard, Forecast, adds_no_writer};
+use super::preflight::start;
 use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
-use crate::action::{Adapter, Prepared, measure_preflight};
-use crate::reading::Readings;
+use crate::action::{Adapter, Precondition, Preflight, Prepared, measure_preflight};
+use crate::reading::{Discard, Forecast, Readings};
 
 impl Executor {
     /// Returns the access to the cluster's readings. Outside a running agent it lacks the own member's.
@@ -28,12 +28,12 @@ impl Executor {
     }
 
     /// Adds the cluster's state to the witness, and checks that the action stays within the voted loss
-    /// and adds no writer.
+    /// and adds no writer. `measured` is the data that it keeps, if the preparation has measured that.
     pub(super) async fn check_cluster(
         &self,
         order: &VerifiedDecision,
         adapter: &dyn Adapter,
-        prepared: &mut Prepared,
+        (prepared, mut measured): (&mut Prepared, Option<Preflight>),
     ) -> Result<(), PrepareError> {
         let (view, readings) = (self.view.borrow().clone(), self.readings());
         let Some(history) = view.history().filter(|_| order.orders == Orders::Action) else {
@@ -42,26 +42,30 @@ impl Executor {
         let (charter, proposal) = (history.charter(), &order.decision().proposal);
         let Some(own) = charter.agent(&self.name).map(|line| &line.member) else { return Ok(()) };
         let discard = Discard::of(charter, proposal, own);
+        let start = StartKind::of(charter, proposal);
+        if let Some(kind) = start {
+            start::is_supported(&self.adapters, kind).map_err(PrepareError::Never)?;
+        }
         let is_binding = preflight::is_required(charter, proposal);
         let has_readings = self.adapters.reader().is_some() || readings.own().is_some();
         if !(has_readings || is_binding && discard.is_some()) || prepared.why_not().is_some() {
             return Ok(());
         }
-        let mut measured = None;
-        if discard.is_some() {
+        if discard.is_some() && measured.is_none() {
             let Prepared { action, plan, .. } = &*prepared;
             measured =
                 Some(measure_preflight(adapter, action, plan, self.deadlines.measure).await?);
         }
         let mut all = match readings.fetch(history).await {
             Ok(all) => all,
-            Err(_) if discard.is_none() => return Ok(()),
+            Err(_) if discard.is_none() && proposal.kind != Kind::UnisolateMember => return Ok(()),
             Err(why) => {
-                return Err(PrepareError::Waits(format!("cannot check the data loss: {why}")));
+                return Err(PrepareError::Waits(format!("cannot read the other members: {why}")));
             }
         };
+        let before = start.map(|kind| (kind, all.clone()));
         let forecast = discard.as_ref().zip(measured).map(|(discard, measured)| {
-            Forecast::of((discard, proposal, own), &measured, (&mut all, &readings))
+            Forecast::of((discard, &order.action, own), &measured, (&mut all, &readings, history))
         });
         if let Some((forecast, discard)) = forecast.as_ref().zip(discard.as_ref()) {
             // A binding preflight has judged what is unknown; a host may have been powered off since.
@@ -85,12 +89,17 @@ impl Executor {
                 )));
             }
             prepared.preconditions.extend(forecast.one_writer.clone());
+            if let Some((kind, before)) = &before {
+                let own = (&forecast.kept, readings.has_run(history));
+                // A reading that is missing now may arrive in a moment.
+                Precondition::require(&start::conditions((proposal, *kind), own, before))
+                    .map_err(PrepareError::Waits)?;
+            }
         }
-        // Only a disk tells the role in which a member would start again.
-        let disk = all.of(own).filter(|note| note.source == Source::Disk);
-        if let Some(disk) = disk.filter(|_| proposal.kind == Kind::Restart) {
-            prepared.preconditions.extend(adds_no_writer(&all, own, &disk.reading));
-        }
+        let reader = (self.adapters.reader(), self.deadlines.measure);
+        prepared
+            .preconditions
+            .extend(readings.check_start((&order.action, own), &all, reader).await);
         let ended = ended_by(charter, proposal, &order.action);
         let baseline = Baseline::of(all, (&readings, &ended), forecast);
         prepared.witness = baseline.add_to(std::mem::take(&mut prepared.witness));

@@ -1,6 +1,9 @@
-//! This agent's readings of its member, and those that it fetches of the other members.
+//! This agent's readings of its member, those that it fetches of the other members, and the checks on them
+//! before an action.
 
+mod forecast;
 mod memory;
+mod one_writer;
 
 use std::sync::Arc;
 
@@ -9,7 +12,9 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
+pub(crate) use self::forecast::{Discard, Forecast, declared_loss};
 pub(crate) use self::memory::{Attempt, Memory, discards_data};
+pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
 use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};
 use crate::log::trust::{Succession, View};
@@ -39,6 +44,14 @@ impl Readings {
     /// Returns whether the member has been running without participating for a few seconds.
     pub(crate) fn is_idle(&self) -> bool {
         self.memory.borrow().is_idle()
+    }
+
+    /// Returns whether the member has held data as a part of its cluster, which rules out a first start.
+    /// What it held as the survivor of a start that failed does not count.
+    pub(crate) fn has_run(&self, history: &History) -> bool {
+        let own = history.charter().agent(&self.name).map(|line| &line.member);
+        let start = history.newest_start(&self.cluster).filter(|_| !history.has_run(&self.cluster));
+        self.memory.borrow().has_held_data() && start.is_none_or(|it| Some(&it.survivor) != own)
     }
 
     /// Fetches the readings of all members.

@@ -219,11 +219,6 @@ impl Findings {
         for check in checks {
             let result = match check.result() {
                 HostCheckResult::Unspecified => Outcome::Unknown,
-                // A limit of automation that the deployment has chosen.
-                HostCheckResult::Passed if check.name == "automation" => {
-                    self.note(&check.name, subject, check.fact.clone());
-                    continue;
-                }
                 HostCheckResult::Passed => Outcome::Passed,
                 HostCheckResult::Warning => Outcome::Warning,
                 HostCheckResult::Failed => Outcome::Failed,

@@ -8,10 +8,14 @@ use quorate_proto::pb::v1::{HostCheck, HostCheckResult};
 use super::{Rehearsal, checks};
 use crate::action::fencing::{GATE_PARAM, TO_PARAM};
 use crate::action::{Action, Adapter};
+use crate::reading::Discard;
 
 const NAME: &str = "failover";
 const NO_DEVICES: &str = "[adapter.fence] has no devices, so a lost primary is replaced only after \
                           two operators attest that its host is off";
+const ADD_DEVICES: &str =
+    "add [adapter.fence.devices] and restart the agent, or pass --ignore automation";
+const REPAIR: &str = "let a standby catch up; `quorate status` shows each one's lag and problem";
 
 impl Rehearsal<'_> {
     pub(super) async fn failover(&self) -> Vec<HostCheck> {
@@ -48,14 +52,23 @@ impl Rehearsal<'_> {
             false => vec![format!("from {primary}"), format!("{TO_PARAM} {own}")],
         };
         let target = format!("member:{primary}");
-        let mut measured = self.preflight(Kind::Failover, &target, &params).await;
+        let (mut measured, loss) =
+            self.preflight_with_loss(&Discard::Promotion, (Kind::Failover, &target, &params)).await;
         // A deployment may do without devices: the operators' attestation is then the fence.
         let is_attested = fences && !self.has_devices();
         if is_attested && let Ok(preflight) = &mut measured {
             preflight.preconditions.retain(|it| !matches!(it.name.as_str(), "fence" | "device"));
         }
         let mut found = checks(NAME, &measured, HostCheckResult::Failed);
-        found.extend(is_attested.then(|| HostCheck::passed("automation", NO_DEVICES)));
+        found
+            .extend(is_attested.then(|| HostCheck::warning("automation", NO_DEVICES, ADD_DEVICES)));
+        found.extend((loss > 0).then(|| {
+            let fact = format!(
+                "a failover would lose {loss} that {primary} has acknowledged, so it would wait for \
+                 operators to accept that"
+            );
+            HostCheck::warning(NAME, fact, REPAIR)
+        }));
         found
     }
 

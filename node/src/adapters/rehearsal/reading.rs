@@ -11,7 +11,7 @@ const FIX: &str = "correct this on the member's host; until then a recovery cann
 impl Rehearsal<'_> {
     pub(super) async fn readings(&self) -> Vec<HostCheck> {
         let Some(reader) = self.adapters.reader() else { return Vec::new() };
-        let (running, disk) = tokio::join!(self.read_running(reader), read_disk(reader));
+        let (running, disk) = tokio::join!(self.read_running(reader), self.read_disk(reader));
         running.into_iter().chain(disk).collect()
     }
 
@@ -29,17 +29,25 @@ impl Rehearsal<'_> {
         let fact = format!("cannot read {}: {why}", self.site.member);
         is_up.then(|| HostCheck::warning("reading", fact, FIX))
     }
-}
 
-async fn read_disk(reader: &dyn MemberReader) -> Option<HostCheck> {
-    const NAME: &str = "disk-reading";
-    let late = |_| Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs()));
-    let read = tokio::time::timeout(PREFLIGHT_MAX, reader.read_disk(PREFLIGHT_MAX)).await;
-    match read.unwrap_or_else(late) {
-        Ok(_) => Some(HostCheck::passed(NAME, "the member can be read from its disk")),
-        Err(why) if why.starts_with(NO_DISK_READING) || why.starts_with(DISK_IN_USE) => None,
-        Err(why) => {
-            Some(HostCheck::warning(NAME, format!("cannot read the member's disk: {why}"), FIX))
-        }
+    async fn read_disk(&self, reader: &dyn MemberReader) -> Vec<HostCheck> {
+        const NAME: &str = "disk-reading";
+        let late = |_| Err(format!("it did not finish within {} s", PREFLIGHT_MAX.as_secs()));
+        let read = tokio::time::timeout(PREFLIGHT_MAX, reader.read_disk(PREFLIGHT_MAX)).await;
+        let unreadable = |why: &str| {
+            HostCheck::warning(NAME, format!("cannot read the member's disk: {why}"), FIX)
+        };
+        let disk = match read.unwrap_or_else(late) {
+            Ok(disk) => disk,
+            Err(why) if why.starts_with(NO_DISK_READING) || why.starts_with(DISK_IN_USE) => {
+                return Vec::new();
+            }
+            Err(why) => return vec![unreadable(&why)],
+        };
+        let check = match disk.problem.as_ref().filter(|_| disk.position.is_none()) {
+            Some(why) => unreadable(why),
+            None => HostCheck::passed(NAME, "the member can be read from its disk"),
+        };
+        [check].into_iter().chain(self.restart_beside_writer(&disk).await).collect()
     }
 }

@@ -9,18 +9,21 @@ use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
-use quorate_attest::preflight::{Check, CheckResult, Preflight, Purpose, REQUEST_CHECK};
+use quorate_attest::preflight::{
+    Check, CheckResult, MemberPosition, Preflight, Purpose, REQUEST_CHECK,
+};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::ClusterReadings;
+use quorate_attest::reading::{ClusterReadings, ReadingNote};
 use quorate_attest::signed::Signed;
+use quorate_attest::start::StartKind;
 
-use super::loss::{Discard, Forecast, lines};
+use super::start;
 use crate::action::plan;
 use crate::action::{self, Action, ConditionResult, PrepareRefused, measure_preflight, plan_of};
 use crate::adapters::Adapters;
 use crate::execute::versions::Versions;
 use crate::offline::Statements;
-use crate::reading::Readings;
+use crate::reading::{Discard, Forecast, Readings};
 
 /// Everything that a preflight uses. Cheap to clone.
 #[derive(Clone)]
@@ -53,9 +56,13 @@ impl Measurer {
             ClusterReadings::new(charter.members(cluster).map(|it| it.member.clone()), clock.now())
         });
         let mut preflight = Preflight::of(proposal, name.clone(), purpose, clock.now());
+        let (action, reader) = (Action::of(proposal), (self.adapters.reader(), self.deadline));
+        measured
+            .preconditions
+            .extend(self.readings.check_start((&action, member), &all, reader).await);
         if let Some(discard) = Discard::of(charter, proposal, member) {
-            let forecast =
-                Forecast::of((&discard, proposal, member), &measured, (&mut all, &self.readings));
+            let known = (&mut all, &self.readings, history);
+            let forecast = Forecast::of((&discard, &action, member), &measured, known);
             preflight.loss = Some(forecast.loss);
             measured.preconditions.extend(forecast.one_writer);
         }
@@ -95,6 +102,13 @@ impl Measurer {
                 let fact = format!("cannot record their suspension in the data directory: {error}");
                 Check::new(CheckResult::Failed, "peer-statements", &fact)
             })?;
+        }
+        if let Some(kind) = StartKind::of(charter, proposal) {
+            start::is_supported(&self.adapters, kind).map_err(refused)?;
+            // The adapter may open the disk too, and must not get in the way of the agent's reading.
+            let own = self.readings.own();
+            start::disk_in(own.as_ref(), "the survivor")
+                .map_err(|why| Check::new(CheckResult::Unknown, "stopped", &why))?;
         }
         let measured = match self.adapters.named_by(&line.adapter, action.kind) {
             Ok(adapter) => {
@@ -146,4 +160,14 @@ fn checks_of(measured: &action::Preflight) -> Vec<Check> {
         checks.push(Check::new(CheckResult::Failed, "free-space", &fact));
     }
     checks
+}
+
+/// Returns one line for each member of the cluster; none if no position is known at all.
+fn lines(all: &ClusterReadings) -> Vec<MemberPosition> {
+    let line = |(member, note): (&MemberId, Option<&ReadingNote>)| MemberPosition {
+        member: member.clone(),
+        last_known: note.and_then(|note| Some((note.reading.position?, note.measured))),
+    };
+    let lines: Vec<_> = all.iter().map(line).collect();
+    if lines.iter().any(|line| line.last_known.is_some()) { lines } else { Vec::new() }
 }

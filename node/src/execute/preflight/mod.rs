@@ -5,9 +5,9 @@
 //! proposals that this agent would execute. A preflight changes nothing in the guarded system, so it
 //! runs beside the worker.
 
-mod loss;
 mod measure;
 mod poll;
+pub(super) mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,7 +23,6 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
-pub(super) use self::loss::{Discard, Forecast, adds_no_writer, declared_loss};
 use self::measure::Measurer;
 pub use self::measure::left_behind;
 use self::poll::{Notes, Poller};

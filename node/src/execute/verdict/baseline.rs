@@ -6,8 +6,7 @@ use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{ClusterReadings, Reading};
 
 use crate::action::{Measure, Witness};
-use crate::execute::preflight::Forecast;
-use crate::reading::Readings;
+use crate::reading::{Forecast, Readings};
 
 /// A reading of at most this age is from a live agent, which renews it every 5 s.
 pub(super) const LIVE: Span = Span::from_secs(8);
@@ -44,7 +43,7 @@ impl Baseline {
         all.retain(|member| writers.len() < 2 || !ended.contains(member));
         let highest = || all.iter().filter_map(|(_, it)| it).max_by_key(|it| it.reading.position);
         let best = all.leading().map(|(_, note)| note).or_else(highest);
-        let mut best = best.map(|note| note.reading.clone()).unwrap_or_default();
+        let mut best = best.map(|note| all.without_gap(&note.reading)).unwrap_or_default();
         if best.copies > Some(1) {
             let acknowledged = all.loss(&Reading::at(Some(0)), None).known;
             best.position = best.position.map(|position| position.min(acknowledged));

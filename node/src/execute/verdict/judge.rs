@@ -14,9 +14,8 @@ use quorate_attest::remediation::Kind;
 
 use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Measure, Verdict};
-use crate::execute::preflight::{Discard, declared_loss};
 use crate::log::trust::{Isolation, Succession};
-use crate::reading::Readings;
+use crate::reading::{Discard, Readings, declared_loss};
 use crate::toolkit::text::list;
 
 /// The time that live agents get to send a reading from after the action.
@@ -202,8 +201,12 @@ impl Judge<'_> {
         Some(match discard {
             Discard::Replacement => forecast.or(self.fall(rest).unwrap_or(Loss::UNKNOWN)),
             Discard::Declaration(ended) => {
-                let at_fork =
-                    declared_loss((self.proposal, &ended), (self.own, true), kept, all.clone());
+                let at_fork = declared_loss(
+                    (&self.proposal.param, &ended),
+                    (self.own, true),
+                    kept,
+                    all.clone(),
+                );
                 let own = all.renewed(self.own).filter(|note| note.is_current(all.now()));
                 let own = own.filter(|note| note.reading.is_related_to(kept));
                 let fall =

@@ -10,11 +10,13 @@ use std::time::Duration;
 use quorate_attest::id::MemberId;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use quorate_attest::reading::{ClusterReadings, Reading, Role};
+use quorate_attest::remediation::Kind;
 
-use super::Data;
 use super::request::Request;
 use super::stage::Job;
+use super::{Backup, Data};
 use crate::action::Action;
+use crate::reading::other_writer;
 
 /// The time limit for reading staged data.
 const READ: Duration = Duration::from_secs(60);
@@ -63,6 +65,12 @@ impl Data {
         }
     }
 
+    /// Forecasts the role in which the member starts after a restore of `backup`.
+    pub(crate) async fn role_on(&self, backup: &Backup) -> Option<Role> {
+        let request = Request::Restore { backup: backup.digest, height: None };
+        self.forecast_role(&request, backup.reading().role).await
+    }
+
     /// Checks that the member may start on the data in `folder`, of which `known` is known so far.
     pub(super) async fn check_staged(
         &self,
@@ -89,7 +97,7 @@ impl Data {
             format!("cannot read the other members: {why}; propose it again when they answer")
         })?;
         let start = Start { readings: &readings, member: &member, kept: &kept };
-        start.check_one_writer()?;
+        start.check_one_writer(job.prepared.action.kind)?;
         start.check_loss(&job.prepared.action, job.request == Request::Repair)
     }
 }
@@ -117,12 +125,11 @@ impl Start<'_> {
         matches!(self.kept.role, Some(Role::Writer) | None)
     }
 
-    /// Refuses a possible writer beside a running one. No accepted loss allows that.
-    fn check_one_writer(&self) -> Result<(), String> {
+    /// Refuses a possible writer beside another one. No accepted loss allows that.
+    fn check_one_writer(&self, kind: Kind) -> Result<(), String> {
         let Self { readings, member, kept } = *self;
-        let role_of = |other| readings.of(other).and_then(|note| note.reading.role);
-        let mut writers = readings.writers().into_iter();
-        let writer = writers.find(|other| *other != member && role_of(other) == Some(Role::Writer));
+        let may_return = kept.role.is_some() && kind != Kind::DeclareDead;
+        let writer = other_writer(readings, member, may_return);
         let Some(writer) = writer.filter(|_| self.may_lead()) else { return Ok(()) };
         let next = format!("use a follower's data or settings, or propose a resync of {member}");
         Err(match kept.role {
@@ -138,8 +145,7 @@ impl Start<'_> {
     /// one that cannot be measured must be accepted in so many words.
     fn check_loss(&self, action: &Action, is_repair: bool) -> Result<(), String> {
         let Self { readings, member, kept } = *self;
-        let stated = action.param(ACCEPT_LOSS_PARAM).and_then(|word| word.parse().ok());
-        let accepted = stated.unwrap_or(AcceptedLoss::UpTo(Loss::NONE));
+        let accepted = AcceptedLoss::among(&action.params);
         let loss = readings.loss_of_replacing(member, kept);
         // `loss_of_replacing` expects an empty member to follow.
         let loss = if kept.role == Some(Role::Writer) { readings.loss(kept, None) } else { loss };
@@ -157,7 +163,8 @@ impl Start<'_> {
                 accept(loss)
             ));
         }
-        let is_at_risk = is_repair && self.may_lead() && !accepted.covers(Loss::UNKNOWN);
+        let is_named = action.param(ACCEPT_LOSS_PARAM).is_some() && accepted.covers(Loss::UNKNOWN);
+        let is_at_risk = is_repair && self.may_lead() && !is_named;
         let Some(holder) = self.incomparable().filter(|_| is_at_risk) else { return Ok(()) };
         Err(format!(
             "the repaired data has no comparable position, and {holder} may hold more data, which is lost if \
@@ -185,7 +192,6 @@ impl Start<'_> {
 mod tests {
     use quorate_attest::log_time::LogTime;
     use quorate_attest::reading::ReadingNote;
-    use quorate_attest::remediation::Kind;
     use quorate_world::{World, note_signer};
 
     use super::*;
@@ -209,7 +215,7 @@ mod tests {
         let params = accepted.map(|it| format!("accept-loss {it}").parse().unwrap());
         let (target, params) = ("member:n1".parse().unwrap(), Vec::from_iter(params));
         let start = Start { readings: &readings, member: &n1, kept };
-        start.check_one_writer()?;
+        start.check_one_writer(Kind::RepairData)?;
         start.check_loss(&Action { kind: Kind::RepairData, target, params }, true)
     }
 

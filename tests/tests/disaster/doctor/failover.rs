@@ -56,13 +56,27 @@ async fn a_standby_that_does_not_stream_and_a_refused_login_are_found() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "1 min; needs root and PostgreSQL"]
-async fn a_deployment_without_fencing_devices_is_ready_with_a_note() {
+async fn a_deployment_without_fencing_devices_and_with_a_known_loss_warns() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut guarded = Guarded::init(&binary::quorate(), Hosts::new(dir.path()), &[]);
     guarded.start();
     let expected = [
         ("failover:agent/n2", "passed", "preflight passes"),
-        ("automation:agent/n2", "passed", "two operators attest"),
+        ("automation:agent/n2", "warning", "two operators attest"),
     ];
-    reports(|| doctor(&guarded), 0, &expected).await;
+    reports(|| doctor(&guarded), 3, &expected).await;
+    let accepted =
+        ["doctor", "-o", "json", "--strict", "--ignore", "losses", "--ignore", "automation"];
+    reports(|| guarded.deployment.quorate(&accepted), 0, &[]).await;
+
+    let sql = |at: u8, text: &str| guarded.hosts.sql(&[at], text).expect("the server answers");
+    for (at, setting) in
+        [(0, "synchronous_standby_names"), (1, "primary_conninfo"), (2, "primary_conninfo")]
+    {
+        sql(at, &format!("ALTER SYSTEM SET {setting} = ''"));
+        sql(at, "SELECT pg_reload_conf()");
+    }
+    sql(0, "CREATE TABLE only_on_the_primary ()");
+    let expected = [("failover:agent/n2", "warning", "that n1 has acknowledged")];
+    reports(|| doctor(&guarded), 3, &expected).await;
 }

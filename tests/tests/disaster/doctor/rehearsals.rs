@@ -145,3 +145,9 @@ async fn a_restore_that_would_be_refused_is_found() {
     fs::remove_file(archive.expect("an archive")).expect("it is removed");
     reports(|| site.doctor(), 3, &[("restore:agent/n1", "failed", "")]).await;
 }
+
+#[test]
+#[ignore = "a minute; needs etcd and etcdctl"]
+fn the_keys_of_a_busy_etcd_are_scanned_and_a_damaged_page_is_found() {
+    manual::run_script(&["disaster/doctor/damaged_store"], "", "10m");
+}

@@ -2,15 +2,17 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
+use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
-use quorate_attest::preflight::{Loss, MemberPosition};
-use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
+use quorate_attest::preflight::Loss;
+use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
 use quorate_attest::remediation::Kind;
 
-use crate::action::{Precondition, Preflight};
-use crate::reading::{Readings, discards_data};
+use super::one_writer::adds_no_writer;
+use super::{Readings, discards_data};
+use crate::action::{Action, Precondition, Preflight};
 
 /// The way in which one executor's part of an action discards data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -52,11 +54,11 @@ pub(crate) struct Forecast {
 impl Forecast {
     /// Judges the action that `measured` describes. The adapter's own readings are added to `all`.
     pub(crate) fn of(
-        (discard, proposal, own): (&Discard, &Proposal, &MemberId),
+        (discard, action, own): (&Discard, &Action, &MemberId),
         measured: &Preflight,
-        (all, readings): (&mut ClusterReadings, &Readings),
+        (all, readings, history): (&mut ClusterReadings, &Readings, &History),
     ) -> Self {
-        let names = (proposal.origin.clone(), proposal.cluster.clone(), readings.name.clone());
+        let names = (history.origin().clone(), readings.cluster.clone(), readings.name.clone());
         let now = all.now();
         let read_now = |all: &mut ClusterReadings, member: &MemberId, reading: &Reading| {
             let mut note = ReadingNote::new(names.clone(), now, reading.clone());
@@ -78,11 +80,10 @@ impl Forecast {
                 } else if is_own_data && !mutant::is("stopped-survivor-has-no-position") {
                     kept = all.of(own).map_or(kept, |last| last.reading.clone());
                 }
-                let loss = declared_loss((proposal, ended), (own, is_own_data), &kept, counted);
+                let loss =
+                    declared_loss((&action.params, ended), (own, is_own_data), &kept, counted);
                 // Positions do not compare across a declaration: both sides count on from where they parted.
-                let view = readings.view.borrow();
-                let is_behind =
-                    view.history().is_some_and(|it| it.is_left_behind(&proposal.cluster, own));
+                let is_behind = history.is_left_behind(&readings.cluster, own);
                 if is_behind { loss.or(Loss::UNKNOWN) } else { loss }
             }
             Discard::Promotion => {
@@ -92,7 +93,7 @@ impl Forecast {
             Discard::Replacement => {
                 readings.drop_given_up(&mut counted);
                 one_writer = adds_no_writer(&counted, own, &kept);
-                if matches!(proposal.kind, Kind::WipeMember | Kind::Resync) && kept.role.is_none() {
+                if matches!(action.kind, Kind::WipeMember | Kind::Resync) && kept.role.is_none() {
                     kept.role = Some(Role::Follower);
                 }
                 counted.loss_of_replacing(own, &kept)
@@ -104,7 +105,7 @@ impl Forecast {
 
 /// Returns the loss of a declaration whose `survivor` goes on from `kept`, which may be its own data.
 pub(crate) fn declared_loss(
-    (proposal, ended): (&Proposal, &[MemberId]),
+    (params, ended): (&[Param], &[MemberId]),
     (survivor, is_own_data): (&MemberId, bool),
     kept: &Reading,
     mut all: ClusterReadings,
@@ -112,45 +113,9 @@ pub(crate) fn declared_loss(
     all.drop_outdated();
     all.retain(|member| ended.contains(member) || member == survivor);
     // Operators may know more than the agents do: `param height <member> <number>`.
-    let stated = proposal.params("height").filter_map(|param| {
+    let stated = params.iter().filter(|it| it.key.as_str() == "height").filter_map(|param| {
         ended.iter().find(|member| member.as_str() == param.value.as_str())?;
         param.extra.as_ref()?.as_str().parse().ok().map(Some)
     });
     all.loss(kept, is_own_data.then_some(survivor)).or(Loss::between(kept.position, stated))
-}
-
-/// Checks that data which starts as a writer does not start beside one (*one-writer*).
-pub(crate) fn adds_no_writer(
-    all: &ClusterReadings,
-    own: &MemberId,
-    kept: &Reading,
-) -> Option<Precondition> {
-    if kept.role != Some(Role::Writer) || mutant::is("restores-a-second-writer") {
-        return None;
-    }
-    // A writer that is down may start again at any time, so its last reading counts.
-    let is_writer = |note: &ReadingNote| note.reading.role == Some(Role::Writer);
-    let runs = |note: &ReadingNote| note.source == Source::Running && note.is_fresh(all.now());
-    let was_writer = all.of(own).is_some_and(is_writer);
-    let mut others = all.iter().filter(|(member, _)| *member != own);
-    let other =
-        others.find(|(_, it)| it.is_some_and(|it| is_writer(it) && (runs(it) || !was_writer)));
-    let result = match other {
-        None => Ok("no other member is a writer".to_owned()),
-        Some((other, _)) => Err(format!(
-            "this data would start as a writer, and {other} is one; resync {own} from {other}, \
-             restore a follower's backup, or restore {other} itself"
-        )),
-    };
-    Some(Precondition::of("one-writer", result))
-}
-
-/// Returns one line for each member of the cluster; none if no position is known at all.
-pub(super) fn lines(all: &ClusterReadings) -> Vec<MemberPosition> {
-    let line = |(member, note): (&MemberId, Option<&ReadingNote>)| MemberPosition {
-        member: member.clone(),
-        last_known: note.and_then(|note| Some((note.reading.position?, note.measured))),
-    };
-    let lines: Vec<_> = all.iter().map(line).collect();
-    if lines.iter().any(|line| line.last_known.is_some()) { lines } else { Vec::new() }
 }
