@@ -15,7 +15,7 @@ use quorate_attest::{
     history::{History, effect_of_veto},
     id::{KeyName, MemberId, ProposalId},
     leaf::Decision,
-    log_time::LogTime,
+    log_time::{LogTime, Span},
     signed::Signed,
     vote::Veto,
 };
@@ -26,6 +26,8 @@ use quorate_core::{Seen, seen};
 pub(crate) const OF_OPERATOR_MAX: usize = 256;
 /// Vetoes kept of one agent: those of its own proposals, of which 8 may be open.
 pub(crate) const OF_AGENT_MAX: usize = 16;
+/// The time after a withdrawn stop in which heads are renewed every second.
+const RELEASE_SPAN: Span = Span::from_secs(10);
 
 /// The held vetoes and observations.
 #[derive(Debug, Default)]
@@ -37,6 +39,8 @@ pub struct ReceivedStatements {
     /// Each agent's newest report of each member as up. A later report does not erase that sign of
     /// life (*floor*). One observation is shared by all its members.
     alive: BTreeMap<KeyName, BTreeMap<MemberId, Arc<Signed<Observe>>>>,
+    /// The time of the newest observation that withdraws a stop.
+    released: Option<LogTime>,
 }
 
 // Released names.
@@ -105,9 +109,17 @@ impl ReceivedStatements {
             .get(&agent)
             .is_none_or(|held| held.statement.sequence < observe.statement.sequence);
         if newer {
+            if observe.statement.withdraws_stop() {
+                self.released = Some(observe.statement.observed);
+            }
             self.observations.insert(agent, observe);
         }
         newer
+    }
+
+    /// Returns whether an agent may be waiting for a newer head to end its member's hold.
+    pub(super) fn awaits_head(&self, now: LogTime) -> bool {
+        self.released.is_some_and(|released| released.distance(now) <= RELEASE_SPAN)
     }
 
     /// Forgets an agent's observations that are numbered beyond `latest`, if its `next` one is not.

@@ -137,10 +137,11 @@ impl Task {
 
     pub(super) async fn cosign(&mut self, view: LeavesView) {
         let signable = self.signable();
-        let stale_after = self.charter.max_age.get() / 3 / 1_000;
         // One reading: the clock may be set between two, and the date that is signed must be the one checked.
         let reading = self.handle.clock().now();
         let now = reading.to_cosign_time();
+        let stale_after =
+            if self.held.awaits_head(reading) { 1 } else { self.charter.max_age.get() / 3 / 1_000 };
         let age = self.signed_time.borrow().map_or(0, |time| now.get().saturating_sub(time.get()));
         let situation = Situation {
             signed: self.signed,

@@ -44,7 +44,7 @@ impl Windows {
 /// Returns a decision's veto span, or `None` if it has none or all who could veto have approved.
 fn veto_of(charter: &Charter, decision: &Decision) -> Option<Span> {
     let proposal = &decision.proposal;
-    let policy = charter.policy(&decision.cluster, proposal.kind.class())?;
+    let policy = charter.policy_of(proposal)?;
     let approved = |name: &str| decision.votes.lines.iter().any(|line| line.name == name);
     let everybody = charter
         .operator

@@ -37,6 +37,11 @@ pub const OMITTED_FACT: &str = "omitted";
 pub const UNVERSIONED_FACTS_MAX: usize = 16;
 
 impl Observe {
+    /// Returns whether it has the fact `released`, by which an agent takes a signed stop back.
+    pub fn withdraws_stop(&self) -> bool {
+        self.fact.iter().any(|fact| fact.key.as_str() == "released")
+    }
+
     /// Returns the index in the fact `roster`: the newest change of the roster that the agent knows.
     pub fn roster(&self) -> Option<LeafIndex> {
         let mut facts = self.fact.iter().filter(|fact| fact.key.as_str() == "roster");

@@ -12,6 +12,7 @@ use crate::charter::Charter;
 use crate::id::{Digest, KeyName, MemberId, Word};
 use crate::proposal::{Param, Proposal};
 use crate::remediation::Kind;
+use crate::start::StartKind;
 
 /// The evidence that a member has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -147,7 +148,8 @@ impl Declaration {
         if let Some(member) = identities.into_keys().next() {
             return Err(DeclarationRefused::Identity { member });
         }
-        if dead.is_empty() && fenced.is_empty() {
+        // A cluster of one member starts too.
+        if dead.is_empty() && fenced.is_empty() && StartKind::of(charter, proposal).is_none() {
             return Err(DeclarationRefused::NobodyDead);
         }
         let doubled = dead.keys().find(|member| fenced.contains_key(*member));

@@ -6,6 +6,7 @@
 //! * [`recovery`]: the rules of version 2 in combination: waits, cancellation, starts without coordinators.
 //! * [`hosts`]: coordinators on the members' hosts, and the return of the old majority after a recovery.
 //! * [`lifecycle`]: the rules of version 3: replaced hosts, changed keys, restores, and a second choice of survivor.
+//! * [`start`]: the first start and cold starts, after which the other members come back with their data.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
 //! `docs/explanation/model.md` lists what it omits.
@@ -15,3 +16,4 @@ pub mod hosts;
 pub mod lifecycle;
 pub mod recovery;
 pub mod remediation;
+pub mod start;

@@ -9,6 +9,7 @@ use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::lifecycle::{self, Lifecycle};
 use quorate_model::recovery::{self, Recovery};
 use quorate_model::remediation::{self, Agents, Remediation};
+use quorate_model::start::{self, Starts};
 use stateright::{Checker, HasDiscoveries, Model};
 
 /// Explores all there is; says how much that was.
@@ -64,6 +65,7 @@ fn every_model_keeps_its_guarantees_at_full_size() {
     explore("restored-disk", remediation(Agents::Restored, 3)).assert_properties();
     explore("declarations", Declaration { leaves: 4, without: None }).assert_properties();
     explore("recovery", Recovery { proposals: 3, without: None }).assert_properties();
+    explore("starts", Starts { starts: 4, without: None }).assert_properties();
 }
 
 #[test]
@@ -103,6 +105,28 @@ fn removing_any_declaration_guard_breaks_a_guarantee() {
         (Guard::ConsumeFirst, "one-survivor"),
     ] {
         let model = Declaration { leaves: 3, without: Some(guard) };
+        assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+}
+
+#[test]
+fn first_and_cold_starts_keep_their_guarantees_in_every_order_of_events() {
+    explore("starts", Starts { starts: 2, without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_starts_breaks_a_guarantee() {
+    use start::Guard;
+    for (guard, broken) in [
+        (Guard::OthersAreStopped, "one-writer"),
+        (Guard::NotAhead, "last-copy"),
+        (Guard::AbsentStaysOut, "last-copy"),
+        (Guard::LiftOnlyIfEffective, "last-copy"),
+        (Guard::DeadStayOut, "last-copy"),
+        (Guard::EveryoneIsEmpty, "last-copy"),
+        (Guard::FirstOnce, "one first start"),
+    ] {
+        let model = Starts { starts: 2, without: Some(guard) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
     }
 }

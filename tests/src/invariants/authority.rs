@@ -18,6 +18,8 @@ pub(super) struct Authority {
     /// Those of them that got an override afterwards.
     overridden_late: BTreeSet<String>,
     bans: Bans,
+    /// The proposal of the newest decision.
+    newest: Part,
 }
 
 impl Guarantee for Authority {
@@ -41,6 +43,14 @@ impl Guarantee for Authority {
                 let refused = leaf.word("detail").strip_prefix("refused ");
                 let refused = refused.and_then(|number| number.parse::<u64>().ok());
                 self.tombstones.retain(|_, by| Some(*by) != refused);
+                Ok(())
+            }
+            Event::Leaf(leaf) if leaf.kind() == "outcome" => {
+                let is_effective =
+                    leaf.part("report").is_some_and(|it| it.word("effect") == "effective");
+                let returning = self.newest.returning().unwrap_or_default();
+                let lifts = is_effective || self.newest.is_first_start();
+                self.tombstones.retain(|member, _| !(lifts && returning.contains(member)));
                 Ok(())
             }
             Event::Acknowledged(Act::Vote { proposal, .. }) => {
@@ -98,6 +108,12 @@ impl Authority {
             voices += votes.signers(&targets).len();
         } else if is_v2 && kind != "abandon" {
             policy = Policy { numerator: 1, denominator: 2, min: policy.min.max(2), ..policy };
+        }
+        self.newest = proposal.clone();
+        let keeps_all =
+            proposal.params("dead").next().is_none() && proposal.params("accept-loss").eq(["0"]);
+        if proposal.returning().is_some() && keeps_all {
+            policy.operators = 1;
         }
         let electorate = match class(kind) {
             _ if observers.is_empty() => operators.len(),

@@ -151,6 +151,7 @@ impl Budget {
             }
             ("readmit", _) => !self.exempt.insert(join),
             ("add-member", _) => self.exempt.contains(&join),
+            _ if proposal.returning().is_some() => true,
             _ if proposal.params("survivor").next().is_some() => !self.exempt.insert(declare),
             ("restore-backup", _) => self.exempt.contains(&declare),
             ("force-view-change", Some(height)) => {

@@ -2,6 +2,7 @@
 //!
 //! Under rules version 2 a readmission counts only if it ends effective, and a member that only unstarted declarations
 //! listed may be the next survivor. Under version 3 any member may, if the voted text accepts an unknown loss.
+//! An effective start brings back its fenced members, unless another decision has given them up.
 //! A member whose gate a decision closed starts only after an effective
 //! `unisolate-member`; no simulated agent demotes it and starts it earlier.
 
@@ -34,6 +35,10 @@ struct DeadMembers {
     isolates: Option<String>,
     /// The member that the decision in the slot brings back.
     unisolates: Option<String>,
+    /// The members that the newest declaration is to bring back, as a first or cold start.
+    returning: Vec<String>,
+    /// Whether that is a first start, which brings them back however it ends.
+    is_first: bool,
 }
 
 impl Guarantee for DeadStaysDead {
@@ -88,6 +93,15 @@ impl DeadStaysDead {
             return Ok(());
         }
         let dead = &mut self.now;
+        if proposal.params("survivor").next().is_some() {
+            let returning = proposal.returning().unwrap_or_default();
+            let is_given_up =
+                |it: &&String| dead.for_good.contains(*it) && !dead.returning.contains(it);
+            if let Some(member) = returning.iter().find(is_given_up) {
+                return Err(format!("{member} was declared dead, and a start brings it back"));
+            }
+            (dead.returning, dead.is_first) = (returning, proposal.is_first_start());
+        }
         let target = proposal.word("target").strip_prefix("member:").map(str::to_owned);
         dead.unisolates = target.clone().filter(|_| proposal.word("kind") == "unisolate-member");
         for param in proposal.words("param") {
@@ -123,8 +137,13 @@ impl DeadStaysDead {
             dead.isolated.remove(&member);
         }
         let listed = std::mem::take(&mut dead.listed);
+        let returns = !listed.is_empty() && (effective || dead.is_first);
         if started {
             dead.for_good.extend(listed);
+        }
+        for member in if returns { std::mem::take(&mut dead.returning) } else { Vec::new() } {
+            dead.members.remove(&member);
+            dead.for_good.remove(&member);
         }
         if effective {
             dead.for_good.retain(|member| dead.members.contains(member));

@@ -1,6 +1,6 @@
 //! **one-survivor**: for each declaration only the named member starts as a single node, at most once, and not before
 //! its time, because until then another may start on stale state. The next declaration lists it as dead, or names it
-//! again if it was never reported to run, or if another member has rejoined it.
+//! again if it was never reported to run, or if another member has rejoined it. A start may follow a survivor that has run.
 
 use super::text::{Leaf, Part};
 use super::{Event, Guarantee};
@@ -16,6 +16,8 @@ pub(super) struct OneSurvivor {
     started: bool,
     /// A readmission was decided since.
     has_grown: bool,
+    /// It is a first start, which leaves no survivor behind.
+    is_first: bool,
     /// Whether the rules allow a survivor that has grown to be named again.
     is_v3: bool,
     before: Option<Box<Self>>,
@@ -82,7 +84,8 @@ impl OneSurvivor {
         let makes_way = before.survivor.as_ref().is_none_or(|former| {
             let dead = format!("dead {former} ");
             let again = former == named && (!before.runs || before.has_grown && before.is_v3);
-            again || proposal.words("param").any(|param| param.starts_with(&dead))
+            let is_stopped = proposal.returning().is_some() && before.runs || before.is_first;
+            again || is_stopped || proposal.words("param").any(|param| param.starts_with(&dead))
         });
         let refused = format!("{named} survives while {:?} is not declared dead", before.survivor);
         *self = Self {
@@ -90,6 +93,8 @@ impl OneSurvivor {
             number: leaf.number("number"),
             not_before: leaf.number("not-before"),
             is_v3: before.is_v3,
+            is_first: proposal.is_first_start(),
+            has_grown: proposal.returning().is_some_and(|members| !members.is_empty()),
             before: Some(Box::new(before)),
             ..Self::default()
         };

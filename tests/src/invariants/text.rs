@@ -87,6 +87,19 @@ impl Leaf {
 }
 
 impl Part {
+    /// Returns the members that a first or cold start is to bring back; `None` for another proposal.
+    #[must_use]
+    pub fn returning(&self) -> Option<Vec<String>> {
+        self.params("start").next()?;
+        Some(self.params("fenced").map(str::to_owned).collect())
+    }
+
+    /// Returns whether this proposal is a first start.
+    #[must_use]
+    pub fn is_first_start(&self) -> bool {
+        self.params("start").any(|kind| kind == "first")
+    }
+
     fn read(block: &str) -> Self {
         let line = |line: &str| {
             let (key, value) = line.split_once(' ').unwrap_or((line, ""));

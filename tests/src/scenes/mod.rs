@@ -54,6 +54,7 @@ mod restored;
 mod second_choice;
 mod settlements;
 mod silent_executor;
+mod starts;
 mod stops;
 mod truncated_facts;
 mod two_recoveries;
@@ -146,6 +147,9 @@ pub const ALL: &[Scene] = &[
     scene("settlements", "a backup lacks a lift, a readmission or a journal", settlements::play),
     scene("second-choice", "one survivor after another fails or is lost", second_choice::play),
     scene("same-survivor", "a survivor loses the member that rejoined it", second_choice::same_survivor),
+    scene("first-start", "a cluster is founded at the second attempt, and once more", starts::first),
+    scene("cold-start", "one power cut follows another, a survivor fails, and then hosts are lost", starts::cold),
+    scene("unsafe-start", "a start is ordered in a system without one, or beside a better disk", whole_cluster::starts),
     scene("interrupted", "the coordinators are recovered while a declaration waits", interrupted::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("vote-reversal", "a validator changes its mind after a restart", vote_reversal::play),

@@ -130,6 +130,9 @@ impl Replicas {
             };
             let idle = self.idle.get(*by).map(|own| format!("idle {own}").parse().expect("a fact"));
             let facts = addressed.iter().map(address).chain(idle).chain(MEMBERS.iter().map(fact));
+            let stop = |own| format!("stopped {own} {}", Digest::of(b"hold"));
+            let facts =
+                facts.chain(self.held.get(*by).map(|own| stop(own).parse().expect("a fact")));
             let facts = facts.chain(self.outside.iter().map(voter));
             self.observation(by, self.now.get(), facts.collect())
         };

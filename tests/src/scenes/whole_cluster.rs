@@ -7,12 +7,13 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Version;
-use quorate_attest::id::Digest;
+use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::{Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::action::role::Roles;
+use quorate_attest::start::StartKind;
+use quorate_node::action::role::{Roles, Starts};
 use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, MemberReader, Observation, Order,
     Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
@@ -58,6 +59,8 @@ struct Case {
     after: Members,
     /// The data that the adapter says it keeps.
     kept: Option<Reading>,
+    /// For a cold start, whether the system has one.
+    has_start: Option<bool>,
 }
 
 impl Case {
@@ -92,17 +95,22 @@ impl Case {
             after[0] = running(Role::Writer, FULL);
         }
         let kept = Some(running(Role::Follower, FULL).1);
-        (Self { kind, params, before, after, kept }, usize::from(!promotes))
+        (Self { kind, params, before, after, kept, has_start: None }, usize::from(!promotes))
     }
 
     /// Has the action decided and executed.
     fn run(self, chance: &mut Seed) -> Outcome {
         let seed = Seed::fixed(chance.number());
-        let mut replicas = Replicas::found(seed, |charter| charter.set_version(Version::V2));
-        let Self { kind, params, before, after, kept } = self;
+        let Self { kind, params, before, after, kept, has_start } = self;
+        let version = has_start.map_or(Version::V2, |_| Version::V3);
+        let mut replicas = Replicas::found(seed, |charter| charter.set_version(version));
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
         let declares = kind == Kind::DeclareDead;
-        MEMBERS[1..].iter().filter(|_| declares).for_each(|member| replicas.power_off(member));
+        if has_start.is_some() {
+            super::starts::hold_all(&mut replicas);
+        } else if declares {
+            MEMBERS[1..].iter().for_each(|member| replicas.power_off(member));
+        }
         // The rules let these kinds act only on a member that is down.
         if matches!(kind, Kind::Restart | Kind::Readmit | Kind::RemoveMember | Kind::Failover) {
             replicas.power_off("n1");
@@ -130,7 +138,7 @@ impl Case {
             MEMBERS.into_iter().zip(members).map(note).collect()
         };
         let (readings, listed) = watch::channel(sign(before));
-        let adapter = ClaimsSuccess { readings, after: sign(after), kept };
+        let adapter = ClaimsSuccess { readings, after: sign(after), kept, has_start };
         let mut agent = TestAgent::enrol(replicas).with_adapter(Arc::new(adapter));
         agent.api.readings = Some(listed);
         match agent.live(None) {
@@ -146,6 +154,18 @@ struct ClaimsSuccess {
     readings: watch::Sender<Vec<Signed<ReadingNote>>>,
     after: Vec<Signed<ReadingNote>>,
     kept: Option<Reading>,
+    has_start: Option<bool>,
+}
+
+#[async_trait]
+impl Starts for ClaimsSuccess {
+    fn needs(&self, _: StartKind) -> bool {
+        self.has_start == Some(true)
+    }
+
+    async fn follow(&self, _: StartKind, _: &MemberId) -> Result<(), String> {
+        Err("this scene runs only the survivor's agent".to_owned())
+    }
 }
 
 #[async_trait]
@@ -157,7 +177,7 @@ impl Adapter for ClaimsSuccess {
 
     fn roles(&self) -> Roles<'_> {
         let mut roles = Roles::default();
-        roles.reader = Some(self);
+        (roles.reader, roles.starts) = (Some(self), Some(self));
         roles
     }
 
@@ -224,6 +244,30 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     let mut violations = refusals(&mut chance);
     for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot()) {
         violations.extend(verdicts(kind, &mut chance));
+    }
+    violations
+}
+
+/// Plays a shorter scene: cold starts that the survivor's agent must decline, and one that it executes.
+pub(super) fn starts(mut chance: Seed) -> Vec<String> {
+    let cold = |has_start, position_of_n2| {
+        let (mut case, _) = Case::harmless(Kind::DeclareDead);
+        case.params = super::starts::params("n1", &["start cold", "accept-loss any"], None);
+        case.before[1] = stopped(Source::Disk, Role::Follower, position_of_n2);
+        Case { has_start: Some(has_start), ..case }
+    };
+    let mut violations = Vec::new();
+    if cold(true, FULL).run(&mut chance).effect != Effect::Effective {
+        violations.push("progress: a harmless cold start is not effective".to_owned());
+    }
+    for (case, violation) in [
+        (
+            cold(false, FULL),
+            "one-writer: the others come back in a system where they form a cluster",
+        ),
+        (cold(true, FULL + 1), "last-copy: a member that is ahead is to join the survivor"),
+    ] {
+        violations.extend(case.run(&mut chance).started.map(|_| violation.to_owned()));
     }
     violations
 }

@@ -8,6 +8,7 @@
 //! | a declaration, removal or replacement | readmitting and adding the members it names, until they have joined |
 //! | an isolation without a TTL, or a failover that closes its target's gate (version 3) | the same, and ending the isolation |
 //! | a declaration that has not ended effective | another declaration or a restore on the same target |
+//! | any state (version 3) | a first or cold start, which the retry cap does not count either |
 //! | a view change at some height | a view change at that height on each other member |
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -21,6 +22,7 @@ use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
+use quorate_attest::start::{self, StartKind};
 
 use super::budget::{Payer, Payment};
 use super::limits::{is_planned, limit_of, limits};
@@ -105,10 +107,19 @@ impl Ledger {
             && self.history.incident(&proposal.cluster, &proposal.incident).is_some()
     }
 
+    /// Returns whether an action is a first or cold start. Each needs an operator, and power cuts must
+    /// not use up what a disaster needs.
+    pub(crate) fn is_start(&self, proposal: &Proposal) -> bool {
+        StartKind::of(self.charter(), proposal).is_some()
+    }
+
     /// Returns whether an action is exempt from budgets and cooldowns.
     pub(super) fn is_exempt(&self, proposal: &Proposal) -> bool {
         if !self.is_v2() {
             return false;
+        }
+        if self.is_start(proposal) && !mutant::is("start-spends-the-budget") {
+            return true;
         }
         let (cluster, kind) = (&proposal.cluster, proposal.kind);
         let granted = self.v2.accounts.get(cluster).map(|account| &account.exemptions);
@@ -211,6 +222,8 @@ impl Ledger {
                 .target_member()
                 .is_some_and(|member| !self.is_removed(cluster, &member, self.history.time()))
             && !mutant::is("every-return-is-exempt");
+        let has_started = went_well && self.is_start(proposal);
+        let returned = if has_started { start::returning(proposal) } else { BTreeSet::new() };
         let granted = &mut self.v2.accounts.entry(cluster.clone()).or_default().exemptions;
         if went_well && matches!(kind, Kind::DeclareDead | Kind::RestoreBackup) {
             granted.undeclared.take_if(|target| *target == proposal.target);
@@ -220,7 +233,9 @@ impl Ledger {
             if let Ok(target) = format!("member:{member}").parse() {
                 self.retries.reset(cluster, &target);
             }
-            granted.rejoining.insert(member);
+            if !returned.contains(&member) {
+                granted.rejoining.insert(member);
+            }
         }
         let Some(member) = proposal.target_member() else { return };
         let joins = proposal.single("method").is_some_and(|it| it.value.as_str() == "join");

@@ -245,7 +245,9 @@ impl Ledger {
         }
         self.remember_attempts(proposal);
         let cap = retry_cap(self.history.charter(), cluster);
-        self.retries.begin(cluster, &proposal.target, proposal.kind, cap, decision.time);
+        if !self.is_start(proposal) {
+            self.retries.begin(cluster, &proposal.target, proposal.kind, cap, decision.time);
+        }
         self.last_decided.insert(cluster.clone(), decision.time);
         self.running.insert(cluster.clone(), Running::begin(decision));
     }
@@ -320,7 +322,9 @@ impl Ledger {
             }
         }
         self.settle_exemptions(&running, end);
-        self.retries.end(cluster, &proposal.target, end, now);
+        if !self.is_start(proposal) {
+            self.retries.end(cluster, &proposal.target, end, now);
+        }
         if !running.did_nothing() {
             self.outages.note(running.head(), end, now);
         }

@@ -47,7 +47,8 @@ impl Ledger {
     /// Returns the breaker, if it is open for this action.
     #[must_use]
     pub fn breaker(&self, proposal: &Proposal, now: LogTime) -> Option<Rejection> {
-        let cap = retry_cap(self.history.charter(), &proposal.cluster)?;
+        let cap = retry_cap(self.history.charter(), &proposal.cluster);
+        let cap = cap.filter(|_| !self.is_start(proposal))?;
         let open = self
             .retries
             .check(&proposal.cluster, &proposal.target, proposal.kind, cap, now)

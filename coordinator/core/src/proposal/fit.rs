@@ -11,6 +11,7 @@ use quorate_attest::leaf::VoidCause;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::signed::Signed;
+use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Veto, Vote};
 
@@ -70,7 +71,9 @@ fn winning_bytes(electorate: &Electorate) -> usize {
 
 /// Returns the approve note of a decision. It keeps every operator, and the tally stays won.
 pub(crate) fn approvals(ledger: &Ledger, open: &OpenProposal) -> Votes {
-    let mut excess = excess(ledger, open, 0);
+    // A first start rests on the approval of every agent.
+    let is_first = StartKind::of(ledger.charter(), open.proposal()) == Some(StartKind::First);
+    let mut excess = if is_first { 0 } else { excess(ledger, open, 0) };
     let Some(electorate) = open.electorate(ledger) else { return open.note(Verdict::Approve) };
     let nobody = BTreeSet::new();
     note_within(open, Verdict::Approve, &mut excess, |dropped, kept| {

@@ -12,6 +12,7 @@ use quorate_attest::preflight::Preflight;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_attest::start::StartKind;
 use quorate_attest::vote::Verdict;
 
 use crate::ledger::{Ledger, Outage, Outages, Setbacks};
@@ -66,6 +67,11 @@ impl Context<'_> {
     /// Returns how long a member must be silent before that counts.
     pub(crate) fn grace(&self) -> Span {
         self.charter().grace(&self.proposal.cluster)
+    }
+
+    /// Returns whether it is a first or cold start.
+    pub(crate) fn is_start(&self) -> bool {
+        StartKind::of(self.charter(), self.proposal).is_some()
     }
 
     /// Returns whether automation opened it.

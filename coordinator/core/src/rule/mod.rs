@@ -11,6 +11,7 @@
 //! | `abandon-wait` | | an abandon while the decision can still start |
 //! | `backup-pinned` | | deleting what a waiting decision needs; restoring a backup that was not named |
 //! | `ban-cap` | `<bans>` | more banned peers than that at once |
+//! | `cluster-start` | | a second first start, or one that an agent has not approved; a start that revives the dead (version 3) |
 //! | `executor-silent` | | a decision for an agent without a fresh observation |
 //! | `fail-closed` | | declare-dead where the gates fail open |
 //! | `former-hosts` | | a new writer while a member may still run on a replaced host (version 3) |
@@ -44,6 +45,7 @@ mod abandon_wait;
 mod addresses;
 mod backup_pinned;
 mod ban_cap;
+mod cluster_start;
 mod context;
 mod executor_silent;
 mod fail_closed;
@@ -117,6 +119,7 @@ const RULES: &[Rule] = &[
     ("fail-closed", fail_closed::check),
     ("once-open", once_open::check),
     ("one-survivor", one_survivor::check),
+    ("cluster-start", cluster_start::check),
     ("survivor-known", survivor_known::check),
     ("partition-not-death", partition_not_death::check),
     ("stop-proven", stop_proven::check),
@@ -149,7 +152,7 @@ const ON_FACTS: &[&str] =
 /// The rules checked when a proposal is opened: neither time nor an operator changes their result,
 /// or the proposal itself cites their facts.
 const AT_OPENING: &[&str] =
-    &["fail-closed", "former-hosts", "left-alone", "stop-proven", "view-forward"];
+    &["cluster-start", "fail-closed", "former-hosts", "left-alone", "stop-proven", "view-forward"];
 
 /// Returns the refusals of all rules that are not overridden.
 pub(crate) fn refusals(context: &Context<'_>) -> Vec<Rejection> {

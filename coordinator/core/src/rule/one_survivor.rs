@@ -19,8 +19,7 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
             "a new proposal with --accept-loss unknown, or with the loss that its preflight shows",
         ));
     }
-    let cluster = context.ledger.history().cluster(&context.proposal.cluster);
-    match cluster.and_then(|it| it.standing.blocking_survivor(context.charter(), &declaration)) {
+    match context.ledger.history().blocking_survivor(context.proposal, &declaration) {
         Some(former) => {
             Err(Denial::because("survivor", &former.member).and("decision", former.token))
         }

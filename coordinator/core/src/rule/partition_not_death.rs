@@ -50,7 +50,9 @@ pub(crate) fn heard_since(context: &Context<'_>, opened: LogTime) -> Option<(Mem
     if overridden || !Declaration::declares(context.proposal) {
         return None;
     }
-    listed(context, "dead").into_iter().find_map(|member| {
+    // A member that is stopped for a start may run until its agent sees the proposal.
+    let stopped = if context.is_start() { exempt_from_grace(context) } else { BTreeSet::new() };
+    listed(context, "dead").into_iter().filter(|it| !stopped.contains(it)).find_map(|member| {
         let heard = context.observations.silent_since(&context.proposal.cluster, &member)?;
         (heard > opened).then_some((member, heard))
     })

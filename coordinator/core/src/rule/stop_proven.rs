@@ -17,7 +17,9 @@ use crate::observation::{Seen, fenced, seen, stopped};
 use crate::rule::{Context, Denial};
 
 pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
-    if !Declaration::declares(context.proposal) {
+    // The agents stop their members for a start once it is open.
+    let stops_follow = context.is_start() && context.circumstances.opened.is_none();
+    if !Declaration::declares(context.proposal) || stops_follow {
         return Ok(());
     }
     for (member, how) in Declaration::hows(context.proposal) {

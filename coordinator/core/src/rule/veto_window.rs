@@ -6,9 +6,7 @@ use quorate_attest::history::excludes;
 use crate::rule::{Context, Denial};
 
 pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
-    let Some(policy) =
-        context.charter().policy(&context.proposal.cluster, context.proposal.kind.class())
-    else {
+    let Some(policy) = context.charter().policy_of(context.proposal) else {
         return Err(Denial::because("class", context.proposal.kind.class()));
     };
     let Some(approved) = context.circumstances.approved else {

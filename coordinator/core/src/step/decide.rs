@@ -116,26 +116,32 @@ impl Step<'_> {
         });
         let cluster = proposal.cluster.clone();
         let returns = readmitted(ledger.charter(), proposal).filter(|_| ledger.charter().is_v3());
+        let is_start = ledger.is_start(proposal);
         let index = self.append(&leaf)?;
         if self.ledger()?.running(&cluster).is_some() {
             self.state.decided_on.insert(cluster.clone(), grounds);
         }
         self.state.open.remove(&id);
         if let Some(member) = returns.filter(|_| !mutant::is("declaration-outlives-readmission")) {
-            self.end_declarations(&cluster, &member);
+            // Their attestations say nothing of the member that returns now (*one-writer*).
+            let why = format!("member:{member} was readmitted after this declaration was proposed");
+            self.end_open(&cluster, Declaration::declares, &why);
+        }
+        if is_start {
+            let is_overtaken =
+                |it: &Proposal| Declaration::declares(it) || it.kind == Kind::Restart;
+            self.end_open(&cluster, is_overtaken, &format!("decision {number} starts the cluster"));
         }
         self.after_decision(&cluster);
         Ok(index)
     }
 
-    /// Ends the open declarations of `cluster`. Their attestations say nothing of the member that
-    /// returns now (*one-writer*).
-    fn end_declarations(&mut self, cluster: &ClusterId, returns: &MemberId) {
-        let declares = |it: &Proposal| it.cluster == *cluster && Declaration::declares(it);
-        let open = self.state.open.iter().filter(|(_, open)| declares(open.proposal()));
-        let why = format!("member:{returns} was readmitted after this declaration was proposed");
+    /// Ends the open proposals of `cluster` that `selects`, as superseded.
+    fn end_open(&mut self, cluster: &ClusterId, selects: fn(&Proposal) -> bool, why: &str) {
+        let ends = |it: &Proposal| it.cluster == *cluster && selects(it);
+        let open = self.state.open.iter().filter(|(_, open)| ends(open.proposal()));
         for id in open.map(|(id, _)| *id).collect::<Vec<_>>() {
-            let ended = self.end(id, VoidCause::Superseded, &why, None);
+            let ended = self.end(id, VoidCause::Superseded, why, None);
             debug_assert!(ended.is_ok(), "{ended:?}");
         }
     }

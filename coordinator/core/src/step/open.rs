@@ -168,9 +168,7 @@ impl Step<'_> {
     fn check_expiry(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
         let charter = self.charter()?;
         let now = self.now();
-        let veto = charter
-            .policy(&proposal.cluster, proposal.kind.class())
-            .map_or(Span::ZERO, |policy| policy.veto);
+        let veto = charter.policy_of(proposal).map_or(Span::ZERO, |policy| policy.veto);
         let decided = now.saturating_add(veto);
         let waits_end = if charter.keeps_start_window(proposal) {
             decided.max(rule::grace_ends(&self.context_of(proposal, id)?))
@@ -330,7 +328,9 @@ fn declared_before(
     let dead = ledger.tombstoned(&proposal.cluster);
     let slot = ledger.history().cluster(&proposal.cluster).and_then(|cluster| cluster.slot());
     let is_under_way = slot.is_some_and(|slot| slot.kind == proposal.kind);
-    let same = (former.runs || is_under_way)
+    // A survivor that runs alone needs a cold start after each stop.
+    let has_run = former.runs && !ledger.is_start(proposal);
+    let same = (has_run || is_under_way)
         && former.member == declaration.survivor
         && declaration.ended().all(|member| dead.contains(member));
     same.then_some(former.token.number)

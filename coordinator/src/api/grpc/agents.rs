@@ -22,9 +22,6 @@ use super::{Context, caller, own_text, parse, parse_optional, show};
 use crate::replica::handle::{ProposeError, Submission};
 use crate::replica::{error, verify};
 
-/// The fact by which an agent takes a signed stop back.
-const RELEASED: &str = "released";
-
 #[tonic::async_trait]
 impl Agents for Context {
     async fn observe(
@@ -36,7 +33,7 @@ impl Agents for Context {
             verify::verified(&self.handle, &self.verifiers, &request.get_ref().note).await?;
         let statement = observe.statement.clone();
         own_text(&caller, &statement.agent)?;
-        let withdraws = statement.fact.iter().any(|fact| fact.key.as_str() == RELEASED);
+        let withdraws = statement.withdraws_stop();
         let body = Body::Observe(observe.clone());
         self.admit(&body)?;
         self.signer.hold_observe(observe).await;

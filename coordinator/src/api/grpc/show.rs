@@ -209,7 +209,7 @@ pub(crate) fn open_proposal(
             fit_commands(machine, &open.id(), &standing.waiting_for, &mut shown.waiting_for);
         }
     }
-    let policy = charter.policy(&open.proposal().cluster, open.proposal().kind.class());
+    let policy = charter.policy_of(open.proposal());
     if let (Some(policy), Some(approved)) = (policy, open.approved())
         && policy.veto.get() > 0
     {
@@ -236,7 +236,7 @@ pub(crate) fn assessment(
         .into_iter()
         .flat_map(|key| proposal.params(key).map(|param| param.value.to_string()))
         .collect();
-    let veto = charter.policy(cluster, proposal.kind.class()).map(|policy| policy.veto);
+    let veto = charter.policy_of(proposal).map(|policy| policy.veto);
     let (answering, members) = answering(machine, cluster, now);
     let id = proposal.id();
     // The preflight follows the opening, as the votes do.

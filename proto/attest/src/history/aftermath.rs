@@ -161,6 +161,12 @@ impl History {
 
     /// Forgets how to take back what a settlement has replaced.
     pub(super) fn settle_aftermath(&mut self, cluster: &ClusterId, member: &MemberId) {
+        self.exclude_from_start(cluster, member);
+        self.forget_revival(cluster, member);
+    }
+
+    /// Forgets how to take back a member's tombstone or readmission.
+    pub(super) fn forget_revival(&mut self, cluster: &ClusterId, member: &MemberId) {
         let Aftermaths { now, before } = &mut self.v2.aftermaths;
         for aftermath in [now, before].into_iter().filter_map(|all| all.get_mut(cluster)) {
             aftermath.revivable.remove(member);

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::LeafRefused;
 use crate::charter::Charter;
-use crate::declaration::{Declaration, Readmission};
+use crate::declaration::{Declaration, How, Readmission};
 use crate::id::{CharterId, KeyName, MemberId, Origin, ProposalId};
 use crate::ladder::Rung;
 use crate::leaf::{Decision, VoidCause};
@@ -15,6 +15,7 @@ use crate::proposal::{Proposal, TTL_PARAM, Target};
 use crate::quorum::{Electorate, Silenced, Tally};
 use crate::remediation::Kind;
 use crate::signed::{Signatures, Signed};
+use crate::start::StartKind;
 use crate::vote::{Verdict, Vote};
 
 /// R1: origin and epoch in force.
@@ -101,6 +102,12 @@ pub fn judge_proposal(
         }
     }
     Declaration::of(charter, proposal)?;
+    if let Some(start) = StartKind::of(charter, proposal) {
+        let stops = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Stop(_)));
+        if let Some(param) = start.forbidden(proposal, &stops.map(|(member, _)| member).collect()) {
+            return Err(LeafRefused::ParamElsewhere { kind, param });
+        }
+    }
     Readmission::of(charter, proposal)?;
     Ok(())
 }
@@ -187,11 +194,13 @@ pub(super) fn validate_authority_known(
         return Err(LeafRefused::UnknownCluster { cluster: decision.cluster.clone() });
     };
     let tally = electorate.tally(&approvers, &BTreeSet::new(), equivocators);
-    if !tally.is_won() {
+    let unconfirmed = charter.unconfirmed_members(proposal, |agent| approvers.contains(agent));
+    if !tally.is_won() || !unconfirmed.is_empty() {
+        let missing = u32::try_from(unconfirmed.len()).unwrap_or(u32::MAX);
         return Err(LeafRefused::TooFewApprovals {
             kind: proposal.kind,
             have: tally.have,
-            need: tally.need,
+            need: tally.need.max(tally.have.saturating_add(missing)),
             operators_have: tally.operators_have,
             operators_need: tally.operators_need,
         });

@@ -242,7 +242,11 @@ impl ClusterStatus {
     ///
     /// From rules version 3, it may be named again once another member has rejoined it: the loss
     /// of that member costs it the quorum again.
-    pub fn blocking_survivor(&self, charter: &Charter, next: &Declaration) -> Option<&Survivor> {
+    pub(super) fn blocking_survivor(
+        &self,
+        charter: &Charter,
+        next: &Declaration,
+    ) -> Option<&Survivor> {
         let former = self.survivor.as_ref().filter(|former| !former.makes_way(next))?;
         let has_grown = self.readmitted.values().any(|it| it.token > former.token);
         let survives_again = charter.is_v3() && former.member == next.survivor && has_grown;

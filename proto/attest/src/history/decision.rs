@@ -162,7 +162,8 @@ impl History {
             if standing.dead_members.contains_key(&declaration.survivor) {
                 return Err(LeafRefused::SurvivorDead { member: declaration.survivor });
             }
-            if let Some(former) = standing.blocking_survivor(&self.charter, &declaration) {
+            self.validate_start(&decision.proposal, &declaration.survivor)?;
+            if let Some(former) = self.blocking_survivor(&decision.proposal, &declaration) {
                 let (member, number) = (former.member.clone(), former.token.number);
                 return Err(LeafRefused::FormerSurvivor { member, number });
             }

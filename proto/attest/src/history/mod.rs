@@ -31,6 +31,7 @@ mod roster;
 mod second_choice;
 mod settle;
 mod size;
+mod start;
 mod stored;
 mod supersede;
 mod texts;
@@ -56,6 +57,7 @@ pub(crate) use pause::Pauses;
 pub use refused::LeafRefused;
 pub use refusers::{RefusalTally, Refusers};
 pub use response::{Opener, Response, Timer};
+pub use start::ClusterStart;
 
 use incident::Incidents;
 use outdated::StaleGateWindows;
@@ -259,6 +261,7 @@ impl History {
         let mut nodes = append_leading_parts(&mut self.frontier, leaf);
         self.note_absences(leaf);
         self.record_aftermath(leaf, &mut change);
+        self.record_start(leaf, &mut change);
         let index = self.frontier.size().next_index();
         let freed = self.freed_by(&change);
         if let Some(time) = leaf.time() {

@@ -105,16 +105,25 @@ impl History {
         if self.hides_loss(proposal, member) {
             return Err(LeafRefused::SurvivorDead { member: member.clone() });
         }
-        if !self.may_survive(cluster, member) {
-            return Ok(());
+        if self.may_survive(cluster, member) {
+            self.lift_tombstone(cluster, member, standing);
         }
+        Ok(())
+    }
+
+    /// Gives a tombstoned member the status back that it had before.
+    pub(super) fn lift_tombstone(
+        &self,
+        cluster: &ClusterId,
+        member: &MemberId,
+        standing: &mut ClusterStatus,
+    ) {
         let OldStatus { identities, readmitted } = self.disks_of(cluster, member, standing);
         standing.dead_members.remove(member);
         standing.dead_identities.retain(|identity, _| !identities.contains(identity));
         // An earlier readmission still keeps the member's older disks from starting.
         let readmitted = readmitted.filter(|_| !mutant::is("revival-forgets-readmission"));
         standing.readmitted.extend(readmitted.map(|it| (member.clone(), it)));
-        Ok(())
     }
 
     /// Records an accepted leaf, before any other part of the history does.
@@ -132,7 +141,7 @@ impl History {
     }
 
     /// Forgets that `member` was out of its cluster.
-    fn end_absence(&mut self, cluster: &ClusterId, member: &MemberId) {
+    pub(super) fn end_absence(&mut self, cluster: &ClusterId, member: &MemberId) {
         self.v3.absences.keep(|(of, absent), _| (of, absent) != (cluster, member));
     }
 

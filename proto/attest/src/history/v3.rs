@@ -56,4 +56,5 @@ macro_rules! sections {
 sections! {
     1 => hosts: std::collections::BTreeMap<crate::id::ClusterId, super::former::Hosts>,
     4 => absences: super::second_choice::Absences,
+    5 => starts: super::start::Starts,
 }

@@ -222,6 +222,11 @@ impl RuleRefused {
         }
         let proposal = self.proposal?;
         match self.rule.as_str() {
+            "cluster-start" => {
+                return Some(
+                    shell::quorate("system start").option("--cluster", &self.cluster).into(),
+                );
+            }
             "stop-proven" => return Some(self.stop_or_attest()),
             "executor-silent" => {
                 let who = self.fact("who").unwrap_or("the executor");

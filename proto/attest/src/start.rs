@@ -1,0 +1,111 @@
+//! The first start and the cold start of a cluster (rules version 3, R23).
+//!
+//! A start is a `declare-dead` with `param start`. Its survivor starts alone like any other. Its
+//! `fenced` members each have a signed stop, and come back with their data once it is effective. Its
+//! `dead` members stay dead.
+
+use std::collections::BTreeSet;
+
+use borsh::{BorshDeserialize, BorshSerialize};
+
+use crate::charter::{Charter, ClassPolicy};
+use crate::id::{KeyName, MemberId};
+use crate::log_time::Span;
+use crate::mutant;
+use crate::preflight::{AcceptedLoss, Loss};
+use crate::proposal::Proposal;
+use crate::remediation::Kind;
+use crate::text::words;
+
+/// The parameter that makes a declaration a start.
+pub const START_PARAM: &str = "start";
+
+/// The key of the fact `recovery <word>`, by which an agent says what its system can and needs:
+/// [`DECLARE_WORD`], [`HAS_RUN_WORD`], or a [`StartKind`].
+pub const RECOVERY_FACT: &str = "recovery";
+/// The agent can execute `declare-dead`.
+pub const DECLARE_WORD: &str = "declare";
+/// Its member has held data as a part of its cluster.
+pub const HAS_RUN_WORD: &str = "has-run";
+/// The problem in the reading of a stopped member until its disk has been read.
+pub const DISK_PENDING: &str = "it is stopped, and its disk is being read";
+
+/// The occasion of a start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
+#[non_exhaustive]
+pub enum StartKind {
+    /// The cluster has never run, and no member holds data.
+    First,
+    /// No member serves, and the system needs one of them to start alone.
+    Cold,
+}
+
+words!(StartKind { First => "first", Cold => "cold" });
+
+impl StartKind {
+    /// Returns the kind of start that `proposal` is under `charter`, if it is one.
+    pub fn of(charter: &Charter, proposal: &Proposal) -> Option<Self> {
+        let applies = proposal.kind == Kind::DeclareDead && charter.is_v3();
+        proposal.single(START_PARAM).filter(|_| applies)?.value.as_str().parse().ok()
+    }
+
+    /// Returns the part of a start's text that no start may have. The text cites a signed stop of each
+    /// of `stopped`.
+    pub(crate) fn forbidden(
+        self,
+        proposal: &Proposal,
+        stopped: &BTreeSet<MemberId>,
+    ) -> Option<&'static str> {
+        let has = |key| proposal.params(key).next().is_some();
+        if self == Self::First && has("dead") {
+            Some("start first, with a dead member")
+        } else if has("backup") || has("member") {
+            Some("start, with a backup or a readmission")
+        } else if !returning(proposal).is_subset(stopped) && !mutant::is("absent-member-returns") {
+            Some("start, with a fenced member that has no signed stop")
+        } else {
+            None
+        }
+    }
+}
+
+/// Returns the members that come back with their data after the start `proposal`.
+pub fn returning(proposal: &Proposal) -> BTreeSet<MemberId> {
+    proposal.params("fenced").filter_map(|param| param.value.as_str().parse().ok()).collect()
+}
+
+impl Charter {
+    /// Returns the policy that applies to `proposal`: that of its class, unless it is a start that
+    /// gives up no member and no data. Nothing of that is irreversible, so it needs one operator and
+    /// has no veto window.
+    pub fn policy_of(&self, proposal: &Proposal) -> Option<ClassPolicy> {
+        let policy = self.policy(&proposal.cluster, proposal.kind.class())?;
+        let is_lossless = || {
+            let keeps_all = proposal.params("dead").next().is_none()
+                && AcceptedLoss::of(proposal) == AcceptedLoss::UpTo(Loss::NONE);
+            keeps_all && !self.attests_hosts(proposal) || mutant::is("lossy-start-by-one-operator")
+        };
+        Some(if StartKind::of(self, proposal).is_some() && is_lossless() {
+            ClassPolicy { operators: policy.operators.min(1), veto: Span::ZERO, ..policy }
+        } else {
+            policy
+        })
+    }
+
+    /// Lists the members for which a first start lacks the approval of their own agent, which signs
+    /// with it that its member holds no data (*last-copy*).
+    pub fn unconfirmed_members(
+        &self,
+        proposal: &Proposal,
+        has_approved: impl Fn(&KeyName) -> bool,
+    ) -> Vec<&MemberId> {
+        let is_first = StartKind::of(self, proposal) == Some(StartKind::First);
+        if !is_first || mutant::is("first-start-without-every-agent") {
+            return Vec::new();
+        }
+        let approvers = self.agents(&proposal.cluster).filter(|it| has_approved(it.key.name()));
+        let confirmed: BTreeSet<&MemberId> = approvers.map(|line| &line.member).collect();
+        let members = self.member.iter().filter(|line| line.cluster == proposal.cluster);
+        members.map(|line| &line.member).filter(|member| !confirmed.contains(member)).collect()
+    }
+}
