@@ -3,24 +3,27 @@
 
 mod advice;
 mod restriction;
+pub mod start;
 
 use std::collections::BTreeMap;
 
 use quorate_attest::id::Origin;
+use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::position::Position;
-use quorate_attest::reading::{Reading, ReadingNote};
+use quorate_attest::reading::{ClusterReadings, ReadingNote};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_attest::start::RECOVERY_FACT;
 use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{
-    ClusterStatus, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest,
+    AgentState, ClusterStatus, Fact, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest,
     ListReadingsRequest, ProposalState,
 };
 use quorate_proto::wkt::Timestamp;
 use serde::Serialize;
 
-use self::advice::Situation;
+use self::advice::{Situation, failover};
 pub use self::restriction::{Restriction, restrictions};
 use crate::failure::Failure;
 use crate::proposal;
@@ -99,6 +102,18 @@ pub enum Action {
     Abandon,
     /// Raise the rules version, so that a tombstoned member can be the survivor.
     Upgrade,
+    /// Give the cluster its first start, or a cold start.
+    Start,
+    /// Request keys for a new host.
+    Join,
+    /// Restart a member that hangs.
+    Restart,
+    /// Propose that a standby replaces the primary.
+    Failover,
+    /// Propose to fence a standby that is in the way of a failover.
+    Isolate,
+    /// Give a standby a new copy of the primary's data.
+    Copy,
 }
 
 /// One command, and when to run it.
@@ -119,8 +134,8 @@ pub struct Step {
     pub arguments: Vec<String>,
 }
 
-/// Returns the advice for `cluster`, or `None` if it needs none, which costs no call. An open
-/// settlement also withholds it.
+/// Returns the advice for `cluster`, or `None` if it needs none or its system has neither a declaration
+/// nor a failover. An open settlement also withholds it.
 ///
 /// Suggested commands repeat `context`, and name the cluster if `status` has several.
 pub async fn advise(
@@ -129,10 +144,16 @@ pub async fn advise(
     cluster: &ClusterStatus,
     context: Option<&str>,
 ) -> Result<Option<Recovery>, Failure> {
-    if !advice::is_damaged(cluster) {
+    let readings = readings(session, cluster).await;
+    if !advice::is_damaged(cluster) && readings.serves() != Some(false) {
         return Ok(None);
     }
-    let situation = situation(session, cluster).await?;
+    let facts = session.newest_facts(&cluster.name, "").await?;
+    let fails_over = failover::fails_over(cluster);
+    if !advice::declares(cluster, &facts) && !fails_over {
+        return Ok(None);
+    }
+    let situation = situation(session, cluster, facts, readings).await?;
     // Advice would rest on tombstones that may have been lifted, or lack some.
     if situation.facts.iter().any(|fact| fact.key == UNSETTLED_FACT && fact.fresh) {
         return Ok(None);
@@ -142,30 +163,54 @@ pub async fn advise(
     let situation = Situation { incarnation, names_cluster, context, ..situation };
     let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
     let has_no_leader = status.leader_id == 0 || age > AGE_MAX_SECONDS;
-    Ok(advice::advise(&situation).map(|recovery| {
-        if has_no_leader { advice::without_coordinators(recovery) } else { recovery }
-    }))
+    let recovery = if fails_over {
+        let all = restrictions(session, status, context).await?.into_iter();
+        let isolated = all.filter(|it| it.cluster == cluster.name && it.state == "isolated");
+        failover::advise(&situation, &isolated.map(|it| it.target).collect::<Vec<_>>())
+    } else {
+        advice::advise(&situation)
+    };
+    Ok(recovery.map(
+        |recovery| {
+            if has_no_leader { advice::without_coordinators(recovery) } else { recovery }
+        },
+    ))
 }
 
-/// Returns each agent's last reading, unverified like the positions in the status. These serve instead
-/// if the coordinator holds no readings. A saved reading may be older than the replicated position.
-async fn readings(session: &Session, cluster: &str) -> BTreeMap<String, Reading> {
-    let request = ListReadingsRequest { cluster: cluster.to_owned() };
+/// Returns whether an agent signs the fact `recovery` with this word.
+fn has_word(facts: &[Fact], word: &str) -> bool {
+    facts.iter().any(|fact| fact.key == RECOVERY_FACT && fact.values == [word])
+}
+
+/// Returns each member's last reading, unverified like the positions in the status. A saved reading may
+/// be older than the replicated position.
+async fn readings(session: &Session, cluster: &ClusterStatus) -> ClusterReadings {
+    let request = ListReadingsRequest { cluster: cluster.name.clone() };
     let listed = session.client.list_readings(Route::Any, request).await.unwrap_or_default();
     let notes = listed.readings.iter().filter_map(|note| Signed::<ReadingNote>::parse(note).ok());
     let mut notes: BTreeMap<_, _> =
         notes.map(|note| (note.statement.agent.to_string(), note.statement)).collect();
     for last in listed.positions.iter().filter_map(|note| Signed::<Position>::parse(note).ok()) {
-        if let Some(note) = notes.get_mut(last.statement.agent.as_str()) {
-            *note = ReadingNote::merged(Some(note.clone()), &last.statement);
-        }
+        let agent = last.statement.agent.to_string();
+        let merged = ReadingNote::merged(notes.remove(&agent), &last.statement);
+        notes.insert(agent, merged);
     }
-    notes.into_iter().map(|(agent, note)| (agent, note.reading)).collect()
+    // Ages count by the agents' clocks, because this host's may be wrong.
+    let live = cluster.members.iter().filter(|one| one.agent_state() == AgentState::Live);
+    let now = live.filter_map(|one| Some(notes.get(&one.agent)?.observed)).max();
+    let ids = cluster.members.iter().filter_map(|one| Some((one.member.parse().ok()?, &one.agent)));
+    let mut all = ClusterReadings::new(ids.clone().map(|(id, _)| id), now.unwrap_or(LogTime::MAX));
+    for (id, agent) in ids {
+        notes.remove(agent).into_iter().for_each(|note| all.insert(&id, note));
+    }
+    all
 }
 
 async fn situation<'a>(
     session: &'a Session,
     cluster: &'a ClusterStatus,
+    facts: Vec<Fact>,
+    readings: ClusterReadings,
 ) -> Result<Situation<'a>, Failure> {
     let (name, consistency) = (&cluster.name, session.consistency);
     let proposals = ListProposalsRequest {
@@ -194,15 +239,21 @@ async fn situation<'a>(
     };
     let has_dead = cluster.members.iter().any(|member| !member.tombstoned_by.is_empty());
     // Coordinators without a quorum may not answer, and then decide nothing anyway.
-    let has_second_choice = has_dead && session.charter().await.is_ok_and(|it| it.is_v3());
+    let has_silent = cluster.members.iter().any(|member| member.agent_state() != AgentState::Live);
+    let charter = if has_dead || has_silent || failover::fails_over(cluster) {
+        session.charter().await.ok()
+    } else {
+        None
+    };
     Ok(Situation {
         cluster,
-        facts: session.newest_facts(name, "").await?,
-        readings: readings(session, name).await,
+        facts,
+        readings,
         proposals,
         declaration: newest_first.next(),
         earlier: newest_first.collect(),
-        has_second_choice,
+        has_second_choice: has_dead && charter.as_ref().is_some_and(|it| it.is_v3()),
+        charter,
         incarnation: None,
         contexts: &session.context.contexts,
         context: None,

@@ -36,6 +36,7 @@ mod recover_declaration;
 mod recover_settlement;
 mod restore;
 mod status;
+mod system;
 mod tls;
 mod vote;
 
@@ -55,6 +56,9 @@ pub(crate) enum Command {
     Demo(demo::DemoArgs),
     /// Create a deployment: a charter, keys, and a directory per coordinator, agent and operator
     Init(init::InitArgs),
+    /// Start a guarded cluster, or test a system's disaster recovery
+    #[command(subcommand)]
+    System(system::Verb),
     /// Add or replace coordinators, agents, operators and clusters, with keys made on their hosts
     #[command(subcommand)]
     Join(join::Verb),
@@ -163,6 +167,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Key(verb) => key::run(verb, &env),
         Command::Tls(verb) => tls::run(verb, &env),
         Command::Init(args) => init::run(args, &env),
+        Command::System(verb) => system::run(verb, &env),
         Command::Join(verb) => join::run(verb, &env),
         Command::Playbook(verb) => playbook::run(verb, &env),
         Command::Demo(args) => demo::run(args, &env),

@@ -30,7 +30,7 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 
-pub(super) use open::{danger_of, warn_of_attestations};
+pub(super) use open::{approve, danger_of, proposer, warn_of_attestations};
 pub(super) use preflight::show_before_vote;
 pub(super) use wait::{wait_for, wait_for_outcome};
 

@@ -24,8 +24,8 @@ Examples:
   quorate status --watch
   quorate status --stale -o json
 
-For an etcd or InferaDB Ledger cluster that has lost a member or its quorum, the page ends with the
-next command of the recovery.")]
+For a cluster that has lost a member or its quorum, or needs a first or cold start, the page ends
+with the next command.")]
 pub(crate) struct StatusArgs {
     /// Refresh repeatedly: redraws on a terminal, otherwise prints JSON lines [default interval:
     /// 2s]

@@ -8,6 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::StartKind;
 
 use super::{
     Action, Adapter, Finding, Halted, MemberReader, Observation, Precondition, RestartJudge,
@@ -25,6 +26,7 @@ pub struct Roles<'a> {
     pub detector: Option<&'a dyn Detector>,
     pub bans: Option<&'a dyn Bans>,
     pub reader: Option<&'a dyn MemberReader>,
+    pub starts: Option<&'a dyn Starts>,
 }
 
 /// An adapter's knowledge of the guarded cluster, which the agent and other adapters use.
@@ -98,6 +100,22 @@ pub trait MemberControl: Send + Sync + fmt::Debug {
 
 pub(super) fn cannot_stop() -> Halted {
     Halted::Unknown("the adapter that restarts the member cannot stop it".to_owned())
+}
+
+/// The role of an adapter whose cluster needs one member to start alone at first, or after a full stop.
+///
+/// The adapter executes such a start as a `declare-dead` with `param start`, on a stopped member. It
+/// must also have a [`MemberReader`] that reads stopped members.
+#[async_trait]
+pub trait Starts: Send + Sync + fmt::Debug {
+    /// Returns whether the system needs this kind of start. After one, the other members start with
+    /// their data, so they must then join the survivor and never form a cluster of their own.
+    fn needs(&self, start: StartKind) -> bool;
+
+    /// Starts this agent's member with its data, after `survivor` has started alone and serves.
+    ///
+    /// It may be repeated, also for a member that its service manager has started already.
+    async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String>;
 }
 
 /// The role of an adapter that finds the faults which trigger playbooks.

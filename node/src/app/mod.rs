@@ -49,6 +49,7 @@ use crate::config::Config;
 use crate::execute::preflight::Preflighter;
 use crate::execute::record::{self, Records, Uploader};
 use crate::execute::report::Reporter;
+use crate::execute::starter::Starter;
 use crate::execute::work::Worker;
 use crate::execute::{Executor, process_nonce};
 use crate::gate::stopper::Stopper;
@@ -61,6 +62,7 @@ use crate::log::link::Link;
 use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
+use crate::probe::Probe;
 use crate::toolkit::table::AdapterConfigError;
 
 /// The reason why an agent did not start, or stopped.
@@ -242,7 +244,8 @@ impl Agent {
         running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
-        running.work(shared.executor(&config, nonce), stopper, link.clone(), identity);
+        let probe = config.probe.own.clone();
+        running.work(shared.executor(&config, nonce), (stopper, probe), link.clone(), identity);
         running.schedule_backups(&config, &shared, link);
         let monitor = {
             let fenced = running.fences(&config);
@@ -330,7 +333,13 @@ impl Running {
         fenced
     }
 
-    fn work(&mut self, executor: Executor, stopper: Stopper, link: Link, identity: HostIdentity) {
+    fn work(
+        &mut self,
+        executor: Executor,
+        (stopper, probe): (Stopper, Option<Probe>),
+        link: Link,
+        identity: HostIdentity,
+    ) {
         let (stop, following) =
             (self.stop.clone(), link.clone().follow_charter(executor.view.clone()));
         self.spawn("coordinators", async move {
@@ -343,6 +352,14 @@ impl Running {
             preflighter.run(stop).await;
             Ok(())
         });
+        if executor.adapters.starts().is_some() {
+            let own = (stopper.member.clone(), probe);
+            let starter = Starter::new(&executor, own, stopper.data_dir.clone());
+            let stop = self.stop.clone();
+            self.spawn("starter", async move {
+                stop.run_until_cancelled(starter.run()).await.unwrap_or(Ok(())).map_err(text)
+            });
+        }
         let reporter = Reporter::new(
             executor.name.clone(),
             executor.journal.clone(),

@@ -22,6 +22,7 @@ pub mod reapply;
 pub mod record;
 pub mod report;
 mod resume;
+pub(crate) mod starter;
 pub mod undo;
 mod verdict;
 pub(crate) mod versions;

@@ -1,4 +1,5 @@
-//! Holds: the agent keeps its member stopped at the request of an operator on its host.
+//! Holds: the agent keeps its member stopped at the request of an operator on its host, or for a
+//! first or cold start.
 //!
 //! ```text
 //! none ── asked, journalled ──► holding ── no process, by measure ──► `fact stopped <member> <digest>`
@@ -26,6 +27,8 @@ use quorate_attest::number::FencingToken;
 
 /// First line of a hold's text.
 const FIRST_LINE: &str = "quorate-hold/v1";
+/// The beginning of the reason of a hold for a first or cold start. Its digest follows.
+const START_REASON: &str = "cluster start ";
 
 /// The stage of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -70,7 +73,35 @@ impl Hold {
     /// Returns the digest of the signed fact, and of the `stop:` of a declaration.
     #[must_use]
     pub fn digest(&self) -> Digest {
-        Digest::of(self.text().as_bytes())
+        self.cited_by_start().unwrap_or_else(|| Digest::of(self.text().as_bytes()))
+    }
+
+    /// Returns a hold for a first or cold start, whose text has cited the `digest` in advance.
+    pub(crate) fn for_start(
+        (cluster, member): (&ClusterId, &MemberId),
+        history: &History,
+        digest: Digest,
+        since: LogTime,
+    ) -> Option<Self> {
+        Some(Self {
+            cluster: cluster.clone(),
+            member: member.clone(),
+            readmission: readmission(history, cluster, member),
+            since,
+            reason: format!("{START_REASON}{digest}").parse().ok()?,
+            nonce: Nonce::from_bytes([0; 16]),
+            stage: Stage::Holding,
+        })
+    }
+
+    /// Returns whether the agent made it for a first or cold start, and so ends it by itself.
+    #[must_use]
+    pub fn is_for_start(&self) -> bool {
+        self.cited_by_start().is_some()
+    }
+
+    fn cited_by_start(&self) -> Option<Digest> {
+        self.reason.as_str().strip_prefix(START_REASON)?.parse().ok()
     }
 
     /// Parses [`Hold::text`]; `None` for any other text.
@@ -163,6 +194,14 @@ mod tests {
             nonce: Nonce::from_bytes([7; 16]),
             stage: Stage::Holding,
         }
+    }
+
+    #[test]
+    fn a_hold_for_a_start_keeps_the_cited_digest_in_its_file() {
+        let (world, own, cited) = (quorate_world::World::new(), hold(), Digest::of(b"cited"));
+        let made = Hold::for_start((&own.cluster, &own.member), &world.history, cited, own.since);
+        let read = Hold::parse(&made.unwrap().text()).unwrap();
+        assert_eq!((read.digest(), read.is_for_start(), own.is_for_start()), (cited, true, false));
     }
 
     #[test]

@@ -3,13 +3,15 @@
 //! The advice binds nothing: every command that it suggests is checked again when it runs.
 
 mod compare;
+pub(super) mod failover;
 mod second_choice;
+mod start;
 
-use std::collections::BTreeMap;
-
+use quorate_attest::charter::Charter;
 use quorate_attest::number::{FencingToken, Incarnation};
-use quorate_attest::reading::Reading;
+use quorate_attest::reading::ClusterReadings;
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::DECLARE_WORD;
 use quorate_node::observe::STOPPED_FACT;
 use quorate_node::systems;
 use quorate_proto::pb::v1::{
@@ -18,17 +20,19 @@ use quorate_proto::pb::v1::{
 };
 use quorate_proto::shell;
 
+pub(super) use self::second_choice::has_failed;
+pub(super) use self::start::{is_start, start_members};
 use crate::files::AGENT_CONFIG;
 use crate::names::{last, short};
-use crate::recovery::{Action, Recovery, Step, Survivor};
+use crate::recovery::{Action, Recovery, Step, Survivor, has_word};
 
 /// The inputs of the advice for one cluster.
 pub(super) struct Situation<'a> {
     pub(super) cluster: &'a ClusterStatus,
     /// The newest facts of its agents.
     pub(super) facts: Vec<Fact>,
-    /// The last reading of each agent that signs them, by its key name.
-    pub(super) readings: BTreeMap<String, Reading>,
+    /// The last reading of each member.
+    pub(super) readings: ClusterReadings,
     /// Its open and approved proposals.
     pub(super) proposals: Vec<Proposal>,
     /// Its newest `declare-dead` decision.
@@ -37,6 +41,8 @@ pub(super) struct Situation<'a> {
     pub(super) earlier: Vec<Decision>,
     /// Whether the rules let any tombstoned member be the survivor.
     pub(super) has_second_choice: bool,
+    /// The charter in force, if the advice needs it and a coordinator has answered.
+    pub(super) charter: Option<Charter>,
     pub(super) incarnation: Option<Incarnation>,
     /// The contexts of the caller's configuration.
     pub(super) contexts: &'a [String],
@@ -46,14 +52,20 @@ pub(super) struct Situation<'a> {
     pub(super) names_cluster: bool,
 }
 
-/// Returns whether `cluster` is of a known majority-based system and misses a member.
+/// Returns whether `cluster` misses a member.
 pub(super) fn is_damaged(cluster: &ClusterStatus) -> bool {
-    systems::declaration(&cluster.adapter).is_some() && cluster.members.iter().any(is_missing)
+    cluster.members.iter().any(is_missing)
 }
 
-/// Returns the advice, unless no member is missing.
+/// Returns whether the system of `cluster` recovers by a declaration, by its profile or its agents' word.
+pub(super) fn declares(cluster: &ClusterStatus, facts: &[Fact]) -> bool {
+    systems::declaration(&cluster.adapter).is_some() || has_word(facts, DECLARE_WORD)
+}
+
+/// Returns the advice, unless no member is missing and no start is due.
 pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
-    let mut recovery = situation.declaration_under_way().or_else(|| {
+    let first = situation.start_due().or_else(|| situation.declaration_under_way());
+    let mut recovery = first.or_else(|| {
         if situation.needs_second_choice() {
             Some(situation.second_choice())
         } else if situation.has_lost_quorum() {
@@ -149,7 +161,15 @@ impl<'a> Situation<'a> {
         words: &[&str],
     ) -> Step {
         let mut words = words.to_vec();
-        if self.names_cluster && matches!(action, Action::Declare | Action::Rejoin) {
+        let proposes = [
+            Action::Declare,
+            Action::Rejoin,
+            Action::Start,
+            Action::Restart,
+            Action::Failover,
+            Action::Isolate,
+        ];
+        if self.names_cluster && proposes.contains(&action) {
             words.extend(["--cluster", &self.cluster.name]);
         }
         let attached =
@@ -198,7 +218,7 @@ impl<'a> Situation<'a> {
         let failing = voters.iter().filter(|member| is_failing(member)).count();
         self.failed_declaration().is_some()
             || self.needs_second_choice()
-            || (voters.len() > 1 && 2 * failing >= voters.len())
+            || (voters.len() > 1 && 2 * failing >= voters.len() && !self.serves_without_majority())
     }
 
     fn has_signed_stop(&self, member: &MemberStatus) -> bool {
@@ -208,13 +228,18 @@ impl<'a> Situation<'a> {
         })
     }
 
-    fn declaration_under_way(&self) -> Option<Recovery> {
-        let kind = Kind::DeclareDead.to_string();
+    /// Returns the declaration that is decided and has no outcome yet.
+    fn declaring(&self) -> Option<&Decision> {
         let newest = self.declaration.as_ref().filter(|decision| {
             use DecisionState::{Certified, Decided, Executing};
             matches!(decision.state(), Decided | Certified | Executing)
         });
-        if let Some(decision) = newest.or(self.in_slot().filter(|one| one.kind == kind)) {
+        newest.or(self.in_slot().filter(|one| one.kind == Kind::DeclareDead.as_str()))
+    }
+
+    fn declaration_under_way(&self) -> Option<Recovery> {
+        let kind = Kind::DeclareDead.to_string();
+        if let Some(decision) = self.declaring() {
             let state = if self.is_outlived(decision) {
                 "was under way when the coordinators were recovered, and must end first"
             } else {
@@ -227,7 +252,8 @@ impl<'a> Situation<'a> {
         let next: Vec<Step> = proposals.flat_map(|proposal| self.votes(proposal, None)).collect();
         let is_lost = self.has_lost_quorum();
         let state = if is_lost { "has lost quorum" } else { "has not lost quorum" };
-        let summary = format!("{state}; a declaration is proposed");
+        let what = if self.proposals.iter().any(is_start) { "start" } else { "declaration" };
+        let summary = format!("{state}; a {what} is proposed");
         (!next.is_empty()).then(|| self.recovery(is_lost, &summary, next))
     }
 
@@ -478,6 +504,41 @@ impl<'a> Situation<'a> {
         Some(self.recovery(false, &summary, next))
     }
 
+    /// Returns the step that begins the replacement of a member's host, and of a coordinator on it.
+    fn join_request(&self, member: &MemberStatus) -> Step {
+        let why = "Without that folder, at another address, or if the host also ran a coordinator, \
+                   give the new host its own keys instead. Run there:";
+        let network = member.agent.rsplit_once("/agent/").map_or("NETWORK", |(network, _)| network);
+        let cluster =
+            if self.names_cluster { format!("{}/", self.cluster.name) } else { String::new() };
+        let agent = format!("{cluster}{}=HOST:PORT", member.member);
+        let mut words = vec!["quorate", "join", "request", "/etc/quorate", "--network", network];
+        words.extend(["--agent", &agent]);
+        // A recovery has removed the coordinators of the lost hosts.
+        let is_shared = self.charter.as_ref().is_some_and(|charter| {
+            let is_beside = member.agent.parse().is_ok_and(|name| charter.host_of(&name).is_some());
+            is_beside || (charter.shares_hosts() && charter.coordinator.len() < 3)
+        });
+        words.extend(["--coordinator", "HOST"].into_iter().filter(|_| is_shared));
+        step(Action::Join, Some(member), why, &words)
+    }
+
+    /// Returns the step for a member that hangs: a start does nothing while its process runs.
+    fn restart(&self, member: &MemberStatus) -> Step {
+        let (name, target) = (&member.member, format!("member:{}", member.member));
+        let is_its_restart =
+            |it: &&Proposal| it.kind == Kind::Restart.as_str() && it.target == target;
+        if let Some(open) = self.proposals.iter().find(is_its_restart) {
+            let why =
+                format!("If {name} runs but does not answer, see what its restart is waiting for:");
+            let words = ["quorate", "proposal", "show", short(&open.id)];
+            return self.as_caller(Action::Wait, Some(member), &why, &words);
+        }
+        let why = format!("If {name} runs but does not answer, restart it:");
+        let words = ["quorate", "restart", name, "--reason", "does not answer"];
+        self.as_caller(Action::Restart, Some(member), &why, &words)
+    }
+
     fn bring_back(&self, member: &MemberStatus) -> Vec<Step> {
         let restarts = |one: &&Decision| {
             one.kind == Kind::Restart.to_string()
@@ -492,38 +553,47 @@ impl<'a> Situation<'a> {
         {
             return self.votes(open, Some(member));
         }
+        if let Some(step) = self.follow_start(member) {
+            return vec![step];
+        }
         let name = &member.member;
         let mut steps = Vec::new();
         if !has_agent(member) {
             let why = format!(
                 "If the host of {name} is gone, install the folder agent-{name} from `quorate init` \
-                 on a new host, and run there as an operator (on the old host, only the second line). \
-                 Without that folder, or if the host also ran a coordinator, begin with `quorate join \
-                 request` instead:"
+                 on a new host, and run there as an operator (on the old host, only the second line):"
             );
             let agent = last(&member.agent);
             let words = ["quorate", "agent", "enrol", agent, "--new-journal", AGENT_CONFIG];
             let words = [&words[..], &["--reason", "new host"]].concat();
             steps.push(self.as_caller(Action::Enrol, Some(member), &why, &words));
             steps.push(run_agent(Some(member), &why));
+            steps.push(self.join_request(member));
         } else if !is_tombstoned(member) && !self.reseats() {
             let why = format!("If the data of {name} is intact, start it on its host:");
-            steps.push(start(member, &why));
+            steps.extend([start(member, &why), self.restart(member)]);
         }
         // A rejoin begins with an empty directory, and this one may hold the only good copy.
         let voters = self.voters();
-        if 2 * voters.iter().filter(|one| is_up(one)).count() <= voters.len() {
+        let has_majority = 2 * voters.iter().filter(|one| is_up(one)).count() > voters.len();
+        if !has_majority && !self.serves_without_majority() {
             let why = "No majority is known to answer, so keep every data directory as it is. Start \
                        the silent agents, and look again:";
             steps.push(self.as_caller(Action::Wait, None, why, &["quorate", "status"]));
             return steps;
         }
+        // Without a joiner, a readmission only opens the gate. The next `status` then starts the member.
+        let joins = systems::declaration(&self.cluster.adapter).is_some();
+        if !joins && !is_tombstoned(member) {
+            return steps;
+        }
+        let (kind, effect) = if joins { ("rejoin", "join") } else { ("readmit", "start again") };
         let why = format!(
             "Once the agent of {name} runs and its data directory is empty (move old data aside), \
-             let it join:"
+             let it {effect}:"
         );
         let target = format!("member:{name}");
-        let words = ["quorate", "proposal", "create", "rejoin", &target];
+        let words = ["quorate", "proposal", "create", kind, &target];
         let words = [&words[..], &["--reason", "back to full size", "--approve"]].concat();
         steps.push(self.as_caller(Action::Rejoin, Some(member), &why, &words));
         steps

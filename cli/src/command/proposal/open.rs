@@ -23,6 +23,7 @@ use quorate_proto::pb::v1::{
 };
 
 use super::{CreateArgs, wait_for};
+use crate::command::parse::typed_words;
 use crate::command::vote;
 use crate::confirm::{Danger, Question};
 use crate::env::Env;
@@ -68,7 +69,7 @@ pub(in crate::command) fn question(
 }
 
 /// Returns the key name under which the session opens proposals.
-pub(super) fn proposer(session: &Session) -> Result<KeyName, Failure> {
+pub(in crate::command) fn proposer(session: &Session) -> Result<KeyName, Failure> {
     let name = session.identity.as_ref().map(quorate_proto::identity::Identity::key_name);
     name.ok_or_else(|| {
         Failure::local(
@@ -125,6 +126,10 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> CommandResult {
     if args.submit.mutation.dry_run {
         add_dry_run(&mut assessed);
         env.printer.print(&assessed)?;
+        if checked.is_ok() {
+            env.printer.explain("To open it:");
+            env.printer.explain(format!("  {}", for_real(typed_words(), args.approve)));
+        }
         return Ok(exit_of(assessed.assessment.as_ref()));
     }
     // With a confirmation by flag the preflight follows on standard output, unless it ends here.
@@ -156,6 +161,19 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> CommandResult {
         (Some(limit), Some(proposal)) => wait_for(&session, &proposal.id, limit, env).await,
         _ => Ok(Exit::Ok),
     }
+}
+
+/// Returns the command that opens and approves what the dry run with these arguments shows.
+fn for_real(typed: impl Iterator<Item = String>, is_approving: bool) -> String {
+    let mut words = vec!["quorate".to_owned()];
+    for word in typed {
+        if word != "--dry-run" {
+            words.push(word);
+        } else if !is_approving {
+            words.push("--approve".to_owned());
+        }
+    }
+    shell::command(words)
 }
 
 /// Builds the request that opens `proposal`, or without a `request_id` only validates it.
@@ -242,7 +260,7 @@ fn loss_param(accepted: AcceptedLoss) -> Result<Param, Failure> {
 }
 
 /// Casts the proposer's vote, and brings `response` up to date.
-pub(super) async fn approve(
+pub(in crate::command) async fn approve(
     proposal: &quorate_attest::proposal::Proposal,
     signer: &Signer,
     session: &Session,

@@ -107,6 +107,9 @@ impl Monitor {
         let Some(history) = self.may_open(&view, now) else { return };
         self.tell_missing(state, history.charter());
         state.opening.retain(|_, until| now < *until);
+        if self.awaits_start(state, history, now) {
+            return;
+        }
         for suspicion in state.liveness.suspicions(now) {
             // Its gate would refuse a restart.
             if view.isolations().closed_by(&self.cluster, &suspicion.member).is_some() {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_attest::id::{AdapterName, ProposalId};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::StartKind;
 use quorate_attest::vote::{Verdict, Vote};
 use tokio::sync::mpsc;
 
@@ -38,12 +39,18 @@ impl Monitor {
         state: &mut MonitorState,
         tell: &mpsc::Sender<CallResult>,
     ) -> Result<(), MonitorHalt> {
+        // A first start needs every agent's approval, also once it has enough others.
+        let is_first_start = |proposal: &Proposal| {
+            let view = self.view.borrow();
+            let kind = view.history().and_then(|it| StartKind::of(it.charter(), proposal));
+            kind == Some(StartKind::First)
+        };
         let voting: Vec<Proposal> = state
             .open
             .iter()
             // Oldest first: of two bans for one offence, every observer approves the same.
             .rev()
-            .filter(|open| open.stage == Stage::Voting)
+            .filter(|open| open.stage == Stage::Voting || is_first_start(&open.proposal))
             .map(|open| open.proposal.clone())
             .collect();
         let mut waiting = false;
@@ -126,7 +133,12 @@ impl Monitor {
                     ask(Box::new(Action::of(proposal)))
                 })
             }
-            Ok(Ballot::ByAdapter(action)) => Ok(ask(action)),
+            Ok(Ballot::ByAdapter(action)) => Ok(match StartKind::of(history.charter(), proposal) {
+                Some(kind) => self
+                    .judge_start(history, kind)
+                    .map_or_else(Evidence::Missing, |()| Evidence::For),
+                None => ask(action),
+            }),
             Err(Abstains::NoProbe { .. } | Abstains::NoVoice) => Ok(Evidence::NoVoice),
             Err(abstains) => Ok(Evidence::Missing(abstains.to_string())),
         }

@@ -12,6 +12,7 @@ mod guard_health;
 mod inquiry;
 mod own;
 mod signalled;
+mod start;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};

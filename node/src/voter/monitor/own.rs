@@ -64,6 +64,7 @@ impl Monitor {
             if let open @ 1.. = view.differences().len() {
                 facts.extend(format!("{UNSETTLED_FACT} {open}").parse::<Fact>().ok());
             }
+            facts.extend(self.recovery_facts(history));
             // Nothing is decided for a silent agent, so one without probes still reports.
             if facts.is_empty() && history.charter().is_v2() {
                 facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());

@@ -15,7 +15,7 @@ fn has_left(later: &Reading, earlier: &Reading) -> bool {
 
 impl Situation<'_> {
     fn reading(&self, member: &MemberStatus) -> Reading {
-        let read = self.readings.get(&member.agent).filter(|it| it.position.is_some());
+        let read = self.note(member).map(|note| &note.reading).filter(|it| it.position.is_some());
         read.cloned().unwrap_or_else(|| Reading::at(member.position))
     }
 

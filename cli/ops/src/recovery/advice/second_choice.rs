@@ -10,7 +10,7 @@ use crate::recovery::{Action, Recovery, Step};
 const KEEP: &str = "Keep every data directory as it is.";
 
 /// Returns whether a declaration started, and left its survivor without a working cluster.
-fn has_failed(decision: &Decision) -> bool {
+pub(in crate::recovery) fn has_failed(decision: &Decision) -> bool {
     matches!(decision.state(), DecisionState::Ineffective | DecisionState::Harmful)
         || decision.rollback
 }

@@ -1,4 +1,6 @@
 use MemberState::{Dead, Down, Unreachable, Up};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::reading::{Reading, ReadingNote};
 use quorate_proto::pb::v1::{self as pb, Tally, Voter};
 
 use super::*;
@@ -29,16 +31,70 @@ fn situation(cluster: &ClusterStatus) -> Situation<'_> {
     Situation {
         cluster,
         facts: Vec::new(),
-        readings: BTreeMap::new(),
+        readings: ClusterReadings::new([], LogTime::MIN),
         proposals: Vec::new(),
         declaration: None,
         earlier: Vec::new(),
         has_second_choice: true,
+        charter: None,
         incarnation: None,
         contexts: &[],
         context: None,
         names_cluster: false,
     }
+}
+
+/// Returns current readings of the members, in their order.
+fn readings(cluster: &ClusterStatus, all: impl IntoIterator<Item = Reading>) -> ClusterReadings {
+    let ids = || cluster.members.iter().map(|one| one.member.parse().unwrap());
+    let mut readings = ClusterReadings::new(ids(), LogTime::MIN);
+    for ((id, one), reading) in ids().zip(&cluster.members).zip(all) {
+        let origin = "q.org/kv/1-0f0e0d0c0b0a09080706050403020100".parse().unwrap();
+        let names = (origin, "kv".parse().unwrap(), one.agent.parse().unwrap());
+        readings.insert(&id, ReadingNote::new(names, LogTime::MIN, reading));
+    }
+    readings
+}
+
+fn recovery(word: &str) -> Fact {
+    Fact { key: "recovery".to_owned(), values: vec![word.to_owned()], ..Default::default() }
+}
+
+/// Returns a system that needs first and cold starts, whose members refuse writes.
+fn down_at(cluster: &ClusterStatus, positions: [u64; 3]) -> Situation<'_> {
+    let all = positions.map(|position| {
+        let mut reading = Reading::at(Some(position));
+        reading.serving = Some(false);
+        reading
+    });
+    let facts = ["first", "cold"].map(recovery).to_vec();
+    Situation { readings: readings(cluster, all), facts, ..situation(cluster) }
+}
+
+#[test]
+fn a_cluster_that_is_down_is_advised_to_start_even_if_every_member_answers() {
+    let (stopped, idle) = (cluster(&[(Down, true, 0); 3]), cluster(&[(Up, true, 7); 3]));
+    assert_eq!(outline(&down_at(&stopped, [0; 3])), (false, "Start -".to_owned()));
+    assert_eq!(outline(&down_at(&idle, [7; 3])), (true, "Start -".to_owned()));
+    assert_eq!(first_command(&down_at(&idle, [7; 3])), "quorate system start");
+}
+
+#[test]
+fn a_cold_start_attests_an_absent_member_and_a_first_start_awaits_it() {
+    let cluster = cluster(&[(Down, true, 7), (Down, true, 7), (Unreachable, false, 7)]);
+    assert_eq!(outline(&down_at(&cluster, [0; 3])).1, "RunAgent n3");
+    let last = advise(&down_at(&cluster, [7; 3])).expect("advice").next.remove(1);
+    assert_eq!(last.command, "quorate system start --dead n3=attest:powered-off");
+}
+
+#[test]
+fn a_system_without_a_profile_declares_by_its_agents_word_and_readmits() {
+    let members = [(Up, true, 7), (Dead, true, 7), (Dead, true, 7)];
+    let own = ClusterStatus { adapter: "exec".to_owned(), ..cluster(&members) };
+    assert!(!declares(&own, &[]) && declares(&own, &[recovery("declare")]));
+    assert!(
+        first_command(&situation(&own)).starts_with("quorate proposal create readmit member:n2")
+    );
 }
 
 fn decision(kind: &str, target: &str, state: DecisionState) -> Option<Decision> {
@@ -122,8 +178,7 @@ fn a_higher_position_in_another_or_an_abandoned_history_is_not_the_best() {
             reading("new", &["old 50"], 60),
             reading("new", &["old 50"], 61),
         ];
-        let readings = lost.members.iter().map(|one| one.agent.clone()).zip(all).collect();
-        let situation = Situation { readings, ..situation(&lost) };
+        let situation = Situation { readings: readings(&lost, all), ..situation(&lost) };
         assert_eq!(recommended(&situation).as_deref(), Some("n2"), "{first}");
         assert_eq!(situation.behind(&lost.members[1]), 1, "{first}");
     }
@@ -154,7 +209,7 @@ fn only_an_effective_declaration_leads_to_rejoining() {
     for (state, expected) in [
         (DecisionState::Certified, (true, "Wait -")),
         (DecisionState::Ineffective, (true, "Declare n1")),
-        (DecisionState::Effective, (false, "Rejoin n2, Enrol n3, RunAgent n3, Rejoin n3")),
+        (DecisionState::Effective, (false, "Rejoin n2, Enrol n3, RunAgent n3, Join n3, Rejoin n3")),
     ] {
         let declaration = decision("declare-dead", "cluster:kv", state);
         let (is_lost, steps) = outline(&Situation { declaration, ..situation(&alone) });
@@ -198,7 +253,24 @@ fn a_member_that_is_being_restarted_is_left_to_that_decision() {
 #[test]
 fn one_lost_host_is_replaced() {
     let lost = cluster(&[(Up, true, 7), (Up, true, 7), (Unreachable, false, 7)]);
-    assert_eq!(outline(&situation(&lost)), (false, "Enrol n3, RunAgent n3, Rejoin n3".to_owned()));
+    assert_eq!(
+        outline(&situation(&lost)),
+        (false, "Enrol n3, RunAgent n3, Join n3, Rejoin n3".to_owned())
+    );
+    assert_eq!(
+        advise(&situation(&lost)).expect("advice").next[2].command,
+        "quorate join request /etc/quorate --network q.org --agent n3=HOST:PORT"
+    );
+}
+
+#[test]
+fn a_member_that_may_hang_is_restarted_unless_that_is_proposed() {
+    let down = cluster(&[(Up, true, 7), (Down, true, 7), (Up, true, 7)]);
+    assert_eq!(outline(&situation(&down)).1, "StartMember n2, Restart n2, Rejoin n2");
+    let (kind, target) = ("restart".to_owned(), "member:n2".to_owned());
+    let proposals = vec![Proposal { kind, target, ..Default::default() }];
+    let held_up = Situation { proposals, ..situation(&down) };
+    assert_eq!(outline(&held_up).1, "StartMember n2, Wait n2, Rejoin n2");
 }
 
 #[test]
@@ -268,7 +340,7 @@ fn no_disk_is_emptied_unless_a_majority_answers() {
     for (first, expected) in [
         ((unknown, false, 9), "RunAgent n1, Declare n2"),
         ((Down, true, 9), "StartMember n1, Hold n1"),
-        ((unknown, true, 9), "Wait -, Enrol n3, RunAgent n3, Wait -"),
+        ((unknown, true, 9), "Wait -, Enrol n3, RunAgent n3, Join n3, Wait -"),
     ] {
         let lost = cluster(&[first, (Dead, true, 7), (Dead, false, 7)]);
         let declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
@@ -310,4 +382,51 @@ fn a_removed_member_is_not_missing_and_does_not_count_towards_the_quorum() {
     let advice = advise(&situation(&lost)).expect("advice");
     assert_eq!(advice.summary, "Cluster kv has lost quorum: 1 of 2 members answer");
     assert_eq!(advice.survivors.len(), 2);
+}
+
+#[test]
+fn a_cluster_with_one_primary_is_advised_to_fail_over_and_to_copy_standbys() {
+    use quorate_attest::reading::Role::{Follower, Writer};
+    let (up, down, gone) = ((Up, true, 9), (Down, true, 9), (Unreachable, false, 9));
+    let (first, second) = (Some(Writer), Some(Follower));
+    for (members, roles, isolated, expected) in [
+        ([up, up, up], [first, second, second], "", None),
+        ([gone, up, up], [first, second, second], "", Some((true, "RunAgent n1, Failover n1"))),
+        (
+            [down, up, up],
+            [None, second, second],
+            "",
+            Some((true, "StartMember n1, Restart n1, Failover n1")),
+        ),
+        ([down, up, up], [first, second, second], "n1", Some((true, "Failover n1"))),
+        (
+            [gone, gone, up],
+            [first, second, second],
+            "",
+            Some((true, "RunAgent n1, RunAgent n2, Isolate n2")),
+        ),
+        ([gone, up, up], [first, first, second], "n1", Some((false, "RunAgent n1, Join n1"))),
+        ([down, up, up], [first, first, second], "n1", Some((false, "Copy n1"))),
+        ([down, gone, up], [first, first, second], "n1", Some((true, "RunAgent n2, Failover n2"))),
+        (
+            [up, up, down],
+            [first, second, None],
+            "",
+            Some((false, "StartMember n3, Restart n3, Copy n3")),
+        ),
+    ] {
+        let cluster = cluster(&members);
+        let all = roles.map(|role| {
+            let mut reading = Reading::at(Some(9));
+            reading.role = role;
+            reading
+        });
+        let situation = Situation { readings: readings(&cluster, all), ..situation(&cluster) };
+        let advice = failover::advise(&situation, &[format!("member:{isolated}")]).map(|advice| {
+            let step =
+                |it: &Step| format!("{:?} {}", it.action, it.member.as_deref().unwrap_or("-"));
+            (advice.quorum_lost, advice.next.iter().map(step).collect::<Vec<_>>().join(", "))
+        });
+        assert_eq!(advice, expected.map(|(is_lost, steps)| (is_lost, steps.to_owned())));
+    }
 }

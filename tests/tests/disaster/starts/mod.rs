@@ -1,0 +1,20 @@
+//! First and cold starts through `quorate system start`. The members are FAKES behind the `exec`
+//! adapter; `quorate system test` runs both starts on real programs.
+
+use quorate_tests::manual;
+
+fn run(name: &str) {
+    manual::run_script(&["disaster/starts/site", &format!("disaster/starts/{name}")], "", "15m");
+}
+
+#[test]
+#[ignore = "two minutes; needs python3 and jq"]
+fn a_first_start_is_repeated_after_a_failure_and_refused_after_a_success() {
+    run("first");
+}
+
+#[test]
+#[ignore = "four minutes; needs python3 and jq"]
+fn cold_starts_keep_the_newest_data_and_go_on_without_a_failed_or_absent_member() {
+    run("cold");
+}
