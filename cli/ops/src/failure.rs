@@ -91,6 +91,8 @@ local_reasons! {
     HoldRefused = "HOLD_REFUSED", Precondition,
         "this host's agent cannot hold or release its member; the message says why";
     Interrupted = "INTERRUPTED", Interrupted, "stopped by Ctrl-C, or a wait whose output was closed";
+    LabFailed = "LAB_FAILED", Error,
+        "`system test` cannot create its throw-away hosts, or run a command on them";
     NotConfirmed = "NOT_CONFIRMED", NotConfirmed, "a dangerous action was not confirmed";
     NotServed = "NOT_SERVED", Error, "the address is not a coordinator's client port";
     PortBusy = "PORT_BUSY", Error, "a port that the demo needs is taken";

@@ -12,4 +12,5 @@ mod live;
 mod offline;
 mod saved;
 mod support;
+mod test_hosts;
 mod user_text;

@@ -8,14 +8,31 @@ use std::path::{Path, PathBuf};
 use super::settings::{EtcdSettings, FORCE_NEW_CLUSTER};
 use super::{EtcdAdapter, init, join_only};
 use crate::host::launch::{Launch, LaunchError};
-use crate::profile::{AloneSetting, Bump, Declaration, JoinRefused, Profile, StartCheck};
+use crate::profile::{
+    AloneSetting, Bump, Declaration, Founding, JoinRefused, Profile, StartCheck, TestRecipe,
+};
+
+const TEST: &str = r#"
+write = "ETCDCTL_API=3 etcdctl --endpoints {address} --command-timeout 3s put test/{key} ."
+read = '''
+keys=$(ETCDCTL_API=3 etcdctl --endpoints {address} get test/ --prefix --keys-only --consistency s) &&
+echo "$keys" | cut -d / -f 2'''
+"#;
 
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "etcd".into(),
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
-        flags: vec!["--unit", "--peer-urls", "--server-cert", "--backup-store"].into(),
+        flags: vec![
+            "--unit",
+            "--service",
+            "--container",
+            "--peer-urls",
+            "--server-cert",
+            "--backup-store",
+        ]
+        .into(),
         template: Some(Box::new(init::Init)),
         declaration: Some(Declaration {
             method: FORCE_NEW_CLUSTER.into(),
@@ -27,6 +44,12 @@ pub(crate) fn profile() -> Profile {
                 max: EtcdAdapter::BUMP_MAX,
                 warning: EtcdAdapter::revision_warning(true),
             }),
+        }),
+        test: Some(TestRecipe {
+            programs: vec!["etcd".to_owned(), "etcdctl".to_owned()],
+            data: "/var/lib/etcd",
+            flags: &[],
+            commands: TEST.to_owned(),
         }),
         start: Some(Box::new(Check)),
         data_key: Some("data_dir".into()),
@@ -63,6 +86,10 @@ impl StartCheck for Check {
 
     fn join_only(&self, launch: Launch, directory: &Path) -> Result<Launch, JoinRefused> {
         join_only::check(launch, directory)
+    }
+
+    fn founding(&self, launch: &Launch, directory: &Path) -> std::io::Result<Option<Founding>> {
+        join_only::founding(launch, directory)
     }
 }
 

@@ -1,0 +1,150 @@
+//! The clients: they write a new key to every member, and keep the record by which a run is judged.
+//!
+//! Each runs on its member's host, so a partition hides no member that still takes writes.
+
+use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
+use std::thread::{self, Scope};
+use std::time::{Duration, Instant};
+
+use quorate_node::profile::HostPort;
+use quorate_node::systems::file::Values;
+use tokio::sync::Mutex;
+
+use super::subject::Step;
+use super::{CLUSTER, Host, MEMBERS, Output, Result, Site, failed};
+use crate::output::time::now_ms;
+
+const WRITE_LIMIT: Duration = Duration::from_secs(5);
+const READ_LIMIT: Duration = Duration::from_secs(15);
+/// The time between the starts of two writes to one host.
+const INTERVAL: Duration = Duration::from_secs(1);
+const POLL: Duration = Duration::from_millis(100);
+
+/// What a client learned about its write.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum WriteResult {
+    Acknowledged,
+    /// The command failed. The key may still have been stored.
+    Refused,
+    /// The time limit or a power cut ended the command.
+    Unknown,
+}
+
+/// One attempt to write a key.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Write {
+    /// No two attempts have the same key.
+    pub key: u64,
+    pub host: Host,
+    pub member: &'static str,
+    /// Unix times.
+    pub began_ms: u64,
+    pub ended_ms: u64,
+    pub result: WriteResult,
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Clients {
+    is_running: AtomicBool,
+    /// The clients that have looked at `is_running`, and may be writing.
+    busy: AtomicUsize,
+    keys: AtomicU64,
+    record: Mutex<Vec<Write>>,
+}
+
+impl Site {
+    /// Runs a command of `[test]` on a member's host. One that the system lacks succeeds.
+    pub(super) fn step(&self, host: Host, step: Step, key: u64, limit: Duration) -> Output {
+        let Some(script) = self.subject.script(step) else {
+            return Output { code: Some(0), ..Output::unfinished("") };
+        };
+        let port = self.subject.port();
+        let address = |host| HostPort { host: self.address(host).to_string(), port };
+        let all =
+            MEMBERS.iter().filter_map(|it| Some(((*it).to_owned(), address(self.host_of(it)?))));
+        let values = Values::new(CLUSTER, self.member(host).unwrap_or_default());
+        let values = values.at(&address(host)).with_data(&self.data(host)).among(all).with_key(key);
+        self.execute(host, &script.text(), &script.environment(&values), limit)
+    }
+
+    /// Writes a new key to the member on `host`, and records the attempt.
+    pub(crate) fn write(&self, host: Host) -> Write {
+        self.attempt(host).0
+    }
+
+    pub(super) fn attempt(&self, host: Host) -> (Write, Output) {
+        let key = self.clients.keys.fetch_add(1, SeqCst) + 1;
+        let began_ms = now_ms();
+        let output = self.step(host, Step::Write, key, WRITE_LIMIT);
+        let ended_ms = now_ms();
+        let result = match output.code {
+            Some(0) => WriteResult::Acknowledged,
+            Some(_) => WriteResult::Refused,
+            None => WriteResult::Unknown,
+        };
+        let member = self.member(host).unwrap_or_default();
+        let write = Write { key, host, member, began_ms, ended_ms, result };
+        self.clients.record.blocking_lock().push(write);
+        self.logs.write(&write, &output);
+        (write, output)
+    }
+
+    /// Returns all attempts that have ended, in that order.
+    pub(crate) fn writes(&self) -> Vec<Write> {
+        self.clients.record.blocking_lock().clone()
+    }
+
+    /// Reads the keys that the member on `host` holds itself.
+    pub(crate) fn keys(&self, host: Host) -> Result<BTreeSet<u64>> {
+        let (output, what) = (self.step(host, Step::Read, 0, READ_LIMIT), format!("read {host}"));
+        if !output.is_success() {
+            return Err(failed(what, format!("[test] read {}", output.summary())));
+        }
+        let key = |line: &str| {
+            let why = |_| format!("[test] read printed {line:?}; it must print one key a line");
+            line.parse().map_err(|error| failed(&what, why(error)))
+        };
+        output.stdout.lines().map(str::trim).filter(|line| !line.is_empty()).map(key).collect()
+    }
+
+    /// Lets the clients write to every member's host that is on, former hosts included.
+    pub(crate) fn resume_clients(&self) {
+        self.clients.is_running.store(true, SeqCst);
+    }
+
+    /// Stops the clients, and waits for the writes that are under way.
+    pub(crate) fn pause_clients(&self) {
+        self.clients.is_running.store(false, SeqCst);
+        while self.clients.busy.load(SeqCst) > 0 {
+            thread::sleep(POLL / 10);
+        }
+    }
+
+    /// Runs a client for each member's host, present or future, until the lab closes.
+    pub(super) fn serve_clients<'scope>(&'scope self, scope: &'scope Scope<'scope, '_>) {
+        let mut served = 0;
+        while !self.is_closed() {
+            for host in self.hosts().into_iter().skip(served) {
+                served += 1;
+                if self.member(host).is_some() {
+                    scope.spawn(move || self.client(host));
+                }
+            }
+            thread::sleep(POLL);
+        }
+    }
+
+    fn client(&self, host: Host) {
+        let mut due = Instant::now();
+        while !self.is_closed() {
+            self.clients.busy.fetch_add(1, SeqCst);
+            if self.clients.is_running.load(SeqCst) && Instant::now() >= due && self.is_on(host) {
+                due = Instant::now() + INTERVAL;
+                self.write(host);
+            }
+            self.clients.busy.fetch_sub(1, SeqCst);
+            thread::sleep(POLL);
+        }
+    }
+}

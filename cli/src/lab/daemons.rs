@@ -1,0 +1,122 @@
+//! The coordinator and the agent of a host, run as their systemd units would run them.
+
+use std::fmt;
+use std::fs::File;
+use std::io;
+
+use quorate_proto::{file, shell};
+use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
+
+use super::{Host, Result, Site, failed, timers};
+
+/// One of Quorate's daemons.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Daemon {
+    Coordinator,
+    Agent,
+}
+
+impl fmt::Display for Daemon {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::Coordinator => "coordinator",
+            Self::Agent => "agent",
+        })
+    }
+}
+
+impl Daemon {
+    fn config(self) -> String {
+        format!("/etc/quorate/{self}/{self}.toml")
+    }
+
+    /// Returns shell text that succeeds while its process group exists, or sends that a signal.
+    fn signal(self, signal: &str) -> String {
+        format!("{{ read -r group </run/quorate-{self}.pid && kill -s {signal} -- -$group; }} 2>&-")
+    }
+}
+
+impl Site {
+    /// Reads a file on the disk of a host, which may be off. Links do not lead out of that disk.
+    pub(super) fn read_file(&self, host: Host, path: &str) -> io::Result<String> {
+        let disk = File::open(self.sandbox.disk(&host.to_string()))?;
+        let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NONBLOCK;
+        let opened = loop {
+            // The kernel gives up on a path that is being renamed.
+            match openat2(&disk, path, flags, Mode::empty(), ResolveFlags::IN_ROOT) {
+                Err(rustix::io::Errno::AGAIN) => {}
+                opened => break File::from(opened?),
+            }
+        };
+        file::decode(file::read_open(&opened, file::TEXT_BYTES_MAX)?)
+    }
+
+    /// Writes a file as the host's user.
+    pub(super) fn write_file(&self, host: Host, path: &str, text: &str) -> Result<()> {
+        let script = format!("printf %s \"$TEXT\" >{}", shell::command([path]));
+        let text = [("TEXT".to_owned(), text.to_owned())];
+        let output = self.execute(host, &script, &text, super::hosts::PATIENCE);
+        if output.is_success() {
+            return Ok(());
+        }
+        Err(failed(format_args!("write {path} on {host}"), output.summary()))
+    }
+
+    /// Returns whether the daemon's configuration is installed on `host`.
+    pub(crate) fn has(&self, host: Host, daemon: Daemon) -> bool {
+        self.read_file(host, &daemon.config()).is_ok()
+    }
+
+    /// Applies `shorten` to a TOML file, and returns the result.
+    fn edit(&self, host: Host, path: &str, shorten: fn(&mut toml::Table)) -> Result<toml::Table> {
+        let what = format!("read {path} on {host}");
+        let text = self.read_file(host, path).map_err(|why| failed(&what, why))?;
+        let before: toml::Table = text.parse().map_err(|why| failed(&what, why))?;
+        let mut after = before.clone();
+        shorten(&mut after);
+        if after != before {
+            self.write_file(host, path, &after.to_string())?;
+        }
+        Ok(after)
+    }
+
+    /// Shortens the daemon's timers and starts it, unless it runs. It is restarted after a failure.
+    pub(crate) fn start_daemon(&self, host: Host, daemon: Daemon) -> Result<()> {
+        let shorten = if daemon == Daemon::Agent { timers::agent } else { timers::coordinator };
+        let config = self.edit(host, &daemon.config(), shorten)?;
+        if let Some(name) = config.get("include").and_then(toml::Value::as_str) {
+            self.edit(host, &format!("/etc/quorate/{daemon}/{name}"), timers::member)?;
+        }
+        let unit = format!(
+            "echo $$ >/run/quorate-{daemon}.pid; until quorate {daemon} run; do sleep 2; done"
+        );
+        let runs = daemon.signal("0");
+        let script = format!(
+            "cd / && {runs} || setsid -f sh -c '{unit}' >>/var/log/quorate/{daemon}.log 2>&1; \
+             until {runs}; do sleep 0.02; done"
+        );
+        self.manage(host, &format!("start the {daemon}"), &script)
+    }
+
+    /// Starts the daemons that are installed on `host`.
+    pub(super) fn start_daemons(&self, host: Host) -> Result<()> {
+        let installed = [Daemon::Coordinator, Daemon::Agent].into_iter();
+        installed.filter(|it| self.has(host, *it)).try_for_each(|it| self.start_daemon(host, it))
+    }
+
+    /// Stops the daemon in order, if it runs. An agent's member keeps running.
+    pub(crate) fn stop_daemon(&self, host: Host, daemon: Daemon) -> Result<()> {
+        let (stop, runs) = (daemon.signal("TERM"), daemon.signal("0"));
+        let script = format!("{stop}; while {runs}; do sleep 0.1; done");
+        self.manage(host, &format!("stop the {daemon}"), &script)
+    }
+
+    fn manage(&self, host: Host, what: &str, script: &str) -> Result<()> {
+        self.note(format_args!("{host}: {what}"));
+        let output = self.execute(host, script, &[], super::hosts::PATIENCE);
+        if output.is_success() {
+            return Ok(());
+        }
+        Err(failed(format_args!("{what} on {host}"), format!("it {}", output.summary())))
+    }
+}

@@ -1,0 +1,198 @@
+//! The installation of a deployment on the hosts, by the commands that a user would run.
+
+use std::fmt::Display;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use quorate_node::profile::SETUP_FILE;
+use quorate_proto::shell;
+
+use super::hosts::PATIENCE;
+use super::subject::Step;
+use super::{CLUSTER, DEPLOYMENT, Host, MEMBERS, NETWORK, OPERATORS, Output, Result, Site};
+use super::{failed, timers};
+
+/// The place of the three coordinators.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Layout {
+    /// On the members' hosts.
+    Shared,
+    /// On hosts of their own.
+    Dedicated,
+}
+
+/// The time limit of a first start that copies data to the other members.
+const FIRST_START: Duration = Duration::from_secs(300);
+const POLL: Duration = Duration::from_millis(500);
+/// The shell's exit code for a program that does not exist.
+const NOT_FOUND: i32 = 127;
+
+/// Runs `job` for all hosts at once.
+fn on_each(hosts: &[Host], job: impl Fn(Host) -> Result<()> + Sync) -> Result<()> {
+    thread::scope(|scope| {
+        let jobs: Vec<_> = hosts.iter().map(|host| scope.spawn(|| job(*host))).collect();
+        jobs.into_iter()
+            .try_for_each(|job| job.join().unwrap_or_else(|it| std::panic::resume_unwind(it)))
+    })
+}
+
+impl Site {
+    /// Repeats `check` until it passes. The error has its last objection.
+    pub(super) fn wait_until(
+        &self,
+        what: impl Display,
+        mut check: impl FnMut() -> std::result::Result<(), String>,
+    ) -> Result<()> {
+        let (end, mut pause) = (Instant::now() + PATIENCE, POLL / 16);
+        loop {
+            match check() {
+                Ok(()) => return Ok(()),
+                Err(why) if Instant::now() >= end || self.is_closed() => {
+                    return Err(failed(what, format!("after {} s, {why}", PATIENCE.as_secs())));
+                }
+                Err(_) => thread::sleep(pause),
+            }
+            pause = POLL.min(pause * 2);
+        }
+    }
+
+    /// Repeats a command until it succeeds, unless it lacks a program.
+    fn repeat(&self, what: &str, name: &str, mut command: impl FnMut() -> Output) -> Result<()> {
+        let mut missing = None;
+        self.wait_until(what, || {
+            let output = command();
+            let said = format!("{name} {}", output.summary());
+            missing = (output.code == Some(NOT_FOUND)).then(|| said.clone());
+            if output.is_success() || missing.is_some() { Ok(()) } else { Err(said) }
+        })?;
+        missing.map_or(Ok(()), |said| Err(failed(what, said)))
+    }
+
+    /// Creates the hosts, installs the deployment, and starts it.
+    pub(super) fn install(&self, layout: Layout) -> Result<()> {
+        self.add_bridge(0)?;
+        self.add_machine(None, None)?;
+        let members = MEMBERS.iter().map(|member| self.add_machine(Some(member), None));
+        let members = members.collect::<Result<Vec<Host>>>()?;
+        let coordinators = match layout {
+            Layout::Shared => members.clone(),
+            Layout::Dedicated => {
+                (0..3).map(|_| self.add_machine(None, None)).collect::<Result<_>>()?
+            }
+        };
+        on_each(&self.hosts(), |host| self.prepare(host))?;
+        self.init(&members, &coordinators)?;
+        for (id, host) in (1..).zip(&coordinators) {
+            self.must(
+                *host,
+                &format!("mv {DEPLOYMENT}/coordinator-{id} /etc/quorate/coordinator"),
+            )?;
+        }
+        for (member, host) in MEMBERS.iter().zip(&members) {
+            self.must(*host, &format!("mv {DEPLOYMENT}/agent-{member} /etc/quorate/agent"))?;
+        }
+        on_each(&self.hosts(), |host| self.start_daemons(host))?;
+        self.start_members(&members)?;
+        self.await_service(&members)
+    }
+
+    /// Runs `init`, and has the operators sign its charter with shorter times.
+    fn init(&self, members: &[Host], coordinators: &[Host]) -> Result<()> {
+        let here = Host::WORKSTATION;
+        if let Some((path, text)) = self.subject.file_for_init() {
+            self.write_file(here, &path, &text)?;
+        }
+        let port = self.subject.port();
+        let member =
+            |(name, host): (&&str, &Host)| format!("{name}={}:{port}", self.address(*host));
+        let members: Vec<String> = MEMBERS.iter().zip(members).map(member).collect();
+        let hosts: Vec<String> =
+            coordinators.iter().map(|it| self.address(*it).to_string()).collect();
+        self.must(
+            here,
+            &format!(
+                "quorate init {DEPLOYMENT} --network {NETWORK} --cluster {CLUSTER} --operators {} \
+                 --hosts {} --members {} {}",
+                OPERATORS.join(","),
+                hosts.join(","),
+                members.join(","),
+                shell::command(self.subject.flags()),
+            ),
+        )?;
+        let show = format!("quorate charter show --file {DEPLOYMENT}/charter.leaf --text");
+        self.write_file(here, "/tmp/charter", &timers::charter(&self.must(here, &show)?))?;
+        let sign = format!(
+            "set -e; cd {DEPLOYMENT}; for key in operators/*/key.pem; do \
+             quorate charter sign --key $key /tmp/charter >/tmp/signed; mv /tmp/signed /tmp/charter; \
+             done; for leaf in charter.leaf */charter.leaf; do cat /tmp/charter >$leaf; done"
+        );
+        self.must(here, &sign).map(drop)
+    }
+
+    fn start_members(&self, members: &[Host]) -> Result<()> {
+        let here = Host::WORKSTATION;
+        let start = |host| {
+            let command = "quorate agent start-member";
+            let output = self.run(host, command, PATIENCE);
+            if output.is_success() {
+                return Ok(());
+            }
+            let log =
+                self.read_file(host, "/etc/quorate/agent/data/member.log").unwrap_or_default();
+            let last: Vec<&str> = log.lines().rev().take(5).collect();
+            let last = last.into_iter().rev().collect::<Vec<_>>().join("\n");
+            let why = format!("`{command}` {}\n{last}", output.summary());
+            Err(failed(format_args!("start the member on {host}"), why.trim_end()))
+        };
+        if self.subject.has_founder() {
+            self.wait_until("reach the agents", || {
+                let output = self.run(here, "quorate system start --dry-run", PATIENCE);
+                if output.is_success() { Ok(()) } else { Err(output.text()) }
+            })?;
+            let command = format!("quorate system start --confirm={CLUSTER} --wait");
+            let output = self.run(here, &command, FIRST_START);
+            let why = || format!("`{command}` {}", output.summary());
+            return output
+                .is_success()
+                .then_some(())
+                .ok_or_else(|| failed("found the cluster", why()));
+        }
+        let script = format!("/etc/quorate/agent/{SETUP_FILE}");
+        if !members.iter().all(|host| self.read_file(*host, &script).is_ok()) {
+            return on_each(members, start);
+        }
+        let (primary, standbys) = members.split_at(1);
+        for (hosts, role) in [(primary, "primary"), (standbys, "standby")] {
+            on_each(hosts, |host| {
+                self.must(host, &format!("sh {script} {role}"))?;
+                start(host)
+            })?;
+        }
+        Ok(())
+    }
+
+    /// Waits until the cluster has acknowledged a write, and every member holds it.
+    fn await_service(&self, members: &[Host]) -> Result<()> {
+        // Any member may be the one that takes writes.
+        let mut turns = members.iter().copied().cycle();
+        let mut next = || turns.next().unwrap_or(Host::WORKSTATION);
+        self.repeat("set up the cluster", "[test] setup", || {
+            self.step(next(), Step::Setup, 0, Duration::from_secs(20))
+        })?;
+        let mut key = 0;
+        self.repeat("write to the new cluster", "[test] write", || {
+            let (write, output) = self.attempt(next());
+            key = write.key;
+            output
+        })?;
+        on_each(members, |host| {
+            self.wait_until(format_args!("find the first write on {host}"), || {
+                match self.keys(host) {
+                    Ok(keys) if keys.contains(&key) => Ok(()),
+                    Ok(_) => Err(format!("[test] read does not print the acknowledged key {key}")),
+                    Err(failure) => Err(failure.message.clone()),
+                }
+            })
+        })
+    }
+}

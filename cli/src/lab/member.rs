@@ -1,0 +1,116 @@
+//! Faults of a member: of its processes, and of its data.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_node::host::process_marker;
+use quorate_proto::{file, shell};
+
+use super::sandbox::Sandbox;
+use super::{CLUSTER, Host, Result, Site, failed};
+
+/// The pid file that `init` gives a member.
+const PID_FILE: &str = "/etc/quorate/agent/data/member.pid";
+
+/// A live process of a host.
+struct Process {
+    parent: u32,
+    /// Whether the agent's pid file names it, or it has the agent's marker.
+    is_started: bool,
+}
+
+/// Reads a process from its folder in `/proc`. `named` is the text of the pid file.
+fn process(folder: &Path, pid: u32, named: &str, marker: &str) -> Option<Process> {
+    let stat = file::read_text(folder.join("stat"), file::LINE_BYTES_MAX).ok()?;
+    let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
+    fields.next().filter(|state| !matches!(*state, "Z" | "X"))?;
+    let (parent, start) = (fields.next()?.parse().ok()?, fields.nth(17)?);
+    let environment = file::read(folder.join("environ"), file::TEXT_BYTES_MAX).unwrap_or_default();
+    let is_marked = environment.split(|byte| *byte == 0).any(|it| it == marker.as_bytes());
+    Some(Process { parent, is_started: is_marked || named.trim() == format!("{pid} {start}") })
+}
+
+impl Site {
+    /// Returns the ids, on `host`, of the processes that its agent started as the member, and of their
+    /// descendants.
+    fn member_processes(&self, host: Host) -> Vec<u32> {
+        let (Some(first), Some(member)) = (self.first_process(host), self.member(host)) else {
+            return Vec::new();
+        };
+        let (name, value) = process_marker(&format!("{CLUSTER}/{member}"), Path::new(PID_FILE));
+        let (marker, named) = (format!("{name}={value}"), self.read_file(host, PID_FILE));
+        let named = named.unwrap_or_default();
+        let folder = Sandbox::root(&host.to_string(), first).join("proc");
+        let read = |entry: fs::DirEntry| {
+            let pid = entry.file_name().to_str()?.parse().ok()?;
+            Some((pid, process(&entry.path(), pid, &named, &marker)?))
+        };
+        let all: BTreeMap<u32, Process> =
+            fs::read_dir(folder).into_iter().flatten().flatten().filter_map(read).collect();
+        let is_member = |pid: &u32| {
+            let line = std::iter::successors(all.get(pid), |it| all.get(&it.parent));
+            line.take(all.len()).any(|it| it.is_started)
+        };
+        all.keys().copied().filter(is_member).collect()
+    }
+
+    pub(crate) fn member_runs(&self, host: Host) -> bool {
+        !self.member_processes(host).is_empty()
+    }
+
+    /// Signals the member's processes, and those that they start meanwhile.
+    fn signal_member(&self, host: Host, signal: &str) -> Vec<u32> {
+        let mut signalled = Vec::new();
+        loop {
+            let mut new = self.member_processes(host);
+            new.retain(|pid| !signalled.contains(pid));
+            if new.is_empty() {
+                return signalled;
+            }
+            let ids: Vec<String> = new.iter().map(ToString::to_string).collect();
+            // One of them may have ended by itself.
+            self.run(host, &format!("kill -s {signal} {}", ids.join(" ")), Duration::from_secs(30));
+            signalled.append(&mut new);
+        }
+    }
+
+    /// Makes the member hang: it accepts connections, and answers nothing.
+    pub(crate) fn freeze_member(&self, host: Host) -> Result<()> {
+        if self.signal_member(host, "STOP").is_empty() {
+            return Err(failed(format_args!("freeze the member on {host}"), "it does not run"));
+        }
+        Ok(())
+    }
+
+    /// Crashes the member if it runs, and waits until its processes are gone.
+    pub(crate) fn kill_member(&self, host: Host) -> Result<()> {
+        let killed = self.signal_member(host, "KILL");
+        self.wait_until(format_args!("kill the member on {host}"), || {
+            let is_left = self.member_processes(host).iter().any(|pid| killed.contains(pid));
+            if is_left { Err("its processes are still there".to_owned()) } else { Ok(()) }
+        })
+    }
+
+    /// Returns the path of the member's data directory on `host`.
+    pub(crate) fn data(&self, host: Host) -> String {
+        self.subject.data(self.member(host).unwrap_or_default())
+    }
+
+    /// Empties the data directory of a stopped member.
+    pub(crate) fn wipe_data(&self, host: Host) -> Result<()> {
+        let data = shell::command([self.data(host)]);
+        self.must(host, &format!("find {data}/ -mindepth 1 -delete")).map(drop)
+    }
+
+    /// Overwrites the first 64 KiB of every file in the data directory of a stopped member.
+    pub(crate) fn damage_data(&self, host: Host) -> Result<()> {
+        let data = shell::command([self.data(host)]);
+        let find = format!("find {data}/ -type f -size +0");
+        let overwrite = "-exec shred --force --iterations=1 --exact";
+        let small = format!("{find} -size -65k {overwrite} {{}} +");
+        self.must(host, &format!("{small} && {find} -size +64k {overwrite} --size=64K {{}} +"))
+            .map(drop)
+    }
+}

@@ -1,0 +1,177 @@
+//! The lab: a deployment of Quorate and a real system on throw-away hosts, with clients and faults.
+//!
+//! The hosts are namespaces of this machine. They see the real file system read-only and without its
+//! sockets, keep their disks in memory, and have no route out. So a system file's production commands
+//! run unchanged, and reach nothing real. Everything ends with this process, however that ends.
+//!
+//! All calls block, and may come from several threads.
+
+mod clients;
+mod daemons;
+mod deploy;
+mod fence;
+mod hosts;
+mod logs;
+mod member;
+mod network;
+mod process;
+mod sandbox;
+mod subject;
+mod timers;
+mod view;
+
+use std::fmt::Display;
+use std::fs::File;
+use std::io::Write as _;
+use std::ops::Deref;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::thread::{self, JoinHandle};
+
+use quorate_ops::failure::{Failure, LocalReason};
+use tokio::sync::Mutex;
+
+use self::clients::Clients;
+pub(crate) use self::clients::{Write, WriteResult};
+pub(crate) use self::daemons::Daemon;
+pub(crate) use self::deploy::Layout;
+pub(crate) use self::hosts::Host;
+use self::hosts::Rack;
+use self::logs::Logs;
+pub(crate) use self::process::Output;
+use self::sandbox::{Sandbox, TOOLS};
+pub(crate) use self::subject::Subject;
+use self::view::View;
+
+pub(crate) const NETWORK: &str = "lab.test/trial";
+pub(crate) const CLUSTER: &str = "lab";
+pub(crate) const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+pub(crate) const OPERATORS: [&str; 3] = ["ana", "ben", "chen"];
+/// The working directory of every command, which all hosts share.
+const SHARED: &str = "/lab/shared";
+/// The folder that `init` wrote, without the daemons' folders. Those are in `/etc/quorate` on their hosts.
+pub(crate) const DEPLOYMENT: &str = "/lab/shared/prod";
+/// The store for backups, which all hosts share.
+const BACKUPS: &str = "/lab/backups";
+
+pub(crate) type Result<T> = std::result::Result<T, Failure>;
+
+fn failed(what: impl Display, why: impl Display) -> Failure {
+    Failure::local(LocalReason::LabFailed, format!("cannot {what}: {why}"))
+}
+
+/// The hosts of a lab and all that runs on them.
+#[derive(Debug)]
+pub(crate) struct Site {
+    subject: Subject,
+    rack: Mutex<Rack>,
+    clients: Clients,
+    logs: Logs,
+    is_closed: AtomicBool,
+    sandbox: Sandbox,
+}
+
+impl Site {
+    fn is_closed(&self) -> bool {
+        self.is_closed.load(SeqCst)
+    }
+}
+
+/// A running lab. Dropping it ends every process and frees the disks.
+#[derive(Debug)]
+pub(crate) struct Lab {
+    site: Arc<Site>,
+    /// The fence device's FIFO.
+    requests: File,
+    /// The thread that runs the clients and the fence device.
+    thread: Option<JoinHandle<()>>,
+}
+
+/// Checks that this machine has the programs for a test of `subject`, and allows a lab.
+pub(crate) fn check(subject: &Subject) -> Result<()> {
+    let is_missing = |program: &str| {
+        let mut shell = process::command("/bin/sh");
+        process::succeed(shell.args(["-c", "command -v \"$0\"", program])).is_err()
+    };
+    if let Some(tool) = TOOLS.into_iter().find(|tool| is_missing(tool)) {
+        return Err(failed("create throw-away hosts", format!("{tool} is not on the PATH"))
+            .help("install util-linux, iproute2 and coreutils"));
+    }
+    if let Some(program) = subject.programs().into_iter().find(|it| is_missing(it)) {
+        let what = format!("test {}", subject.name());
+        return Err(failed(what, format!("{program} is not installed"))
+            .help("install it on this host, or add its folder to the PATH"));
+    }
+    let lab = Lab::create(subject)?;
+    let mut first = lab.add_bridge(0).and_then(|()| lab.add_machine(None, None));
+    first = first.and_then(|host| lab.must(host, "quorate --version").map(|_| host));
+    first.map(drop).map_err(|failure| failure.help(REQUIREMENTS))
+}
+
+const REQUIREMENTS: &str = "a test needs Linux 5.11 or later with user namespaces, overlayfs, veth and \
+    bridges. Check the sysctls user.max_user_namespaces, kernel.unprivileged_userns_clone and \
+    kernel.apparmor_restrict_unprivileged_userns, or run it as root; a container must be privileged";
+
+impl Lab {
+    /// Creates a lab without hosts.
+    fn create(subject: &Subject) -> Result<Self> {
+        let data = MEMBERS.map(|member| PathBuf::from(subject.data(member)));
+        let needed = [process::search_path(), subject.temporary_files()].concat();
+        let create = || {
+            let sandbox = Sandbox::create(View::survey(&data, &needed)?)?;
+            let site = Arc::new(Site {
+                subject: subject.clone(),
+                rack: Mutex::default(),
+                clients: Clients::default(),
+                logs: Logs::create(&sandbox)?,
+                is_closed: AtomicBool::new(false),
+                sandbox,
+            });
+            let requests = site.install_fence()?;
+            let (own, queue) = (Arc::clone(&site), requests.try_clone()?);
+            let thread = thread::Builder::new().spawn(move || {
+                thread::scope(|scope| {
+                    scope.spawn(|| own.serve_fence(queue));
+                    own.serve_clients(scope);
+                });
+            })?;
+            std::io::Result::Ok(Self { site, requests, thread: Some(thread) })
+        };
+        create().map_err(|why| failed("create throw-away hosts", why).help(REQUIREMENTS))
+    }
+
+    /// Starts `subject` on three hosts, guarded by what `init` writes, and waits until every member holds
+    /// a first write. The hosts 1 to 3 have the members, and dedicated coordinators the hosts 4 to 6. The
+    /// clients are paused.
+    pub(crate) fn deploy(subject: &Subject, layout: Layout) -> Result<Self> {
+        let lab = Self::create(subject)?;
+        let Err(failure) = lab.install(layout) else { return Ok(lab) };
+        Err(match lab.keep_logs() {
+            Ok(folder) => {
+                let folder = folder.display();
+                failure.help(format!("the logs are in {folder}")).with("logs", folder)
+            }
+            Err(other) => failure.help(other.message.clone()),
+        })
+    }
+}
+
+impl Deref for Lab {
+    type Target = Site;
+
+    fn deref(&self) -> &Site {
+        &self.site
+    }
+}
+
+impl Drop for Lab {
+    fn drop(&mut self) {
+        self.site.is_closed.store(true, SeqCst);
+        self.site.sandbox.kill();
+        // The line wakes the fence device.
+        if self.requests.write_all(b"\n").is_ok() {
+            drop(self.thread.take().map(JoinHandle::join));
+        }
+    }
+}

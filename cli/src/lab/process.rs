@@ -1,0 +1,138 @@
+//! Child processes and their output.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, BufRead as _, BufReader, Seek as _};
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::{Child, Command, Stdio};
+
+use quorate_proto::file;
+use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
+
+/// The only variables of the caller that a lab's processes see, besides `PATH`.
+const INHERITED: [&str; 2] = ["LD_LIBRARY_PATH", "QUORATE_LOG"];
+/// The folder of `quorate` and the fence agent on a host.
+pub(super) const PROGRAMS: &str = "/lab/bin";
+
+/// The result of a command.
+#[derive(Debug, Clone)]
+pub(crate) struct Output {
+    /// The exit code; `None` after a time limit, a signal or a power cut.
+    pub code: Option<i32>,
+    pub stdout: String,
+    pub stderr: String,
+}
+
+impl Output {
+    /// Describes a command that did not run.
+    pub(super) fn unfinished(why: impl fmt::Display) -> Self {
+        Self { code: None, stdout: String::new(), stderr: why.to_string() }
+    }
+
+    pub(crate) fn is_success(&self) -> bool {
+        self.code == Some(0)
+    }
+
+    /// Returns standard output followed by standard error.
+    pub(crate) fn text(&self) -> String {
+        format!("{}{}", self.stdout, self.stderr)
+    }
+
+    /// Describes how the command ended, with what it printed.
+    pub(super) fn summary(&self) -> String {
+        let end = self.code.map_or("did not finish".to_owned(), |it| format!("exited with {it}"));
+        match self.text().trim() {
+            "" => end,
+            text => format!("{end}: {text}"),
+        }
+    }
+}
+
+/// Returns the caller's `PATH`, and the folders in which `ip` and servers may be off it.
+pub(super) fn search_path() -> Vec<PathBuf> {
+    let own = std::env::var_os("PATH").unwrap_or_default();
+    let own = std::env::split_paths(&own).filter_map(|it| std::path::absolute(it).ok());
+    own.chain(["/usr/bin", "/bin", "/usr/sbin", "/sbin"].map(PathBuf::from)).collect()
+}
+
+/// Returns a command without the caller's environment, directory and terminal signals.
+pub(super) fn command(program: &str) -> Command {
+    let path = std::env::join_paths([PROGRAMS.into()].into_iter().chain(search_path()));
+    let inherited = INHERITED.iter().filter_map(|name| Some((name, std::env::var_os(name)?)));
+    let mut command = Command::new(program);
+    command.env_clear().env("PATH", path.unwrap_or_default()).envs(inherited);
+    command.current_dir("/").stdin(Stdio::null()).process_group(0);
+    command
+}
+
+/// Returns a file in memory. Unlike a pipe, it needs no reader and no daemon can hold it open.
+fn buffer() -> io::Result<File> {
+    Ok(memfd_create("output", MemfdFlags::CLOEXEC)?.into())
+}
+
+fn text_of(mut buffer: File) -> io::Result<String> {
+    buffer.rewind()?;
+    Ok(String::from_utf8_lossy(&file::read_from(buffer, file::SYSTEM_BYTES_MAX)?).into_owned())
+}
+
+/// Runs a command to its end.
+pub(super) fn output(command: &mut Command) -> io::Result<Output> {
+    let (stdout, stderr) = (buffer()?, buffer()?);
+    let status = command.stdout(stdout.try_clone()?).stderr(stderr.try_clone()?).status()?;
+    Ok(Output { code: status.code(), stdout: text_of(stdout)?, stderr: text_of(stderr)? })
+}
+
+/// Runs a command that must succeed.
+pub(super) fn succeed(command: &mut Command) -> io::Result<()> {
+    let output = output(command)?;
+    if output.is_success() { Ok(()) } else { Err(io::Error::other(output.summary())) }
+}
+
+/// Shell text that prints the shell's id as the caller knows it, while `/proc` is still the caller's.
+pub(super) const ANNOUNCE: &str = "read -r pid _ </proc/self/stat && echo \"$pid\"";
+
+/// The first process of a pid namespace. When it ends, the kernel kills all others in there.
+#[derive(Debug)]
+pub(super) struct FirstProcess {
+    /// The child of this process that waits for it.
+    launcher: Child,
+    pub pid: i32,
+    handle: rustix::fd::OwnedFd,
+}
+
+impl FirstProcess {
+    /// Starts `command`, whose first process runs [`ANNOUNCE`] once it is ready. Its standard input ends
+    /// when this process does.
+    pub(super) fn start(command: &mut Command) -> io::Result<Self> {
+        let errors = buffer()?;
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(errors.try_clone()?);
+        let mut launcher = command.spawn()?;
+        let line = launcher.stdout.take().and_then(|out| BufReader::new(out).lines().next()?.ok());
+        let Some(pid) = line.and_then(|line| Pid::from_raw(line.parse().ok()?)) else {
+            launcher.wait()?;
+            return Err(io::Error::other(text_of(errors)?.trim()));
+        };
+        let handle = pidfd_open(pid, PidfdFlags::empty())?;
+        Ok(Self { launcher, pid: pid.as_raw_nonzero().get(), handle })
+    }
+
+    /// Returns the launcher's id, which is not reused while this value exists.
+    pub(super) fn launcher(&self) -> u32 {
+        self.launcher.id()
+    }
+
+    /// Kills it without waiting. Dropping it also waits until its namespace is empty.
+    pub(super) fn kill(&self) {
+        // It may have ended already.
+        let _ended = pidfd_send_signal(&self.handle, Signal::KILL);
+    }
+}
+
+impl Drop for FirstProcess {
+    fn drop(&mut self) {
+        self.kill();
+        drop(self.launcher.wait());
+    }
+}

@@ -1,0 +1,189 @@
+//! The system under test: a built-in one, or one that a file describes.
+
+use std::path::{Path, PathBuf};
+
+use quorate_node::profile::{Profile, TestRecipe};
+use quorate_node::systems;
+use quorate_node::systems::file::{Script, SystemFile, TestCommands, Values};
+use quorate_ops::failure::{Failure, LocalReason};
+
+use super::view::TEMPORARY;
+use super::{BACKUPS, CLUSTER, Result, SHARED, fence};
+
+/// The port of a member whose file names none.
+const PORT_DEFAULT: u16 = 7000;
+
+/// One of the commands of `[test]`.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Step {
+    Create,
+    Setup,
+    Write,
+    Read,
+}
+
+#[derive(Debug, Clone)]
+enum Source {
+    BuiltIn(&'static Profile, &'static TestRecipe),
+    /// A file, and its settings for throw-away members.
+    File(Box<SystemFile>, toml::Table),
+}
+
+/// A system that can be tested.
+#[derive(Debug, Clone)]
+pub(crate) struct Subject {
+    source: Source,
+    commands: TestCommands,
+}
+
+/// Makes a data directory absolute. One in the agent's folder could not be prepared before that exists.
+fn anchor(data: &str) -> String {
+    Path::new("/var/lib/member").join(data).display().to_string()
+}
+
+fn invalid(why: impl ToString) -> Failure {
+    Failure::local(LocalReason::ConfigInvalid, why.to_string())
+}
+
+impl Subject {
+    /// Loads the system file at `argument`, or else the built-in system or shipped file of that name.
+    pub(crate) fn load(argument: &str) -> Result<Self> {
+        let profile = systems::profile(argument).filter(|_| !Path::new(argument).is_file());
+        if let Some((profile, recipe)) = profile.and_then(|it| Some((it, it.test.as_ref()?))) {
+            let commands = TestCommands::parse(argument, &recipe.commands).map_err(invalid)?;
+            return Ok(Self { source: Source::BuiltIn(profile, recipe), commands });
+        }
+        let file = SystemFile::load(argument).map_err(|why| {
+            let built_in = systems::profiles().filter(|it| it.test.is_some()).map(|it| &*it.name);
+            let names = built_in.collect::<Vec<_>>().join(", ");
+            let mut failure = invalid(why);
+            let help = format!("the built-in systems that can be tested are {names}");
+            failure.help = (!Path::new(argument).exists()).then_some(help);
+            failure
+        })?;
+        let commands = file.test.clone().ok_or_else(|| {
+            invalid(format!("{argument} has no [test] table"))
+                .help("add it, with the commands create, write and read")
+        })?;
+        let settings = file.for_test().and_then(|text| text.parse().ok());
+        let mut settings: toml::Table = settings.ok_or_else(|| {
+            invalid(format!("{argument} has no command that starts a throw-away member"))
+                .help("add `command` to [test]; it runs the member in the foreground")
+        })?;
+        if let Some(toml::Value::String(data)) = settings.get_mut("data") {
+            *data = anchor(data);
+        }
+        Ok(Self { source: Source::File(Box::new(file), settings), commands })
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        match &self.source {
+            Source::BuiltIn(profile, _) => &profile.name,
+            Source::File(file, _) => &file.name,
+        }
+    }
+
+    /// Returns its file, unless it is built in.
+    pub(crate) fn file(&self) -> Option<&SystemFile> {
+        match &self.source {
+            Source::BuiltIn(..) => None,
+            Source::File(file, _) => Some(file),
+        }
+    }
+
+    fn profile(&self) -> Option<&'static Profile> {
+        match self.source {
+            Source::BuiltIn(profile, _) => Some(profile),
+            Source::File(..) => None,
+        }
+    }
+
+    /// Returns the port on which every member serves clients.
+    pub(crate) fn port(&self) -> u16 {
+        let built_in = || Some(self.profile()?.template.as_ref()?.client_port());
+        self.file().and_then(|file| file.port).or_else(built_in).unwrap_or(PORT_DEFAULT)
+    }
+
+    /// Returns whether only a primary takes writes, which a failover replaces.
+    pub(crate) fn is_single_writer(&self) -> bool {
+        self.profile().and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over())
+    }
+
+    /// Returns whether the agents get a store for backups.
+    pub(crate) fn has_backups(&self) -> bool {
+        self.profile().is_some_and(|profile| profile.flags.contains(&"--backup-store"))
+    }
+
+    /// Returns whether one member founds the cluster, by `quorate system start`.
+    pub(super) fn has_founder(&self) -> bool {
+        matches!(&self.source, Source::File(_, settings) if settings.contains_key("first"))
+    }
+
+    pub(super) fn data(&self, member: &str) -> String {
+        match &self.source {
+            Source::BuiltIn(_, recipe) => recipe.data.to_owned(),
+            Source::File(file, _) => anchor(&file.data(&Values::new(CLUSTER, member))),
+        }
+    }
+
+    pub(super) fn script(&self, step: Step) -> Option<&Script> {
+        match step {
+            Step::Create => self.commands.create.as_ref(),
+            Step::Setup => self.commands.setup.as_ref(),
+            Step::Write => Some(&self.commands.write),
+            Step::Read => Some(&self.commands.read),
+        }
+    }
+
+    /// Returns the path and the text of the file that `init` reads.
+    pub(super) fn file_for_init(&self) -> Option<(String, String)> {
+        match &self.source {
+            Source::BuiltIn(..) => None,
+            Source::File(_, it) => Some((format!("{SHARED}/system.toml"), it.to_string())),
+        }
+    }
+
+    /// Returns the flags of `init` that describe the system.
+    pub(super) fn flags(&self) -> Vec<String> {
+        let mut flags = Vec::new();
+        if let Source::BuiltIn(profile, recipe) = self.source {
+            flags.push(format!("--adapter={}", profile.name));
+            flags.push(format!("--data-dir={}", recipe.data));
+            flags.extend(recipe.flags.iter().map(ToString::to_string));
+        }
+        flags.extend(self.file_for_init().map(|(path, _)| format!("--system={path}")));
+        if self.is_single_writer() {
+            flags.extend(fence::FLAGS.map(str::to_owned));
+        }
+        flags.extend(self.has_backups().then(|| format!("--backup-store={BACKUPS}")));
+        flags
+    }
+
+    /// Returns programs without which no member starts.
+    pub(super) fn programs(&self) -> Vec<String> {
+        let first = |text: &str, file: &toml::Table| {
+            let word =
+                file.get("command")?.as_str()?.split_whitespace().find(|it| *it != "exec")?;
+            let is_plain = word.chars().all(|it| it.is_ascii_alphanumeric() || "._-+".contains(it));
+            // The file may define a function of that name.
+            (is_plain && !text.contains(&format!("{word}()"))).then(|| word.to_owned())
+        };
+        match &self.source {
+            Source::BuiltIn(_, recipe) => recipe.programs.clone(),
+            Source::File(file, settings) => first(&file.text, settings).into_iter().collect(),
+        }
+    }
+
+    /// Returns the existing files in temporary directories that its file names, such as scripts.
+    pub(super) fn temporary_files(&self) -> Vec<PathBuf> {
+        let text = self.file().map_or("", |file| &file.text);
+        let words = text.split(|it: char| it.is_whitespace() || "\"'`=:;,|&<>()[]".contains(it));
+        let is_temporary = |path: &&Path| TEMPORARY.iter().any(|it| path.starts_with(it));
+        words
+            .map(Path::new)
+            .filter(is_temporary)
+            .filter(|it| it.is_file())
+            .map(Into::into)
+            .collect()
+    }
+}
