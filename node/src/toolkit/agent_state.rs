@@ -3,6 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
+use quorate_attest::charter::MemberAddress;
+use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::reading::ClusterReadings;
 use tokio::sync::watch;
 
@@ -30,6 +32,11 @@ impl AgentState {
     /// Returns the verified log, which is empty outside a running agent.
     pub(crate) fn view(&self) -> View {
         self.log.get().map(|(view, _)| view.borrow().clone()).unwrap_or_default()
+    }
+
+    /// Returns the address that the charter records for a member which has joined or moved.
+    pub(crate) fn address(&self, cluster: &ClusterId, member: &MemberId) -> Option<MemberAddress> {
+        self.view().history()?.charter().member_addresses(cluster).remove(member)
     }
 
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {

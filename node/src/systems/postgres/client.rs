@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_attest::id::MemberId;
+use quorate_attest::id::{ClusterId, MemberId};
 use zeroize::Zeroizing;
 
 use crate::action::Order;
 use crate::host::program::{Program, locate};
+use crate::toolkit::agent_state::AgentState;
 use crate::transport::secret;
 
 /// The standby's password file, in its data directory. The server logs every new `primary_conninfo`,
@@ -17,8 +18,14 @@ pub(super) const PASSFILE: &str = "quorate.pgpass";
 
 #[derive(Debug)]
 pub(super) struct Client {
-    /// Each member's connection string, without the password.
-    pub(super) connections: BTreeMap<MemberId, String>,
+    /// Each member's configured `HOST:PORT`. The charter's replaces that of another member.
+    pub(super) addresses: BTreeMap<MemberId, String>,
+    pub(super) cluster: ClusterId,
+    pub(super) own: MemberId,
+    pub(super) agent: AgentState,
+    pub(super) user: String,
+    /// Further keywords of every connection string.
+    pub(super) keywords: String,
     /// Empty for programs on the `PATH`.
     pub(super) bin_dir: PathBuf,
     pub(super) password_file: Option<PathBuf>,
@@ -35,14 +42,29 @@ pub(super) fn literal(value: &str) -> String {
     format!("E'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
 }
 
+/// Splits the `HOST:PORT` of one server.
+pub(super) fn split(address: &str) -> Option<(&str, u16)> {
+    let (host, port) = address.rsplit_once(':')?;
+    let is_one_host = !host.is_empty() && !host.contains(['/', ',']);
+    Some((host.trim_matches(['[', ']']), port.parse().ok().filter(|_| is_one_host)?))
+}
+
 impl Client {
     pub(super) fn members(&self) -> Vec<MemberId> {
-        self.connections.keys().cloned().collect()
+        self.addresses.keys().cloned().collect()
     }
 
-    pub(super) fn connection(&self, member: &MemberId) -> Result<&str, String> {
-        let found = self.connections.get(member).map(String::as_str);
-        found.ok_or_else(|| format!("[adapter.postgres] members has no {member}"))
+    /// Returns the member's connection string, without the password.
+    pub(super) fn connection(&self, member: &MemberId) -> Result<String, String> {
+        let configured = self.addresses.get(member);
+        let configured =
+            configured.ok_or_else(|| format!("[adapter.postgres] members has no {member}"))?;
+        let moved = self.agent.address(&self.cluster, member).filter(|_| *member != self.own);
+        let address = moved.as_ref().map_or(configured, |moved| &moved.client);
+        let (host, port) =
+            split(address).ok_or_else(|| format!("the address of {member} is not HOST:PORT"))?;
+        let (host, user) = (quoted(host), quoted(&self.user));
+        Ok(format!("dbname=postgres {} host={host} port={port} user={user}", self.keywords))
     }
 
     fn password(&self) -> Result<Option<Zeroizing<String>>, String> {
@@ -93,7 +115,8 @@ impl Client {
     pub(super) fn psql(&self, member: &MemberId) -> Result<Program, String> {
         // Terse errors never quote a statement, which may hold the password.
         let settings = ["-vON_ERROR_STOP=1", "-vVERBOSITY=terse"];
-        let arguments = [&["-XAtqw", "-d", self.connection(member)?], settings.as_slice()].concat();
+        let connection = self.connection(member)?;
+        let arguments = [&["-XAtqw", "-d", &connection], settings.as_slice()].concat();
         Ok(self.program("psql", &arguments)?.env("PGAPPNAME", "quorate"))
     }
 

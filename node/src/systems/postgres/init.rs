@@ -8,7 +8,7 @@ use quorate_attest::shell;
 
 use super::synchronous::SynchronousSet;
 use crate::profile::{Auth, FlagError, Flags, HostPort, Include, Start, SystemMember};
-use crate::profile::{Template, quoted, shipped};
+use crate::profile::{Template, TestRecipe, quoted, shipped};
 
 pub(crate) const PORT: u16 = 5432;
 pub(crate) const PLAYBOOKS: &[(&str, &str)] = shipped!(
@@ -77,6 +77,24 @@ fn debian_postgres() -> Option<String> {
         .filter(|it| Path::new(&folder(it)).join("postgres").exists())
         .max()
         .map(|it| folder(&it))
+}
+
+pub(super) fn test_recipe() -> TestRecipe {
+    let folder = debian_postgres().map(|folder| folder + "/").unwrap_or_default();
+    let sql = format!("PGPASSWORD=test {folder}psql -XAtqw -h {{host}} -U postgres -c");
+    TestRecipe {
+        programs: ["postgres", "psql"].map(|name| format!("{folder}{name}")).into(),
+        data: "/var/lib/postgresql/data",
+        flags: &["--user=postgres", "--password-file=/var/lib/postgresql/password"],
+        commands: format!(
+            r#"
+create = "umask 077 && echo test >/var/lib/postgresql/password"
+setup = "{sql} 'CREATE TABLE IF NOT EXISTS writes (key bigint PRIMARY KEY)'"
+write = "{sql} 'INSERT INTO writes VALUES ({{key}})'"
+read = "{sql} 'SELECT key FROM writes'"
+"#
+        ),
+    }
 }
 
 fn login(member: &SystemMember) -> (&str, &str) {
@@ -148,6 +166,7 @@ fn setup(own: &SystemMember, all: &[SystemMember]) -> String {
         r#"#!/bin/sh
 # Creates this member's data directory, which must not exist or be empty. Run it as the agent's user:
 # with `primary` for the first member of a new cluster, and with `standby` to copy the running primary.
+# If the primary has moved since this file was written, add its HOST:PORT.
 set -eu
 cd "$(dirname "$0")"
 data={data}
@@ -176,13 +195,15 @@ standby)
     PGPASSWORD=$(head -n 1 "$password_file" | tr -d '\r')
     export PGPASSWORD
     source={source}
+    # A later keyword replaces an earlier one.
+    [ -z "${{2:-}}" ] || source="$source host=$(echo "${{2%:*}}" | tr -d '[]') port=${{2##*:}}"
     # The primary may have been started a moment ago.
     tries=0
     until {is_ready} -q -d "$source" || [ $((tries += 1)) -ge 30 ]; do sleep 1; done
     {basebackup} -D "$data" -U "$user" -w -R --checkpoint=fast -d "$source"
     ;;
 *)
-    echo "usage: sh $0 primary|standby" >&2
+    echo "usage: sh $0 primary | standby [HOST:PORT]" >&2
     exit 2
     ;;
 esac

@@ -24,7 +24,7 @@ use quorate_attest::id::MemberId;
 use serde::Deserialize;
 use tokio::sync::Mutex;
 
-use self::client::{Client, quoted};
+use self::client::{Client, split};
 use self::server::Server;
 use crate::action::Adapter;
 use crate::host::program::Program;
@@ -72,19 +72,12 @@ pub(crate) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
         let why = "write libpq's keywords on one line, such as `sslmode=verify-full`";
         return Err(table.refuse("connection", "…", why));
     }
-    let user = quoted(read.user.as_deref().unwrap_or("postgres"));
     let mut members = BTreeMap::new();
     for (name, address) in &read.members {
         let member = name.parse::<MemberId>();
         let member = member.map_err(|why| table.refuse("members", name, why.to_string()))?;
-        let parts = address.rsplit_once(':').filter(|(host, port)| {
-            !host.is_empty() && !host.contains(['/', ',']) && port.parse::<u16>().is_ok()
-        });
-        let (host, port) =
-            parts.ok_or_else(|| table.refuse("members", address, "expected HOST:PORT"))?;
-        let (host, more) = (quoted(host.trim_matches(['[', ']'])), &read.connection);
-        members
-            .insert(member, format!("dbname=postgres {more} host={host} port={port} user={user}"));
+        split(address).ok_or_else(|| table.refuse("members", address, "expected HOST:PORT"))?;
+        members.insert(member, address.clone());
     }
     if !members.contains_key(site.member) {
         let why = "this agent's own member is missing; add its address";
@@ -95,7 +88,12 @@ pub(crate) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
         std::path::absolute(&path).unwrap_or(path)
     };
     let client = Client {
-        connections: members,
+        addresses: members,
+        cluster: site.cluster.clone(),
+        own: site.member.clone(),
+        agent: table.guarded().agent,
+        user: read.user.unwrap_or_else(|| "postgres".to_owned()),
+        keywords: read.connection,
         bin_dir: read.bin_dir.as_deref().map(absolute).unwrap_or_default(),
         password_file: read.password_file.as_deref().map(absolute),
         directory: site.path(Path::new(".")),
@@ -105,7 +103,7 @@ pub(crate) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
     }
     Ok(Group {
         max_lag: 0,
-        members: client.connections.keys().cloned().collect(),
+        members: client.addresses.keys().cloned().collect(),
         route: Route::new(site, table, read.route.as_ref())?,
         driver: Arc::new(Postgres {
             own: site.member.clone(),

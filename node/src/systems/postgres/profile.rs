@@ -21,6 +21,7 @@ pub(crate) fn profile() -> Profile {
         flags: vec!["--unit", "--pg-bin"].into(),
         template: Some(Box::new(init::Init)),
         port_probe: Some((init::PORT, "postgres://{address}".into())),
+        test: Some(init::test_recipe()),
         start: Some(Box::new(Check)),
         replication: Some(super::group),
         reader: Some(reader),

@@ -72,7 +72,7 @@ impl Postgres {
         let (data_dir, source) =
             (self.data_dir.to_string_lossy(), self.client.connection(primary)?);
         let rewind =
-            self.client.program("pg_rewind", &["-D", &data_dir, "--source-server", source])?;
+            self.client.program("pg_rewind", &["-D", &data_dir, "--source-server", &source])?;
         host_files.set_aside(order).await?;
         let rewound = rewind.succeeds_for(order).await;
         host_files.put_back(order).await?;
@@ -107,14 +107,28 @@ impl Postgres {
         let read = |path: &Path| file::read_text(path, file::TEXT_BYTES_MAX);
         let options = at(&self.data_dir.join("postmaster.opts"), read).await.unwrap_or_default();
         let last = config_of(&options).map(|path| self.client.directory.join(path));
-        let candidates = self.config_file.clone().into_iter().chain(last);
-        let mut candidates = candidates.chain([self.data_dir.join("postgresql.conf")]);
-        let found =
-            candidates.find(|path| path.is_file()).and_then(|it| std::path::absolute(it).ok());
-        let missing =
-            "postgresql.conf was not found, and `config_file` in [adapter.postgres] names none";
-        found.ok_or_else(|| missing.to_owned())
+        let defaults = last.into_iter().chain([self.data_dir.join("postgresql.conf")]);
+        find_config(self.config_file.as_deref(), defaults)
     }
+}
+
+/// Returns the `named` file, or without a name the first of `defaults` that exists.
+fn find_config(
+    named: Option<&Path>,
+    mut defaults: impl Iterator<Item = PathBuf>,
+) -> Result<PathBuf, String> {
+    let found = match named {
+        Some(path) if path.is_file() => Some(path.to_owned()),
+        Some(path) => {
+            return Err(format!(
+                "`config_file` in [adapter.postgres] names {path:?}, which is no file"
+            ));
+        }
+        None => defaults.find(|path| path.is_file()),
+    };
+    let missing =
+        "postgresql.conf was not found, and `config_file` in [adapter.postgres] names none";
+    found.and_then(|it| std::path::absolute(it).ok()).ok_or_else(|| missing.to_owned())
 }
 
 /// Returns the configuration file that the text of `postmaster.opts` names.
@@ -154,6 +168,16 @@ fn write_standby(data_dir: &Path, upstream: &str, passfile_line: Option<&str>) -
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_mistyped_configuration_file_is_not_replaced_by_a_default() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let defaults = || ["missing".into(), file.path().to_owned()].into_iter();
+        assert_eq!(find_config(None, defaults()).unwrap(), file.path());
+        assert!(
+            find_config(Some(Path::new("mistyped")), defaults()).unwrap_err().contains("mistyped")
+        );
+    }
 
     #[test]
     fn the_last_start_names_the_configuration_file() {
