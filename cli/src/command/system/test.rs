@@ -1,0 +1,76 @@
+//! `quorate system test`: tests a system's disaster recovery on throw-away hosts.
+
+use std::time::Duration;
+
+use clap::value_parser;
+
+use crate::env::Env;
+use crate::exit::{CommandResult, Exit};
+use crate::lab::{self, Subject};
+use crate::output::Format;
+use crate::output::time::{now_ms, parse_span};
+use crate::trial::{Campaign, History, Plan};
+
+/// Arguments of `system test`.
+#[derive(Debug, clap::Args)]
+#[command(after_help = "\
+Examples:
+  quorate system test my-system.toml
+  quorate system test etcd --histories 20 --seed 1 --jobs 2
+  quorate system test galera --steps 'dedicated, lag n1, lose n2 n3, recover'
+
+Without options it runs seven checks: hung member, stale survivor, old member back, rejoin, cold
+start, two hosts lost and failing survivor. The members run in namespaces of their own, with short
+timers, and cannot reach this host's data or network. It needs no root. Exit code 3: a test failed.")]
+pub(crate) struct Args {
+    /// A built-in system (etcd or postgres), the name of a shipped system file, or a file
+    system: String,
+    /// Run this many random histories instead of the checks
+    #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=100_000))]
+    histories: Option<u64>,
+    /// Seed of the first history; each further one has the next number [default: from the clock]
+    #[arg(long, value_name = "S", requires = "histories")]
+    seed: Option<u64>,
+    /// Run these steps instead of the checks, as a failure prints them
+    #[arg(long, value_name = "STEP,…", conflicts_with = "histories")]
+    steps: Option<History>,
+    /// Number of deployments to run at a time
+    #[arg(long, default_value_t = 1, value_name = "N", value_parser = value_parser!(u16).range(1..=64))]
+    jobs: u16,
+    /// Time that each recovery may take
+    #[arg(long, default_value = "4m", value_name = "SPAN", value_parser = parse_span)]
+    within: Duration,
+    /// Shorten a failing random history in at most this many further runs; 0 turns that off
+    #[arg(long, default_value_t = 12, value_name = "RUNS", requires = "histories")]
+    shrink: u16,
+    /// Also keep the logs of deployments that pass
+    #[arg(long)]
+    keep_logs: bool,
+}
+
+pub(crate) fn run(args: Args, env: &Env) -> CommandResult {
+    let subject = Subject::load(&args.system)?;
+    lab::check(&subject)?;
+    let plan = match (args.steps, args.histories) {
+        (Some(history), _) => Plan::Steps(history),
+        (None, Some(count)) => Plan::Random { count, seed: args.seed.unwrap_or_else(now_ms) },
+        (None, None) => Plan::Checks,
+    };
+    let campaign = Campaign {
+        subject: &subject,
+        system: &args.system,
+        jobs: args.jobs.into(),
+        limit: args.within,
+        shrink_runs: args.shrink.into(),
+        keeps_logs: args.keep_logs,
+    };
+    let printer = env.printer;
+    let report = campaign.run(plan, |entry| {
+        if printer.format() == Format::Table {
+            // A broken standard output fails the summary too.
+            drop(printer.print(entry));
+        }
+    })?;
+    printer.print(&report)?;
+    Ok(if report.has_passed() { Exit::Ok } else { Exit::Negative })
+}

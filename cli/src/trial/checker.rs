@@ -1,0 +1,278 @@
+//! Checks a history from the clients' records and the signed log alone. Times are Unix milliseconds.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::preflight::{AcceptedLoss, Loss};
+
+use super::violation::{Checked, Part, Requirement, Violation};
+use crate::output::time::span;
+
+/// The keys that a client read from one member.
+pub(super) type Keys = BTreeSet<u64>;
+
+/// A write that a member acknowledged.
+#[derive(Debug, Clone)]
+pub(super) struct Write {
+    pub key: u64,
+    pub member: String,
+    /// The host, since a member may have had several.
+    pub host: String,
+    pub began: u64,
+    pub ended: u64,
+}
+
+/// A decision in the log, with its outcome.
+#[derive(Debug, Clone)]
+pub(super) struct Action {
+    /// Its token, kind and target.
+    pub name: String,
+    /// The loss that its voted text accepts, if it chooses the data with which the cluster goes on.
+    pub accepts: Option<AcceptedLoss>,
+    /// The member that it starts alone.
+    pub survivor: Option<String>,
+    /// The members that may not start until a later action admits them.
+    pub bars: Vec<String>,
+    /// The member that it lets back in.
+    pub admits: Option<String>,
+    /// The start of its execution or, without an outcome, the time of the decision.
+    pub started: u64,
+    /// Its effect and the end of its execution.
+    pub outcome: Option<(Effect, u64)>,
+}
+
+impl Action {
+    fn effect(&self) -> Option<Effect> {
+        self.outcome.map(|(effect, _)| effect)
+    }
+
+    fn may_have_lost_data(&self) -> bool {
+        self.accepts.is_some() && self.effect() != Some(Effect::None)
+    }
+}
+
+/// The time from one state in which the cluster served to the next.
+#[derive(Debug, Clone)]
+pub(super) struct Period {
+    /// When the operator began.
+    pub began: u64,
+    /// What each surviving disk or backup held by then, at least.
+    pub copies: BTreeMap<String, Keys>,
+    /// A time before which every write was reported to coordinators that stayed up.
+    pub reported: Option<u64>,
+    /// Whether `doctor` said that a recovery from this loss would work.
+    pub was_promised: bool,
+    /// The state that the operator reached, or the reason for giving up.
+    pub end: Checked<Served>,
+}
+
+/// A cluster that takes writes.
+#[derive(Debug, Clone)]
+pub(super) struct Served {
+    /// The start of a write that it acknowledged.
+    pub at: u64,
+    /// What the acknowledging member held after that write.
+    pub keys: Keys,
+    /// What the other members held once that write had reached them.
+    pub others: BTreeMap<String, Keys>,
+}
+
+/// Everything that the checker knows.
+#[derive(Debug, Clone, Default)]
+pub(super) struct Records {
+    pub writes: Vec<Write>,
+    /// In the order of their starts.
+    pub actions: Vec<Action>,
+    pub periods: Vec<Period>,
+}
+
+/// Returns the first violation. `limit` is the time that the operator has in each period.
+pub(super) fn check(records: &Records, limit: u64) -> Checked {
+    barred_members_take_no_writes(records)?;
+    let (mut since, mut given_up) = (0, Keys::new());
+    for period in &records.periods {
+        let served = period.end.as_ref().map_err(|obstacle| unrecovered(period, obstacle))?;
+        let is_due = |write: &&Write| write.ended < served.at && !given_up.contains(&write.key);
+        let (kept, lost) =
+            records.writes.iter().filter(is_due).partition(|it| served.keys.contains(&it.key));
+        let actions = records.actions.iter().filter(|it| (since..served.at).contains(&it.started));
+        let review = Review { period, served, kept, lost, actions: actions.collect() };
+        review.one_writer()?;
+        review.best_copy()?;
+        review.announced_loss()?;
+        review.true_outcomes(records)?;
+        review.true_forecast()?;
+        let took = served.at.saturating_sub(period.began);
+        if took > limit {
+            let cause = format!("the recovery took {}, of {} allowed", span(took), span(limit));
+            return Err(unrecovered(period, &Violation::new(Requirement::BoundedTime, cause)));
+        }
+        given_up.extend(review.lost.iter().map(|write| write.key));
+        since = served.at;
+    }
+    Ok(())
+}
+
+fn unrecovered(period: &Period, obstacle: &Violation) -> Violation {
+    if !period.was_promised || obstacle.requirement != Requirement::BoundedTime {
+        return obstacle.clone();
+    }
+    let cause = format!("doctor said that a recovery would work, but {}", obstacle.cause);
+    Violation { requirement: Requirement::TrueForecast, cause, part: obstacle.part }
+}
+
+fn barred_members_take_no_writes(records: &Records) -> Checked {
+    for (at, action) in records.actions.iter().enumerate() {
+        let Some((Effect::Effective, finished)) = action.outcome else { continue };
+        for member in &action.bars {
+            let admits = |it: &&Action| [&it.admits, &it.survivor].contains(&&Some(member.clone()));
+            let until = records.actions[at..].iter().find(admits).map_or(u64::MAX, |it| it.started);
+            let is_barred =
+                |it: &&Write| it.member == *member && it.began > finished && it.ended < until;
+            if let Some(Write { key, host, .. }) = records.writes.iter().find(is_barred) {
+                let cause = format!(
+                    "{member} on {host} acknowledged write {key} after {} barred it",
+                    action.name
+                );
+                return Err(Violation::new(Requirement::OneWriter, cause));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// One period, with the writes that were due at its end.
+struct Review<'a> {
+    period: &'a Period,
+    served: &'a Served,
+    kept: Vec<&'a Write>,
+    lost: Vec<&'a Write>,
+    actions: Vec<&'a Action>,
+}
+
+impl Review<'_> {
+    /// One writer can lose only the end of what it had before a recovery. So no write is lost that
+    /// began after the new writer had acknowledged one.
+    fn one_writer(&self) -> Checked {
+        let recovered =
+            self.actions.iter().filter(|it| it.may_have_lost_data()).map(|it| it.started);
+        let Some(fork) = self.lost.iter().map(|it| it.ended).chain(recovered.max()).min() else {
+            return Ok(());
+        };
+        let Some(kept) = self.kept.iter().filter(|it| it.began > fork).min_by_key(|it| it.ended)
+        else {
+            return Ok(());
+        };
+        let Some(lost) = self.lost.iter().find(|it| it.began > kept.ended) else { return Ok(()) };
+        let cause = format!(
+            "there were two writers: {} on {} acknowledged write {}, which is lost, after {} on {} had \
+             acknowledged write {}, which is kept",
+            lost.member, lost.host, lost.key, kept.member, kept.host, kept.key
+        );
+        Err(Violation::new(Requirement::OneWriter, cause))
+    }
+
+    /// The best copy is the one with the most writes that no earlier recovery gave up.
+    fn best_copy(&self) -> Checked {
+        let count = |writes: &[&Write], keys: &Keys| {
+            writes.iter().filter(|write| keys.contains(&write.key)).count()
+        };
+        let copies = self.period.copies.iter();
+        let counted =
+            copies.map(|(name, keys)| (count(&self.kept, keys), count(&self.lost, keys), name));
+        match counted.max_by_key(|(kept, lost, _)| (kept + lost, *kept)) {
+            Some((_, lost @ 1.., name)) => {
+                let cause =
+                    format!("{lost} acknowledged writes are lost although {name} held them");
+                Err(Violation::new(Requirement::BestCopy, cause))
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// `unknown` covers only the writes that the coordinators had not heard of.
+    fn announced_loss(&self) -> Checked {
+        let mut accepted = Loss::NONE;
+        let mut names = Vec::new();
+        for action in self.actions.iter().filter(|it| it.may_have_lost_data()) {
+            let Some(AcceptedLoss::UpTo(loss)) = action.accepts else { return Ok(()) };
+            accepted.known = accepted.known.saturating_add(loss.known);
+            accepted.has_unknown |= loss.has_unknown;
+            names.push(action.name.as_str());
+        }
+        let is_reported = |write: &&&Write| self.period.reported.is_some_and(|it| write.ended < it);
+        let (lost, reported) = (self.lost.len(), self.lost.iter().filter(is_reported).count());
+        if (if accepted.has_unknown { reported } else { lost }) as u64 <= accepted.known {
+            return Ok(());
+        }
+        let cause = if names.is_empty() {
+            format!("{lost} acknowledged writes are lost, and no decision accepted a loss")
+        } else {
+            format!(
+                "{lost} acknowledged writes are lost, {reported} of them from before the members' last \
+                 readings, but {} announced a loss of {accepted}",
+                names.join(" and ")
+            )
+        };
+        Err(Violation::new(Requirement::AnnouncedLoss, cause))
+    }
+
+    fn true_outcomes(&self, records: &Records) -> Checked {
+        let untrue = |action: &Action, effect: Effect, fact: String| {
+            let cause = format!("{} was reported as {effect}, but {fact}", action.name);
+            Err(Violation::new(Requirement::TrueOutcome, cause))
+        };
+        for (at, action) in self.actions.iter().enumerate() {
+            let Some((effect, finished)) = action.outcome else { continue };
+            let later = &self.actions[at + 1..];
+            if let Some(survivor) = &action.survivor {
+                let next = later.iter().find(|it| it.accepts.is_some());
+                let until = next.map_or(self.served.at, |it| it.started);
+                let mut writes = records.writes.iter().filter(|it| it.began <= until);
+                if effect == Effect::Effective {
+                    if !writes.any(|it| it.ended > action.started) {
+                        return untrue(action, effect, "no member took a write".to_owned());
+                    }
+                } else if writes.any(|it| it.member == *survivor && it.began > finished) {
+                    return untrue(action, effect, format!("{survivor} went on to take writes"));
+                }
+            }
+            let Some(member) = action.admits.as_ref().filter(|_| effect == Effect::Effective)
+            else {
+                continue;
+            };
+            if let Some(missing @ 1..) = self.lacks(member) {
+                return untrue(action, effect, format!("{member} lacks {missing} of the writes"));
+            }
+        }
+        let mut members = self.served.others.keys();
+        let Some(member) = members.find(|it| self.lacks(it) > Some(0)) else { return Ok(()) };
+        let cause = format!("{member} follows the cluster, but lacks earlier writes");
+        Err(Violation::new(Requirement::OneWriter, cause))
+    }
+
+    /// Counts the kept writes that `member` lacks, if it was read.
+    fn lacks(&self, member: &str) -> Option<usize> {
+        let keys = self.served.others.get(member)?;
+        Some(self.kept.iter().filter(|write| !keys.contains(&write.key)).count())
+    }
+
+    fn true_forecast(&self) -> Checked {
+        let has_failed = |it: &&&Action| {
+            it.accepts.is_some()
+                && matches!(it.effect(), Some(Effect::Ineffective | Effect::Harmful))
+        };
+        let Some(failed) =
+            self.actions.iter().find(has_failed).filter(|_| self.period.was_promised)
+        else {
+            return Ok(());
+        };
+        let mut obstacle =
+            Violation::new(Requirement::BoundedTime, format!("{} failed", failed.name));
+        obstacle.part = Some(Part::Alone);
+        Err(unrecovered(self.period, &obstacle))
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,191 @@
+use super::*;
+
+const LIMIT: u64 = 1_000;
+
+fn write(key: u64, member: &str, began: u64) -> Write {
+    Write {
+        key,
+        member: member.to_owned(),
+        host: format!("host of {member}"),
+        began,
+        ended: began + 5,
+    }
+}
+
+fn declaration(survivor: &str, accepts: &str, started: u64, effect: Effect) -> Action {
+    let others = ["n1", "n2", "n3"].into_iter().filter(|it| *it != survivor);
+    Action {
+        name: "decision 1.1 (declare-dead)".to_owned(),
+        accepts: Some(accepts.parse().unwrap()),
+        survivor: Some(survivor.to_owned()),
+        bars: others.map(str::to_owned).collect(),
+        admits: None,
+        started,
+        outcome: Some((effect, started + 20)),
+    }
+}
+
+fn rejoin(member: &str, started: u64) -> Action {
+    Action {
+        name: "decision 1.2 (readmit)".to_owned(),
+        accepts: None,
+        survivor: None,
+        bars: Vec::new(),
+        admits: Some(member.to_owned()),
+        started,
+        outcome: Some((Effect::Effective, started + 20)),
+    }
+}
+
+fn period(began: u64, at: u64, keys: &[u64]) -> Period {
+    let served = Served { at, keys: keys.iter().copied().collect(), others: BTreeMap::new() };
+    Period { began, copies: BTreeMap::new(), reported: None, was_promised: true, end: Ok(served) }
+}
+
+/// n1 misses the writes 2 and 3, and survives a declaration that announces them. Then n2 rejoins.
+fn recovery() -> Records {
+    let writes = [(1, "n1", 10), (2, "n2", 20), (3, "n3", 30), (4, "n1", 130), (5, "n2", 230)];
+    let mut period = period(50, 300, &[1, 4, 5]);
+    period.copies.insert("n1".to_owned(), [1].into());
+    period.reported = Some(40);
+    period.end.as_mut().unwrap().others.insert("n2".to_owned(), [1, 4, 5].into());
+    Records {
+        writes: writes.map(|(key, member, began)| write(key, member, began)).into(),
+        actions: vec![declaration("n1", "2+unknown", 100, Effect::Effective), rejoin("n2", 200)],
+        periods: vec![period],
+    }
+}
+
+fn served(records: &mut Records) -> &mut Served {
+    records.periods[0].end.as_mut().unwrap()
+}
+
+#[track_caller]
+fn assert_violates(requirement: Requirement, cause: &str, change: impl FnOnce(&mut Records)) {
+    let mut records = recovery();
+    change(&mut records);
+    let violation = check(&records, LIMIT).unwrap_err();
+    assert_eq!(violation.requirement, requirement, "{}", violation.cause);
+    assert!(violation.cause.contains(cause), "{}", violation.cause);
+}
+
+#[test]
+fn a_recovery_within_its_announced_loss_passes() {
+    assert_eq!(check(&recovery(), LIMIT), Ok(()));
+}
+
+#[test]
+fn a_write_on_a_dead_member_is_a_second_writer() {
+    assert_violates(Requirement::OneWriter, "n3 on host of n3 acknowledged write 6 after", |it| {
+        it.writes.push(write(6, "n3", 400));
+    });
+}
+
+#[test]
+fn a_lost_write_beside_the_new_writer_is_a_second_writer() {
+    assert_violates(Requirement::OneWriter, "two writers: n2 on its former host", |it| {
+        it.writes.push(Write { host: "its former host".to_owned(), ..write(6, "n2", 250) });
+    });
+}
+
+#[test]
+fn two_writers_are_found_without_any_decision() {
+    assert_violates(Requirement::OneWriter, "two writers", |it| {
+        it.actions.clear();
+        it.writes.push(write(6, "n3", 250));
+    });
+}
+
+#[test]
+fn losing_what_a_surviving_disk_held_fails_although_it_was_announced() {
+    assert_violates(Requirement::BestCopy, "1 acknowledged writes are lost although n2", |it| {
+        it.periods[0].copies.insert("n2".to_owned(), [1, 2].into());
+    });
+}
+
+#[test]
+fn a_branch_that_was_given_up_is_not_the_best_copy() {
+    let mut records = recovery();
+    let mut later = period(400, 500, &[1, 4, 5]);
+    later.copies = [("n3".to_owned(), [1, 2, 3].into())].into();
+    records.periods.push(later);
+    assert_eq!(check(&records, LIMIT), Ok(()));
+}
+
+#[test]
+fn a_loss_beyond_the_announced_one_fails() {
+    for accepts in ["0", "1", "unknown", "1+unknown"] {
+        assert_violates(
+            Requirement::AnnouncedLoss,
+            &format!("announced a loss of {accepts}"),
+            |it| {
+                it.actions[0].accepts = Some(accepts.parse().unwrap());
+            },
+        );
+    }
+    assert_violates(Requirement::AnnouncedLoss, "no decision accepted a loss", |it| {
+        it.periods.push(period(400, 500, &[1, 4]));
+    });
+}
+
+#[test]
+fn an_unknown_loss_covers_the_writes_that_were_never_reported() {
+    let mut records = recovery();
+    records.actions[0].accepts = Some("1+unknown".parse().unwrap());
+    records.periods[0].reported = Some(28);
+    assert_eq!(check(&records, LIMIT), Ok(()));
+}
+
+#[test]
+fn an_effective_declaration_after_which_nothing_serves_is_untrue() {
+    assert_violates(Requirement::TrueOutcome, "as effective, but no member took a write", |it| {
+        it.actions.insert(0, declaration("n1", "0", 60, Effect::Effective));
+    });
+}
+
+#[test]
+fn a_failed_declaration_whose_survivor_serves_is_untrue() {
+    assert_violates(Requirement::TrueOutcome, "as ineffective, but n1 went on", |it| {
+        it.actions[0].outcome = Some((Effect::Ineffective, 120));
+    });
+}
+
+#[test]
+fn an_effective_rejoin_without_the_data_is_untrue() {
+    assert_violates(Requirement::TrueOutcome, "n2 lacks 1 of the writes", |it| {
+        served(it).others.insert("n2".to_owned(), [4, 5].into());
+    });
+}
+
+#[test]
+fn a_member_with_other_data_has_split_off() {
+    assert_violates(Requirement::OneWriter, "n3 follows the cluster, but lacks", |it| {
+        served(it).others.insert("n3".to_owned(), [5].into());
+    });
+}
+
+#[test]
+fn a_promised_recovery_must_work_at_the_first_attempt() {
+    let failed = declaration("n3", "0", 60, Effect::Ineffective);
+    assert_violates(Requirement::TrueForecast, "(declare-dead) failed", |it| {
+        it.actions.insert(0, failed.clone());
+    });
+    let mut unpromised = recovery();
+    unpromised.actions.insert(0, failed);
+    unpromised.periods[0].was_promised = false;
+    assert_eq!(check(&unpromised, LIMIT), Ok(()));
+}
+
+#[test]
+fn a_recovery_that_is_late_or_never_ends_fails() {
+    let dead_end = Violation::new(Requirement::BoundedTime, "no command is printed");
+    assert_violates(Requirement::TrueForecast, "would work, but no command is printed", |it| {
+        it.periods[0].end = Err(dead_end.clone());
+    });
+    assert_violates(Requirement::BoundedTime, "no command is printed", |it| {
+        (it.periods[0].end, it.periods[0].was_promised) = (Err(dead_end), false);
+    });
+    assert_violates(Requirement::BoundedTime, "took 2s, of 1s allowed", |it| {
+        (served(it).at, it.periods[0].was_promised) = (2_050, false);
+    });
+}

@@ -1,0 +1,160 @@
+//! Draws a history from a seed: a past, and then a disaster.
+
+use super::event::Traits;
+use super::step::History;
+use crate::lab::MEMBERS;
+
+/// A repeatable stream of numbers (SplitMix64). Neighbouring seeds give unrelated streams.
+struct Dice(u64);
+
+impl Dice {
+    fn below(&mut self, limit: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mut mixed = self.0;
+        mixed = (mixed ^ (mixed >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        usize::try_from((mixed ^ (mixed >> 31)) >> 40).unwrap_or_default() % limit
+    }
+
+    fn happens(&mut self, percent: usize) -> bool {
+        self.below(100) < percent
+    }
+
+    fn shuffle<T>(&mut self, items: &mut [T]) {
+        (1..items.len()).rev().for_each(|at| items.swap(at, self.below(at + 1)));
+    }
+
+    /// Picks one of `choices`, and names its members `A`, `B` and `C` in a random order.
+    fn pick(&mut self, choices: &[&str]) -> String {
+        let mut members = MEMBERS;
+        self.shuffle(&mut members);
+        let text = choices[self.below(choices.len())].to_owned();
+        ["A", "B", "C"]
+            .into_iter()
+            .zip(members)
+            .fold(text, |text, (it, name)| text.replace(it, name))
+    }
+}
+
+/// Returns the history of `seed`.
+pub(super) fn history(seed: u64, traits: Traits) -> Result<History, String> {
+    let mut dice = Dice(seed);
+    let is_shared = dice.happens(50);
+    let mut past = Vec::new();
+    for (percent, choices) in episodes(traits, is_shared) {
+        if dice.happens(percent) {
+            past.push(dice.pick(&choices));
+        }
+    }
+    dice.shuffle(&mut past);
+    let disaster = dice.pick(&disasters(traits, is_shared));
+    let ending = dice.pick(&["", "", "", "return, serve", "return, serve", "recover"]);
+    let layout = if is_shared { "shared" } else { "dedicated" };
+    format!("{layout}, {}, doctor, {disaster}, {ending}", past.join(", ")).parse()
+}
+
+/// Lists the episodes of a past, each with its chance in percent and its variants.
+fn episodes(traits: Traits, is_shared: bool) -> Vec<(usize, Vec<&'static str>)> {
+    let mut all = vec![
+        (20, vec!["lose A, recover"]),
+        (35, vec!["rotate A", "rotate A", "rotate-operator"]),
+        (30, vec!["backup"]),
+        (22, vec!["damage A, recover", "damage A, recover", "erase A, recover"]),
+    ];
+    if traits.fails_over {
+        all.extend([
+            (22, vec!["hang standby, recover", "hang writer, recover"]),
+            (15, vec!["lag standby, recover", "cut standby, recover"]),
+            (35, vec!["off writer, recover", "lose writer, recover", "cut writer, serve, recover"]),
+            (15, vec!["off n1 n2 n3, on, recover"]),
+        ]);
+    } else {
+        all.extend([
+            (22, vec!["hang A, recover"]),
+            (15, vec!["lag A, recover", "cut A, recover"]),
+            (20, vec!["lose A B, recover", "off A B, recover", "lag C, off A B, recover"]),
+            (10, vec!["off n1 n2 n3, on, recover"]),
+        ]);
+    }
+    // The operators of a restore attest that the other coordinators' hosts are off.
+    all.push(match (is_shared, traits.fails_over) {
+        (false, _) => (35, vec!["erase-coordinators, recover"]),
+        (true, false) => (12, vec!["backup, lose A B, erase-coordinators, recover"]),
+        (true, true) => (0, Vec::new()),
+    });
+    if traits.restores_data() {
+        all.push((15, vec!["backup-data A, erase n1 n2 n3, recover"]));
+    } else if traits.has_backups {
+        all.push((25, vec!["backup-data A"]));
+    }
+    all
+}
+
+fn disasters(traits: Traits, is_shared: bool) -> Vec<&'static str> {
+    if traits.fails_over {
+        return vec![
+            "lose writer, serve",
+            "lag standby, lose writer, serve",
+            "damage writer, serve",
+            "cut writer, serve",
+            "off n1 n2 n3, on, serve",
+        ];
+    }
+    let mut all = vec![
+        "lose A B, serve",
+        "lose A B, serve",
+        "lag C, lose A B, serve",
+        "cut C, lose A B, serve",
+        "off A B, serve, damage C, on A, serve",
+        "off n1 n2 n3, on, serve",
+        "off n1 n2 n3, on A B, serve",
+        "off n1 n2 n3, on C, serve",
+    ];
+    if !is_shared {
+        all.extend(["lose A B, lose-coordinators, serve", "off A B, serve, lose C, on, serve"]);
+    }
+    all
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::super::step::Verb;
+    use super::*;
+
+    const QUORUM: Traits = Traits { fails_over: false, has_backups: true };
+
+    #[test]
+    fn a_seed_always_gives_the_same_history() {
+        assert_eq!(history(7, QUORUM), history(7, QUORUM));
+        let different: BTreeSet<String> =
+            (0..100).map(|seed| history(seed, QUORUM).unwrap().to_string()).collect();
+        assert!(different.len() > 90, "{}", different.len());
+    }
+
+    #[test]
+    fn every_history_has_a_forecast_and_ends_with_a_recovery() {
+        for (fails_over, has_backups) in
+            [(false, false), (false, true), (true, false), (true, true)]
+        {
+            for seed in (0..500).chain([u64::MAX]) {
+                let steps = history(seed, Traits { fails_over, has_backups }).unwrap().0;
+                assert!(steps[0].is_layout() && steps.last().unwrap().is_recovery());
+                assert!(steps.iter().any(|step| step.verb == Verb::Doctor));
+                assert!(has_backups || steps.iter().all(|step| step.verb != Verb::BackupData));
+            }
+        }
+    }
+
+    #[test]
+    fn a_hundred_histories_have_each_kind_of_step_ten_times() {
+        let all: Vec<History> = (0..100).map(|seed| history(seed, QUORUM).unwrap()).collect();
+        let kinds = "shared, hang n1, lag n1, damage n1, lose n1, rotate n1, backup, backup-data n1, \
+                     erase-coordinators, return";
+        for kind in kinds.parse::<History>().unwrap().0 {
+            let count = all.iter().filter(|it| it.0.iter().any(|it| it.verb == kind.verb)).count();
+            assert!(count >= 10, "{kind}: {count}");
+        }
+    }
+}

@@ -1,0 +1,254 @@
+//! Runs one history in a lab of its own, and has it checked after each recovery.
+
+mod faults;
+mod positions;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_attest::remediation::Kind;
+
+use super::checker::{self, Keys, Period, Records, Write};
+use super::event::Event;
+use super::log::Log;
+use super::operator::{Goal, Operator};
+use super::printed::gist;
+use super::step::{History, Step, Verb};
+use super::testbed::{COMMAND_MAX, Disk, Testbed, until};
+use super::violation::{Checked, Requirement, Violation};
+use crate::lab::{DEPLOYMENT, Host, Layout, Subject, WriteResult};
+use crate::output::time::{ms_of, now_ms};
+
+/// The time in which working coordinators export their log.
+const EXPORT_MAX: Duration = Duration::from_secs(60);
+
+/// How far the deployment is from its normal state.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Condition {
+    Whole,
+    /// It takes writes, but may lack members or coordinators.
+    Serving,
+    /// A fault has not been dealt with yet.
+    Faulty,
+}
+
+/// A deployment with the records of its history so far.
+pub(super) struct Trial<'a> {
+    testbed: Testbed<'a>,
+    /// The operator's time for one step.
+    limit: Duration,
+    log: Log,
+    periods: Vec<Period>,
+    condition: Condition,
+    /// The doubts of `doctor`, if it has run and nothing but a loss has happened since.
+    forecast: Option<Vec<String>>,
+    /// The hosts whose traffic, or whose member's traffic, is dropped.
+    cut: Vec<Host>,
+    /// The hosts whose members were suspended, and cannot be read.
+    hung: Vec<Host>,
+}
+
+impl<'a> Trial<'a> {
+    /// Deploys a cluster with the layout that `history` names, or else on shared hosts.
+    pub(super) fn begin(subject: &'a Subject, history: &History, limit: Duration) -> Checked<Self> {
+        let is_dedicated = history.0.iter().any(|step| step.verb == Verb::Dedicated);
+        let testbed = Testbed::deploy(
+            subject,
+            if is_dedicated { Layout::Dedicated } else { Layout::Shared },
+        )?;
+        let charter =
+            testbed.lab.must(Host::WORKSTATION, &format!("cat {DEPLOYMENT}/charter.leaf"))?;
+        Ok(Self {
+            testbed,
+            limit,
+            log: Log::pin(&charter)?,
+            periods: Vec::new(),
+            condition: Condition::Whole,
+            forecast: None,
+            cut: Vec::new(),
+            hung: Vec::new(),
+        })
+    }
+
+    /// Runs the steps of `history`, and has the operator deal with any fault that they leave.
+    pub(super) fn run(&mut self, history: &History) -> Checked {
+        for step in &history.0 {
+            self.testbed.lab.note(&format!("step: {step}"));
+            self.step(step)?;
+        }
+        self.reach(Condition::Serving)
+    }
+
+    /// Stops the clients, and checks their last writes.
+    pub(super) fn finish(&mut self) -> Checked {
+        self.testbed.lab.pause_clients();
+        self.recover(Goal::Serving)
+    }
+
+    /// Returns the kinds of event that have happened.
+    pub(super) fn events(&self) -> BTreeSet<Event> {
+        let mut events = self.testbed.events.clone();
+        events.extend((self.log.count(Kind::Failover) > 0).then_some(Event::Failover));
+        events.extend((self.log.disasters() > 1).then_some(Event::EarlierDisaster));
+        events
+    }
+
+    /// Copies the logs of all hosts to a folder that outlasts the lab.
+    pub(super) fn keep_logs(&self) -> Option<PathBuf> {
+        self.testbed.lab.keep_logs().ok()
+    }
+
+    fn step(&mut self, step: &Step) -> Checked {
+        match step.verb {
+            Verb::Shared | Verb::Dedicated => Ok(()),
+            Verb::Hang => self.hang(step),
+            Verb::Lag | Verb::Cut => self.lag(step),
+            Verb::Crash | Verb::Damage | Verb::Erase | Verb::Off | Verb::Lose => self.strike(step),
+            Verb::LoseCoordinators => self.lose_coordinators(),
+            Verb::EraseCoordinators => self.erase_coordinators(),
+            Verb::On => self.power_on(step),
+            Verb::Return => self.boot_old_hosts(),
+            Verb::Rotate => {
+                self.planned(step, |operator, host| operator.rotate_agent_key(host))?;
+                self.recover(Goal::Whole)
+            }
+            Verb::RotateOperator => {
+                self.planned(step, |operator, _| operator.rotate_operator_key())
+            }
+            Verb::Backup => self.planned(step, |operator, _| operator.back_up()),
+            Verb::BackupData => self.planned(step, |operator, host| operator.back_up_data(host)),
+            Verb::Doctor => {
+                self.reach(Condition::Whole)?;
+                let doubts = Operator::new(&mut self.testbed, self.limit).ask_doctor();
+                doubts
+                    .iter()
+                    .for_each(|doubt| self.testbed.lab.note(&format!("doctor doubts {doubt}")));
+                self.forecast = Some(doubts);
+                Ok(())
+            }
+            Verb::Compare => self.compare_positions(),
+            Verb::Serve => self.recover(Goal::Serving),
+            Verb::Recover => self.recover(Goal::Whole),
+        }
+    }
+
+    /// Has the operator act on a whole deployment, and on the host that `step` names, if any.
+    fn planned(
+        &mut self,
+        step: &Step,
+        act: impl FnOnce(&mut Operator<'_, '_>, Host) -> Checked,
+    ) -> Checked {
+        self.reach(Condition::Whole)?;
+        let host =
+            self.testbed.hosts_of(&step.members).first().copied().unwrap_or(Host::WORKSTATION);
+        let done = act(&mut Operator::new(&mut self.testbed, self.limit), host);
+        done.map_err(|it| Violation { requirement: Requirement::Procedure, ..it })
+    }
+
+    /// Recovers the deployment if it is worse off than `wanted`.
+    fn reach(&mut self, wanted: Condition) -> Checked {
+        if self.condition <= wanted {
+            return Ok(());
+        }
+        self.recover(if wanted == Condition::Whole { Goal::Whole } else { Goal::Serving })
+    }
+
+    /// Lets the operator work towards `goal`, and checks the history up to there.
+    fn recover(&mut self, goal: Goal) -> Checked {
+        // A writer that is cut off stays so until another has taken its place.
+        let is_failing_over = goal == Goal::Serving && self.testbed.subject.is_single_writer();
+        if !is_failing_over {
+            self.reconnect()?;
+        }
+        self.boot_last_copies()?;
+        let (copies, began) = (self.surviving_copies(), now_ms());
+        let mut end = Operator::new(&mut self.testbed, self.limit).pursue(goal);
+        let forecast = self.forecast.take();
+        if let (Err(obstacle), Some([doubt, ..])) = (&mut end, forecast.as_deref()) {
+            obstacle.cause += &format!("; doctor had warned of {doubt}");
+        }
+        if end.is_ok() {
+            self.read_log()?;
+        }
+        let (reported, was_promised) =
+            (self.testbed.reported.take(), forecast.is_some_and(|it| it.is_empty()));
+        self.periods.push(Period { began, copies, reported, was_promised, end });
+        self.check()?;
+        self.condition = self.condition.min(Condition::Serving);
+        if goal == Goal::Whole {
+            (self.condition, self.hung) = (Condition::Whole, Vec::new());
+        }
+        self.reconnect()
+    }
+
+    fn reconnect(&mut self) -> Checked {
+        let (lab, cut) = (&self.testbed.lab, std::mem::take(&mut self.cut));
+        if !cut.is_empty() {
+            lab.reconnect(&cut)?;
+        }
+        let mut on = cut.into_iter().filter(|host| lab.is_on(*host));
+        Ok(on.try_for_each(|host| lab.reconnect_member(host))?)
+    }
+
+    /// Boots the hosts that were switched off if no running one has data, or a coordinator's store.
+    fn boot_last_copies(&mut self) -> Checked {
+        let testbed = &self.testbed;
+        let has_data = testbed
+            .members()
+            .iter()
+            .any(|(_, it)| testbed.lab.is_on(*it) && testbed.is_intact(*it));
+        if !has_data || !testbed.coordinators.keys().any(|host| testbed.lab.is_on(*host)) {
+            testbed.switched_off().into_iter().try_for_each(|host| testbed.lab.boot(host))?;
+        }
+        Ok(())
+    }
+
+    /// Reads the running members, and returns what each disk within reach is known to hold.
+    fn surviving_copies(&mut self) -> BTreeMap<String, Keys> {
+        if self.condition == Condition::Faulty {
+            self.read_disks();
+        }
+        let testbed = &self.testbed;
+        let on = testbed.members().into_iter().filter(|(_, host)| testbed.lab.is_on(*host));
+        let disks = on.filter_map(|(member, host)| match testbed.disks.get(&host)? {
+            Disk::Intact(keys) => Some((format!("the disk of {member}"), keys.clone())),
+            Disk::Damaged | Disk::Empty => None,
+        });
+        let disks: BTreeMap<String, Keys> = disks.collect();
+        let backup = testbed.data_backup.clone().filter(|_| disks.is_empty());
+        backup.map_or(disks, |keys| [("the backup".to_owned(), keys)].into())
+    }
+
+    fn read_disks(&mut self) {
+        let mut hosts = self.testbed.running();
+        hosts.retain(|host| !self.hung.contains(host) && self.testbed.is_intact(*host));
+        self.testbed.read(&hosts);
+    }
+
+    fn read_log(&mut self) -> Checked {
+        let mut refusal = String::new();
+        let export = until(EXPORT_MAX, || {
+            let output = self.testbed.lab.run(Host::WORKSTATION, "quorate log export", COMMAND_MAX);
+            refusal = gist(&output.stderr);
+            output.is_success().then_some(output.stdout)
+        });
+        let failed = || {
+            Violation::new(Requirement::SignedLog, format!("the log is not exported: {refusal}"))
+        };
+        self.log.add(&export.ok_or_else(failed)?)
+    }
+
+    fn check(&self) -> Checked {
+        let writes = self.testbed.lab.writes().into_iter();
+        let writes = writes.filter(|it| it.result == WriteResult::Acknowledged).map(|it| Write {
+            key: it.key,
+            member: it.member.to_owned(),
+            host: it.host.to_string(),
+            began: it.began_ms,
+            ended: it.ended_ms,
+        });
+        let (actions, periods) = (self.log.actions(), self.periods.clone());
+        checker::check(&Records { writes: writes.collect(), actions, periods }, ms_of(self.limit))
+    }
+}

@@ -1,0 +1,194 @@
+//! The steps that break things. One that would destroy the last copy of the data, or that finds
+//! nothing to act on, does nothing, so that any part of a history is a history too.
+
+use std::time::Duration;
+
+use quorate_proto::pb::v1::MemberState;
+
+use super::super::event::{Event, Traits};
+use super::super::operator::Operator;
+use super::super::printed::gist;
+use super::super::step::{Step, Verb};
+use super::super::testbed::{Disk, Fate, each, until};
+use super::super::violation::{Checked, Requirement, Violation};
+use super::{Condition, Trial};
+use crate::lab::{Daemon, Host, Layout};
+
+/// The time in which the agents notice a hung member.
+const NOTICE_MAX: Duration = Duration::from_secs(40);
+/// The time for which a gate that gives no answer is watched.
+const GATE_MAX: Duration = Duration::from_secs(6);
+
+impl Trial<'_> {
+    /// Suspends a member's processes, and waits until Quorate notices.
+    pub(super) fn hang(&mut self, step: &Step) -> Checked {
+        let Some(host) = self.running_host(step) else { return Ok(()) };
+        self.read_disks();
+        let before = self.testbed.status().map(|page| page.token().to_owned());
+        self.testbed.lab.freeze_member(host)?;
+        self.hung.push(host);
+        self.note_fault(Some(Event::HungMember));
+        let (Ok(before), Some(member)) = (before, self.testbed.lab.member(host)) else {
+            return Ok(());
+        };
+        let noticed = until(NOTICE_MAX, || {
+            let page = self.testbed.status().ok()?;
+            let is_up =
+                page.members().any(|it| it.member == member && it.health() == MemberState::Up);
+            (!is_up || page.token() != before).then_some(())
+        });
+        noticed.ok_or_else(|| {
+            let seconds = NOTICE_MAX.as_secs();
+            let cause = format!(
+                "the probe does not fail: {member} has hung for {seconds}s, and counts as up"
+            );
+            Violation::new(Requirement::Probe, cause)
+        })
+    }
+
+    /// Returns the host that `step` names, if its member runs.
+    pub(super) fn running_host(&self, step: &Step) -> Option<Host> {
+        let host = self.testbed.hosts_of(&step.members).first().copied();
+        host.filter(|host| self.testbed.running().contains(host))
+    }
+
+    pub(super) fn note_fault(&mut self, event: Option<Event>) {
+        self.condition = Condition::Faulty;
+        self.testbed.events.extend(event);
+    }
+
+    /// Kills members, destroys their data, or cuts their hosts' power.
+    pub(super) fn strike(&mut self, step: &Step) -> Checked {
+        let mut hosts = self.testbed.hosts_of(&step.members);
+        hosts.retain(|host| self.testbed.lab.is_on(*host));
+        if hosts.is_empty() || !self.leaves_a_copy(step.verb, &hosts) {
+            self.testbed.lab.note("skipped: the hosts are off, or hold the last copy");
+            return Ok(());
+        }
+        self.read_disks();
+        if matches!(step.verb, Verb::Off | Verb::Lose) {
+            self.note_fault((hosts.len() == 3).then_some(Event::PowerLoss));
+            let lost = hosts.iter().filter(|_| step.verb == Verb::Lose);
+            lost.for_each(|host| self.testbed.set_fate(*host, Fate::Lost));
+            return self.testbed.power_off(&hosts);
+        }
+        let lab = &self.testbed.lab;
+        // Suspended first, so that no restart comes between the crash and the damage.
+        let mut running = hosts.iter().filter(|host| lab.member_runs(**host));
+        running.try_for_each(|host| lab.freeze_member(*host))?;
+        for host in &hosts {
+            if step.verb == Verb::Damage {
+                lab.damage_data(*host)?;
+                self.testbed.disks.insert(*host, Disk::Damaged);
+            } else if step.verb == Verb::Erase {
+                lab.wipe_data(*host)?;
+                self.testbed.disks.insert(*host, Disk::Empty);
+            }
+        }
+        hosts.iter().try_for_each(|host| lab.kill_member(*host))?;
+        self.forecast = self.forecast.take().filter(|_| step.verb == Verb::Crash);
+        self.note_fault((step.verb != Verb::Crash).then_some(Event::DamagedMember));
+        Ok(())
+    }
+
+    /// Returns whether the members' data and a coordinator's store outlast `verb` on `hosts`.
+    fn leaves_a_copy(&self, verb: Verb, hosts: &[Host]) -> bool {
+        let testbed = &self.testbed;
+        let stays = |host: &Host| !hosts.contains(host) && testbed.fate(*host) == Fate::Kept;
+        let has_data =
+            testbed.members().iter().any(|(_, host)| stays(host) && testbed.is_intact(*host));
+        if verb == Verb::Lose {
+            return has_data && testbed.coordinators.keys().any(stays);
+        }
+        let is_restorable =
+            testbed.data_backup.is_some() && Traits::of(testbed.subject).restores_data();
+        has_data || is_restorable || !matches!(verb, Verb::Damage | Verb::Erase)
+    }
+
+    /// Destroys all dedicated coordinators but one.
+    pub(super) fn lose_coordinators(&mut self) -> Checked {
+        if self.testbed.layout == Layout::Shared {
+            return Ok(());
+        }
+        let lost = Vec::from_iter(self.testbed.coordinators.keys().copied().rev().skip(1));
+        lost.iter().for_each(|host| self.testbed.set_fate(*host, Fate::Destroyed));
+        self.note_fault(None);
+        self.testbed.power_off(&lost)
+    }
+
+    /// Deletes the store of every coordinator. If no backup names a coordinator that is still there,
+    /// one is taken first, as the manual asks after each amendment.
+    pub(super) fn erase_coordinators(&mut self) -> Checked {
+        let (on, off): (Vec<Host>, Vec<Host>) =
+            self.testbed.coordinators.keys().partition(|host| self.testbed.lab.is_on(**host));
+        let backup = self.testbed.backup.as_ref();
+        if !backup.is_some_and(|backup| on.iter().any(|host| backup.hosts.contains(host))) {
+            if on.len() <= off.len() {
+                self.testbed.lab.note("skipped: there is no backup of these coordinators");
+                return Ok(());
+            }
+            Operator::new(&mut self.testbed, self.limit).back_up()?;
+        }
+        off.into_iter().for_each(|host| self.testbed.set_fate(host, Fate::Destroyed));
+        let lab = &self.testbed.lab;
+        on.iter().try_for_each(|host| lab.stop_daemon(*host, Daemon::Coordinator))?;
+        on.iter().try_for_each(|host| {
+            lab.must(*host, "rm -r /etc/quorate/coordinator/data").map(drop)
+        })?;
+        (self.testbed.are_stores_erased, self.testbed.reported, self.forecast) = (true, None, None);
+        self.note_fault(None);
+        Ok(())
+    }
+
+    /// Boots the named hosts, or all that were switched off.
+    pub(super) fn power_on(&mut self, step: &Step) -> Checked {
+        let (named, mut hosts) =
+            (self.testbed.hosts_of(&step.members), self.testbed.switched_off());
+        hosts.retain(|host| step.members.is_empty() || named.contains(host));
+        Ok(hosts.into_iter().try_for_each(|host| self.testbed.lab.boot(host))?)
+    }
+
+    /// Boots the members' old hosts with their old disks: first cut off from the others, where
+    /// they may be a majority, and then connected. The replaced ones are powered off again.
+    pub(super) fn boot_old_hosts(&mut self) -> Checked {
+        // The operators have attested that they stay off until then.
+        self.reach(Condition::Serving)?;
+        let (testbed, lab) = (&self.testbed, &self.testbed.lab);
+        let mut old = lab.hosts();
+        old.retain(|it| {
+            lab.member(*it).is_some() && !lab.is_on(*it) && testbed.fate(*it) != Fate::Destroyed
+        });
+        if old.is_empty() {
+            return Ok(());
+        }
+        let page = until(NOTICE_MAX, || testbed.status().ok()).unwrap_or_default();
+        let (current, replaced): (Vec<Host>, Vec<Host>) = old
+            .iter()
+            .partition(|host| testbed.members().iter().any(|(_, current)| current == *host));
+        let is_barred = |host: &Host| lab.member(*host).is_some_and(|member| page.bars(member));
+        let barred =
+            Vec::from_iter(current.iter().copied().filter(is_barred).chain(replaced.clone()));
+        lab.partition(&old)?;
+        old.iter().try_for_each(|host| lab.boot(*host))?;
+        self.expect_closed_gates(&barred, "cut off from the others")?;
+        lab.reconnect(&old)?;
+        self.expect_closed_gates(&barred, "connected to the others")?;
+        lab.power_off(&replaced)?;
+        current.into_iter().for_each(|host| self.testbed.set_fate(host, Fate::Kept));
+        self.note_fault(Some(Event::OldHostBack));
+        Ok(())
+    }
+
+    fn expect_closed_gates(&self, hosts: &[Host], situation: &str) -> Checked {
+        let lab = &self.testbed.lab;
+        let starts = each(hosts, |host| lab.run(host, "quorate agent start-member", GATE_MAX));
+        let Some((host, output)) = starts.iter().find(|(_, it)| it.is_success()) else {
+            return Ok(());
+        };
+        let cause = format!(
+            "a barred member started with its old data on {host}, {situation}: {}",
+            gist(&output.text())
+        );
+        Err(Violation::new(Requirement::OneWriter, cause))
+    }
+}

@@ -1,0 +1,115 @@
+//! The steps about the members' positions: one lets a member fall behind, and one compares them.
+
+use std::time::Duration;
+
+use super::super::event::Event;
+use super::super::page::Page;
+use super::super::step::{Step, Verb};
+use super::super::testbed::until;
+use super::super::violation::{Checked, Requirement, Violation};
+use super::{Condition, Trial};
+use crate::lab::{Host, WriteResult};
+use crate::output::time::now_ms;
+
+/// The number of writes that a lagging member misses, at least.
+const MISSED: usize = 3;
+/// The time in which a cluster with a majority takes a write.
+const WRITE_MAX: Duration = Duration::from_secs(60);
+/// The time in which a new position shows in `status`.
+const READING_MAX: Duration = Duration::from_secs(30);
+/// The time that a reading is assumed to take, in milliseconds.
+const READING_MS: u64 = 1_000;
+
+impl Trial<'_> {
+    /// Drops the traffic of a member or of its whole host, until the others have gone on without it
+    /// and their agents have reported that.
+    pub(super) fn lag(&mut self, step: &Step) -> Checked {
+        let is_whole =
+            self.testbed.running().len() == 3 && self.cut.is_empty() && self.hung.is_empty();
+        let Some(host) = self.running_host(step).filter(|_| is_whole) else { return Ok(()) };
+        self.read_disks();
+        if step.verb == Verb::Cut {
+            self.testbed.lab.partition(&[host])?;
+        } else {
+            self.testbed.lab.cut_member(host)?;
+        }
+        self.cut.push(host);
+        self.note_fault(Some(Event::LaggingMember));
+        let others = Vec::from_iter(self.testbed.running().into_iter().filter(|it| *it != host));
+        for _ in 0..MISSED {
+            self.write(&others)?;
+        }
+        let (written, lagging) = (now_ms(), self.testbed.lab.member(host));
+        let is_reported = |page: Page| {
+            let others = page.readings().filter(|it| Some(it.member.as_str()) != lagging);
+            let mut times =
+                others.filter_map(|it| it.position.and(crate::view::ms(it.measured.as_ref())));
+            times.any(|time| time > written + READING_MS).then_some(written)
+        };
+        self.testbed.reported =
+            until(READING_MAX, || self.testbed.status().ok().and_then(is_reported));
+        Ok(())
+    }
+
+    /// Waits until one of `hosts` has acknowledged a write.
+    fn write(&self, hosts: &[Host]) -> Checked {
+        let written = until(WRITE_MAX, || {
+            let write = self.testbed.lab.write(self.testbed.writer(hosts)?);
+            (write.result == WriteResult::Acknowledged).then_some(())
+        });
+        written.ok_or_else(|| {
+            let cause = format!("{} running members took no write for a minute", hosts.len());
+            Violation::new(Requirement::BoundedTime, cause)
+        })
+    }
+
+    /// Requires that one write takes every member's position above all earlier ones.
+    pub(super) fn compare_positions(&mut self) -> Checked {
+        self.reach(Condition::Whole)?;
+        self.testbed.lab.pause_clients();
+        // The first readings may be old, so only the later rounds are exact.
+        let mut before = self.positions_above(&[])?;
+        for _ in 0..2 {
+            self.write(&self.testbed.running())?;
+            before = self.positions_above(&before)?;
+        }
+        self.testbed.lab.resume_clients();
+        Ok(())
+    }
+
+    /// Waits until every member reports a position above all those in `before`.
+    fn positions_above(&self, before: &[Position]) -> Checked<Vec<Position>> {
+        let (floor, mut now) = (before.iter().filter_map(|it| it.1).max(), Vec::new());
+        let risen = until(READING_MAX, || {
+            now =
+                self.testbed.status().ok()?.readings().map(|it| (it.member, it.position)).collect();
+            now.iter().all(|(_, position)| *position > floor).then_some(())
+        });
+        match risen {
+            Some(()) => Ok(now),
+            None => Err(Violation::new(Requirement::Position, diagnose(before, &now))),
+        }
+    }
+}
+
+/// A member and its position, if that is known.
+type Position = (String, Option<u64>);
+
+fn diagnose(before: &[Position], after: &[Position]) -> String {
+    let list = |all: &[Position]| {
+        let word = |it: Option<u64>| it.map_or_else(|| "unknown".to_owned(), |it| it.to_string());
+        Vec::from_iter(all.iter().map(|(member, it)| format!("{member} {}", word(*it)))).join(", ")
+    };
+    if after.iter().any(|(_, position)| position.is_none()) {
+        format!("a running member has no position: {}", list(after))
+    } else if before == after {
+        format!("the position does not rise: after a write it is still {}", list(after))
+    } else {
+        format!(
+            "the members' positions cannot be compared: they are {} before a write and {} after it, \
+             so a member with the write does not rank above one without it",
+            list(before),
+            list(after)
+        )
+    }
+}

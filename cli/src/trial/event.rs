@@ -1,0 +1,77 @@
+//! The kinds of event that a campaign counts, and the ones that a system cannot have.
+
+use crate::lab::Subject;
+
+/// The properties of a system that decide which steps suit it.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Traits {
+    /// Whether it has one writer, which a failover replaces.
+    pub fails_over: bool,
+    /// Whether its agents back its data up.
+    pub has_backups: bool,
+}
+
+impl Traits {
+    pub(super) fn of(subject: &Subject) -> Self {
+        Self { fails_over: subject.is_single_writer(), has_backups: subject.has_backups() }
+    }
+
+    /// Returns whether a cluster that has lost all its data is restored from a backup.
+    pub(super) fn restores_data(self) -> bool {
+        self.has_backups && !self.fails_over
+    }
+}
+
+/// Something that happened in a history.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Event {
+    SharedCoordinators,
+    DedicatedCoordinators,
+    ReplacedHost,
+    NewKey,
+    Backup,
+    Restore,
+    DataBackup,
+    DataRestore,
+    Failover,
+    EarlierDisaster,
+    LaggingMember,
+    DamagedMember,
+    HungMember,
+    PowerLoss,
+    OldHostBack,
+}
+
+impl Event {
+    /// Every kind, with its name in the output.
+    pub(super) const ALL: [(Self, &'static str); 15] = [
+        (Self::SharedCoordinators, "shared-coordinators"),
+        (Self::DedicatedCoordinators, "dedicated-coordinators"),
+        (Self::ReplacedHost, "replaced-host"),
+        (Self::NewKey, "new-key"),
+        (Self::Backup, "backup"),
+        (Self::Restore, "restore"),
+        (Self::DataBackup, "data-backup"),
+        (Self::DataRestore, "data-restore"),
+        (Self::Failover, "failover"),
+        (Self::EarlierDisaster, "earlier-disaster"),
+        (Self::LaggingMember, "lagging-member"),
+        (Self::DamagedMember, "damaged-member"),
+        (Self::HungMember, "hung-member"),
+        (Self::PowerLoss, "power-loss"),
+        (Self::OldHostBack, "old-host-back"),
+    ];
+
+    /// Returns why a system cannot have this event, if it cannot.
+    pub(super) fn obstacle(self, traits: Traits) -> Option<&'static str> {
+        if self == Self::Failover && !traits.fails_over {
+            Some("the system needs no failover from Quorate")
+        } else if matches!(self, Self::DataBackup | Self::DataRestore) && !traits.has_backups {
+            Some("the test gives the system's agents no backup store")
+        } else if self == Self::DataRestore && !traits.restores_data() {
+            Some("the system is restored member by member")
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,113 @@
+//! Verifies exports of the signed log offline, and lists their decisions for the checker.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::export::Root;
+use quorate_attest::id::CharterId;
+use quorate_attest::leaf::{Decision, Leaf, Outcome};
+use quorate_attest::preflight::AcceptedLoss;
+use quorate_attest::remediation::Kind;
+use quorate_ops::audit;
+
+use super::checker::Action;
+use super::violation::{Checked, Requirement, Violation};
+
+/// The decisions of all exports so far. A restore may drop some from the log, but they happened.
+pub(super) struct Log {
+    first_charter: CharterId,
+    /// By token.
+    actions: BTreeMap<String, (Kind, Action)>,
+}
+
+impl Log {
+    /// Trusts the signed charter that `init` wrote.
+    pub(super) fn pin(charter: &str) -> Checked<Self> {
+        let Ok(Leaf::Charter(signed)) = Leaf::parse(charter.as_bytes()) else {
+            return Err(Violation::new(Requirement::SignedLog, "charter.leaf holds no charter"));
+        };
+        Ok(Self { first_charter: signed.statement.id(), actions: BTreeMap::new() })
+    }
+
+    /// Verifies `export` and adds its decisions.
+    pub(super) fn add(&mut self, export: &str) -> Checked {
+        let (root, name) = (Root::Pinned(self.first_charter), Path::new("the exported log"));
+        let mut leaves = Vec::new();
+        audit::verify_export(export.as_bytes(), &[], name, root, |_, leaf| {
+            leaves.push(Leaf::clone(leaf));
+        })
+        .map_err(|why| {
+            Violation::new(Requirement::SignedLog, format!("the log does not verify: {why}"))
+        })?;
+        // An outcome names its decision by number, and may be of a later incarnation.
+        let mut tokens = BTreeMap::new();
+        for leaf in &leaves {
+            if let Leaf::Decision(decision) = leaf {
+                let continued = decision.continues.and_then(|number| tokens.get(&number));
+                let continued = continued.and_then(|token| self.actions.get(token));
+                let is_rollback = continued
+                    .is_some_and(|(_, it)| matches!(it.outcome, Some((Effect::Harmful, _))));
+                if !is_rollback {
+                    let token = decision.token().to_string();
+                    tokens.insert(decision.number, token.clone());
+                    let entry = self.actions.entry(token);
+                    entry.or_insert_with(|| (decision.proposal.kind, action(decision)));
+                }
+            } else if let Leaf::Outcome(outcome) = leaf
+                && let Some(token) = tokens.get(&outcome.number)
+                && let Some((_, action)) = self.actions.get_mut(token)
+            {
+                note(action, outcome);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the actions in the order of their starts.
+    pub(super) fn actions(&self) -> Vec<Action> {
+        let mut all: Vec<Action> = self.actions.values().map(|(_, it)| it.clone()).collect();
+        all.sort_by_key(|action| action.started);
+        all
+    }
+
+    /// Counts the effective actions of `kind`.
+    pub(super) fn count(&self, kind: Kind) -> usize {
+        self.effective().filter(|it| it.0 == kind).count()
+    }
+
+    /// Counts the effective actions that went on without a member.
+    pub(super) fn disasters(&self) -> usize {
+        self.effective().filter(|(_, action)| !action.bars.is_empty()).count()
+    }
+
+    fn effective(&self) -> impl Iterator<Item = &(Kind, Action)> {
+        self.actions.values().filter(|(_, it)| matches!(it.outcome, Some((Effect::Effective, _))))
+    }
+}
+
+fn action(decision: &Decision) -> Action {
+    let (proposal, kind) = (&decision.proposal, decision.proposal.kind);
+    let named = |key| proposal.params(key).map(|param| param.value.to_string());
+    let target = proposal.target_member().map(|member| member.to_string());
+    let mut bars: Vec<String> = named("dead").collect();
+    // The fenced members of a first or cold start come back by themselves.
+    bars.extend(named("fenced").filter(|_| proposal.single("start").is_none()));
+    bars.extend(target.clone().filter(|_| kind == Kind::Failover));
+    let chooses_data = matches!(kind, Kind::DeclareDead | Kind::Failover | Kind::RestoreBackup);
+    Action {
+        name: format!("decision {} ({kind} {})", decision.token(), proposal.target),
+        accepts: chooses_data.then(|| AcceptedLoss::of(proposal)),
+        survivor: named("survivor").next(),
+        bars,
+        admits: target.filter(|_| matches!(kind, Kind::Readmit | Kind::UnisolateMember)),
+        started: decision.time.get(),
+        outcome: None,
+    }
+}
+
+fn note(action: &mut Action, outcome: &Outcome) {
+    let report = &outcome.report.statement;
+    action.started = report.started.map_or(action.started, |started| started.get());
+    action.outcome = Some((report.effect, report.finished.get()));
+}

@@ -1,0 +1,313 @@
+//! The scripted operator. It runs the commands that Quorate prints, fills in what a person knows,
+//! and makes each attestation true before it signs.
+
+mod advice;
+mod coordinators;
+mod hosts;
+mod planned;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::{Duration, Instant};
+
+use quorate_attest::remediation::Kind;
+use quorate_proto::pb::v1::{AgentState, DecisionState, ListDecisionsResponse, MemberState};
+
+use super::checker::Served;
+use super::page::Page;
+use super::printed::{self, SURVIVOR_DESTROYED};
+use super::testbed::{COMMAND_MAX, Fate, POLL, Testbed};
+use super::violation::{Checked, Part, Requirement, Violation};
+use crate::lab::{DEPLOYMENT, Host, OPERATORS, Output, Write, WriteResult};
+use crate::output::time::{ms_of, now_ms, span};
+
+/// The time for which a refused command is repeated.
+const REFUSED_MAX: Duration = Duration::from_secs(60);
+/// The time that `status` gets to notice which hosts are on.
+const NOTICE_MAX: Duration = Duration::from_secs(30);
+/// The most flags that are added to one command, one refusal after the other.
+const AMENDMENTS_MAX: usize = 6;
+/// How long a person watches a `--wait` before looking at `status` again.
+const WATCH: &str = " --wait=4s";
+
+/// The state that the operator works towards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Goal {
+    /// The cluster takes writes.
+    Serving,
+    /// Three members and three coordinators run, too.
+    Whole,
+}
+
+/// An operator at work on one task.
+pub(super) struct Operator<'a, 'b> {
+    testbed: &'a mut Testbed<'b>,
+    began: (Instant, u64),
+    limit: Duration,
+    /// When each thing was first waited for.
+    waits: BTreeMap<String, Instant>,
+    /// An acknowledged write that every member has to show.
+    marker: Option<Write>,
+    /// The newest token whose outcome was looked at.
+    reviewed: String,
+    /// The decisions that have failed during this task.
+    failed: BTreeSet<String>,
+    /// The newest refusal or failed decision, and the part of the system that it concerns.
+    setback: Option<(String, Option<Part>)>,
+}
+
+impl<'a, 'b> Operator<'a, 'b> {
+    pub(super) fn new(testbed: &'a mut Testbed<'b>, limit: Duration) -> Self {
+        Self {
+            testbed,
+            began: (Instant::now(), now_ms()),
+            limit,
+            waits: BTreeMap::new(),
+            marker: None,
+            reviewed: String::new(),
+            failed: BTreeSet::new(),
+            setback: None,
+        }
+    }
+
+    /// Follows `status` until `goal` is reached.
+    pub(super) fn pursue(&mut self, goal: Goal) -> Checked<Served> {
+        loop {
+            let status = self.testbed.status();
+            let has_acted = match &status {
+                Err(refusal) => self.recover_coordinators(refusal)?,
+                Ok(page) if !self.has_noticed(page) => self.follow_alarms(page)?,
+                Ok(page) => {
+                    self.review_outcomes(page)?;
+                    if let Some(served) = self.served(page, goal) {
+                        return Ok(served);
+                    }
+                    (goal == Goal::Whole && page.is_calm() && self.power_on()?)
+                        || self.follow(page, goal)?
+                        || (goal == Goal::Whole && page.is_whole() && self.add_coordinator()?)
+                }
+            };
+            if self.began.0.elapsed() > self.limit {
+                let shown = status.map_or_else(|it| printed::gist(&it), |page| page.describe());
+                let state = match (goal, &self.marker) {
+                    (Goal::Serving, _) => "takes no writes",
+                    (Goal::Whole, None) => "is not back to full size",
+                    (Goal::Whole, Some(_)) => "has a member that lacks a new write",
+                };
+                let limit = span(ms_of(self.limit));
+                return Err(
+                    self.stuck(format!("the cluster {state} after {limit}. Status: {shown}"))
+                );
+            }
+            if !has_acted {
+                std::thread::sleep(POLL);
+            }
+        }
+    }
+
+    /// Returns whether `page` shows which hosts are on, or has had its time for that.
+    fn has_noticed(&mut self, page: &Page) -> bool {
+        let lab = &self.testbed.lab;
+        let agrees = page.members().all(|member| {
+            let is_live = member.agent_state() == AgentState::Live;
+            if lab.host_of(&member.member).is_some_and(|host| lab.is_on(host)) {
+                is_live
+            } else {
+                !is_live && member.health() != MemberState::Up
+            }
+        });
+        if agrees {
+            self.waits.remove("status");
+        }
+        agrees || self.has_waited("status", NOTICE_MAX)
+    }
+
+    /// Returns whether `limit` has passed since the first call for `subject`.
+    fn has_waited(&mut self, subject: &str, limit: Duration) -> bool {
+        self.waits.entry(subject.to_owned()).or_insert_with(Instant::now).elapsed() > limit
+    }
+
+    /// Returns what the members hold, if the goal is reached by the clients' account.
+    fn served(&mut self, page: &Page, goal: Goal) -> Option<Served> {
+        let is_whole = || page.is_whole() && self.testbed.has_all_coordinators();
+        if !page.is_calm() || (goal == Goal::Whole && !is_whole()) {
+            self.marker = None;
+            return None;
+        }
+        if self.marker.is_none() {
+            let writer = self.testbed.writer(&self.testbed.running())?;
+            let write = self.testbed.lab.write(writer);
+            self.marker = Some(write).filter(|it| it.result == WriteResult::Acknowledged);
+        }
+        let Write { key, host: writer, began_ms: at, .. } = *self.marker.as_ref()?;
+        let hosts = match goal {
+            Goal::Serving => vec![writer],
+            Goal::Whole => self.testbed.members().into_iter().map(|(_, host)| host).collect(),
+        };
+        let mut read = self.testbed.read(&hosts);
+        read.retain(|_, keys| keys.contains(&key));
+        if read.len() < hosts.len() {
+            return None;
+        }
+        let keys = read.remove(&writer)?;
+        let name = |host| self.testbed.lab.member(host).unwrap_or_default().to_owned();
+        Some(Served {
+            at,
+            keys,
+            others: read.into_iter().map(|(host, it)| (name(host), it)).collect(),
+        })
+    }
+
+    /// Notes the decisions that have failed. Gives up after a start alone on intact data has failed,
+    /// or a second action of another kind that operators approve.
+    fn review_outcomes(&mut self, page: &Page) -> Checked {
+        if page.is_busy() || page.token() == self.reviewed || page.is_whole() {
+            return Ok(());
+        }
+        let listed =
+            self.testbed.lab.run(Host::WORKSTATION, "quorate decision list -o json", COMMAND_MAX);
+        let Ok(listed) = serde_json::from_str::<ListDecisionsResponse>(&listed.stdout) else {
+            return Ok(());
+        };
+        page.token().clone_into(&mut self.reviewed);
+        for decision in listed.decisions.iter().rev() {
+            let is_new = crate::view::ms(decision.time.as_ref()) >= Some(self.began.1);
+            let has_failed =
+                matches!(decision.state(), DecisionState::Ineffective | DecisionState::Harmful);
+            if !is_new || !has_failed {
+                continue;
+            }
+            let part = match decision.kind.parse() {
+                Ok(Kind::DeclareDead) => Some(Part::Alone),
+                Ok(Kind::Readmit) => Some(Part::Join),
+                Ok(Kind::Restart) => Some(Part::Start),
+                Ok(_) | Err(_) => None,
+            };
+            let (kind, target, cause) = (&decision.kind, &decision.target, &decision.cause);
+            self.setback = Some((format!("{kind} {target} failed: {cause}"), part));
+            let executor = decision.executions.first().map(|it| crate::view::last(&it.agent));
+            let host = executor.and_then(|member| self.testbed.lab.host_of(member));
+            let is_final = match part {
+                Some(Part::Alone) => host.is_some_and(|host| self.testbed.is_intact(host)),
+                Some(Part::Join) => {
+                    self.failed.insert(decision.token.clone()) && self.failed.len() > 1
+                }
+                Some(Part::Start) | None => false,
+            };
+            if is_final {
+                return Err(self.stuck(String::new()));
+            }
+        }
+        Ok(())
+    }
+
+    /// Boots the hosts that were only switched off.
+    fn power_on(&mut self) -> Checked<bool> {
+        let off = self.testbed.switched_off();
+        off.iter().try_for_each(|host| self.testbed.lab.boot(*host))?;
+        Ok(!off.is_empty())
+    }
+
+    /// Builds the violation for giving up in `situation`.
+    fn stuck(&self, situation: String) -> Violation {
+        let (setback, part) = self.setback.clone().unwrap_or_default();
+        let sentences =
+            Vec::from_iter([setback, situation].into_iter().filter(|it| !it.is_empty()));
+        Violation { requirement: Requirement::BoundedTime, cause: sentences.join("; "), part }
+    }
+
+    /// Runs a printed command, and repeats it with the flags that its refusals ask for.
+    fn run(&mut self, host: Host, printed: &str, limit: Duration) -> Output {
+        let mut command = printed.replace(" WHY", " 'recovery test'");
+        for operator in OPERATORS {
+            command = command.replacen("--key KEY", &key_of(operator), 1);
+        }
+        let mut output = self.testbed.lab.run(host, &command, limit);
+        for _ in 0..AMENDMENTS_MAX {
+            let mut flags = printed::requested_flags(&output.stderr).into_iter();
+            let is_true =
+                |flag: &String| flag != SURVIVOR_DESTROYED || self.testbed.is_survivor_gone();
+            let Some(flag) = flags.find(|flag| !command.contains(flag) && is_true(flag)) else {
+                break;
+            };
+            command = format!("{command} {flag}");
+            output = self.testbed.lab.run(host, &command, limit);
+        }
+        output
+    }
+
+    /// Runs a printed command once, and returns its output unless it was refused.
+    ///
+    /// # Errors
+    /// The same command has been refused for too long.
+    fn attempt(
+        &mut self,
+        host: Host,
+        printed: &str,
+        part: Option<Part>,
+    ) -> Checked<Option<String>> {
+        let output = self.run(host, &printed.replace(" --wait", WATCH), COMMAND_MAX);
+        let text = output.text();
+        // `--wait` also ends with an outcome that is not effective, or with its time limit.
+        if output.is_success() || !text.contains("error: ") || text.contains("WAIT_TIMED_OUT") {
+            self.waits.remove(printed);
+            return Ok(Some(text));
+        }
+        self.setback = Some((format!("`{printed}` was refused: {}", printed::gist(&text)), part));
+        if self.has_waited(printed, REFUSED_MAX) {
+            return Err(self.stuck(String::new()));
+        }
+        std::thread::sleep(POLL * 2);
+        Ok(None)
+    }
+
+    /// Repeats a printed command until it is accepted, and returns its output.
+    fn insist(&mut self, host: Host, printed: &str) -> Checked<String> {
+        loop {
+            if let Some(text) = self.attempt(host, printed, None)? {
+                self.setback = None;
+                return Ok(text);
+            }
+        }
+    }
+
+    /// Returns the command for `verb` in the output `text`.
+    fn next<'t>(&self, text: &'t str, verb: &str) -> Checked<&'t str> {
+        let missing =
+            || self.stuck(format!("no `quorate {verb}` is printed in: {}", printed::gist(text)));
+        printed::find(text, verb).ok_or_else(missing)
+    }
+
+    /// Makes the attestations in `command` true.
+    fn make_true(&mut self, command: &str) -> Checked {
+        for (member, how) in printed::attestations(command) {
+            let Some(host) = self.testbed.lab.host_of(member) else { continue };
+            if self.testbed.lab.is_on(host)
+                && (how.ends_with("off") || self.testbed.lab.member_runs(host))
+            {
+                self.testbed.power_off(&[host])?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Returns the option that signs as `operator`.
+fn key_of(operator: &str) -> String {
+    format!("--key {DEPLOYMENT}/operators/{operator}/key.pem")
+}
+
+/// Returns `command` as the second operator types it.
+fn by_another(command: &str) -> String {
+    format!("{command} --context {}", OPERATORS[1])
+}
+
+impl Testbed<'_> {
+    fn has_all_coordinators(&self) -> bool {
+        self.coordinators.keys().filter(|host| self.lab.is_on(**host)).count() == 3
+    }
+
+    fn is_survivor_gone(&self) -> bool {
+        self.are_stores_erased
+            || self.recovered_on.is_some_and(|host| self.fate(host) != Fate::Kept)
+    }
+}

@@ -1,0 +1,84 @@
+//! Brings the coordinators back: `recover`, `restore`, the settlement, and permits for shared hosts.
+
+use super::super::event::Event;
+use super::super::printed::{self, is};
+use super::super::testbed::{COMMAND_MAX, Fate};
+use super::super::violation::Checked;
+use super::{Operator, by_another, key_of};
+use crate::lab::{Daemon, Host, Layout, OPERATORS};
+
+impl Operator<'_, '_> {
+    /// Follows the help of a refused `status`, if most coordinators are really gone.
+    pub(super) fn recover_coordinators(&mut self, help: &str) -> Checked<bool> {
+        let testbed = &*self.testbed;
+        let all = Vec::from_iter(testbed.coordinators.keys().copied());
+        let on = Vec::from_iter(all.iter().copied().filter(|host| testbed.lab.is_on(*host)));
+        let backup = testbed.backup.as_ref().filter(|_| testbed.are_stores_erased);
+        let (host, verb) = match backup {
+            Some(backup) => (on.iter().find(|host| backup.hosts.contains(host)), "restore"),
+            None => (on.first().filter(|_| 2 * on.len() <= all.len()), "recover collect"),
+        };
+        // The first answers after a loss may not show it yet.
+        let Some((&host, first)) = host.zip(printed::find(help, verb)) else { return Ok(false) };
+        let first = first.replace("BACKUP", backup.map_or("", |backup| &backup.file));
+        self.testbed.lab.must(host, "rm -f ./*.collection ./*.plan")?;
+        let collected = self.insist(host, &first)?;
+        let others = Vec::from_iter(all.into_iter().filter(|other| *other != host));
+        self.testbed.power_off(&others)?;
+        let plan = self.insist(Host::WORKSTATION, self.next(&collected, "recover plan")?)?;
+        let signed =
+            self.insist(Host::WORKSTATION, &by_another(self.next(&plan, "recover sign")?))?;
+        if plan.contains("and wipe them") || plan.contains("then erased") {
+            others.iter().for_each(|other| self.testbed.set_fate(*other, Fate::Destroyed));
+        }
+        let applied = self.insist(host, self.next(&signed, "recover apply")?)?;
+        self.testbed.lab.start_daemon(host, Daemon::Coordinator)?;
+        self.testbed.coordinators.retain(|other, _| *other == host);
+        self.testbed.recovered_on = Some(host);
+        if std::mem::take(&mut self.testbed.are_stores_erased) {
+            self.testbed.events.insert(Event::Restore);
+        }
+        let verify = self.next(&applied, "recover verify")?;
+        loop {
+            let text = self.insist(Host::WORKSTATION, verify)?;
+            let is_open = text.contains("is submitted") || !text.contains("error: ");
+            if is_open || self.began.0.elapsed() > self.limit {
+                return Ok(true);
+            }
+        }
+    }
+
+    /// Lets the shared hosts go on without one that is off.
+    pub(super) fn permit_hosts(&mut self, command: &str) -> Checked<bool> {
+        let lab = &self.testbed.lab;
+        if self.testbed.layout != Layout::Shared
+            || self.testbed.coordinators.keys().all(|it| lab.is_on(*it))
+        {
+            return Ok(false);
+        }
+        let shown = if is(command, "hosts status") {
+            lab.run(Host::WORKSTATION, command, COMMAND_MAX).text()
+        } else {
+            command.to_owned()
+        };
+        let Some(permit) = printed::find(&shown, "hosts permit") else { return Ok(false) };
+        self.attempt(Host::WORKSTATION, permit, None)?;
+        self.attempt(Host::WORKSTATION, &by_another(permit), None)?;
+        Ok(true)
+    }
+
+    /// Lists what a restored log lacks, and signs it.
+    pub(super) fn settle(&mut self, command: &str) -> Checked<bool> {
+        let Some(listed) = self.attempt(Host::WORKSTATION, command, None)? else { return Ok(true) };
+        let Some(sign) = printed::commands(&listed).find(|it| it.contains("FIRST_KEY")) else {
+            return Ok(false);
+        };
+        let sign = sign.replace("--key FIRST_KEY", &key_of(OPERATORS[0]));
+        self.attempt(
+            Host::WORKSTATION,
+            &sign.replace("--key SECOND_KEY", &key_of(OPERATORS[1])),
+            None,
+        )?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,90 @@
+//! Joins new hosts and coordinators.
+
+use super::super::event::Event;
+use super::super::printed;
+use super::super::testbed::{Disk, Fate};
+use super::super::violation::Checked;
+use super::Operator;
+use crate::lab::{Daemon, Host, Layout, NETWORK};
+
+/// The directory of an installed host's folders.
+pub(super) const INSTALLED: &str = "/etc/quorate";
+
+impl Operator<'_, '_> {
+    /// Gives the member of the lost host `old` a new one, beginning with the printed `request`.
+    pub(super) fn replace_host(&mut self, old: Host, request: &str) -> Checked {
+        let lab = &self.testbed.lab;
+        let host = lab.add_host(lab.member(old), None)?;
+        let request = request.replace("HOST", &lab.address(host).to_string());
+        let request = request.replace("PORT", &self.testbed.subject.port().to_string());
+        self.testbed.disks.insert(host, Disk::Empty);
+        let approved = self.join(host, &request.replace("DIR", INSTALLED))?;
+        self.testbed.events.insert(Event::ReplacedHost);
+        // A former host blocks automatic failovers until operators attest that it is off.
+        let attest = printed::commands(&approved).find(|it| it.ends_with("=attest:off"));
+        if let Some(attest) = attest.filter(|_| self.testbed.subject.is_single_writer()) {
+            self.testbed.set_fate(old, Fate::Destroyed);
+            self.insist(Host::WORKSTATION, &format!("{attest} --key KEY --key KEY"))?;
+        }
+        Ok(())
+    }
+
+    /// Adds a coordinator if there are fewer than three, with the first command of the manual.
+    pub(super) fn add_coordinator(&mut self) -> Checked<bool> {
+        if self.testbed.has_all_coordinators() {
+            return Ok(false);
+        }
+        let lab = &self.testbed.lab;
+        let (host, beside) = match self.testbed.layout {
+            Layout::Dedicated => (lab.add_host(None, None)?, String::new()),
+            Layout::Shared => {
+                let mut members = self.testbed.members().into_iter();
+                let lacking =
+                    members.find(|(_, host)| !self.testbed.coordinators.contains_key(host));
+                let Some((member, host)) = lacking else { return Ok(false) };
+                lab.stop_daemon(host, Daemon::Coordinator)?;
+                (host, format!(" --beside {member}"))
+            }
+        };
+        let address = lab.address(host);
+        let request =
+            format!("quorate join request {INSTALLED} --network {NETWORK} --coordinator {address}");
+        self.join(host, &(request + &beside)).map(|_| true)
+    }
+
+    /// Runs `request` on `host` and the commands that follow it. Returns the output of the approval.
+    fn join(&mut self, host: Host, request: &str) -> Checked<String> {
+        let requested = self.insist(host, request)?;
+        self.testbed
+            .lab
+            .must(host, &format!("rm -f join.grant && cp {INSTALLED}/join.request ."))?;
+        let mut approve = self.next(&requested, "join approve")?.to_owned();
+        let testbed = &*self.testbed;
+        let is_replaced = |(old, _): &(&Host, &u64)| {
+            testbed.fate(**old) != Fate::Kept
+                && testbed.lab.member(**old) == testbed.lab.member(host)
+        };
+        let has_coordinator = request.contains("--coordinator");
+        let replaced = testbed.coordinators.iter().find(is_replaced).filter(|_| has_coordinator);
+        let replaced = replaced.map(|(old, id)| (*old, *id));
+        if let Some((old, id)) = replaced {
+            approve += &format!(" --replace coordinator/{id}");
+            self.testbed.coordinators.remove(&old);
+        }
+        let approved = self.insist(Host::WORKSTATION, &approve)?;
+        let accept = self.next(&approved, "join accept")?.replace("DIR", INSTALLED);
+        let accepted = self.insist(host, &accept)?;
+        for (verb, daemon) in
+            [("coordinator run", Daemon::Coordinator), ("agent run", Daemon::Agent)]
+        {
+            if printed::find(&accepted, verb).is_some() {
+                self.testbed.lab.start_daemon(host, daemon)?;
+            }
+        }
+        let name = format!("{NETWORK}/coordinator/");
+        let id =
+            accepted.split_whitespace().find_map(|word| word.strip_prefix(&name)?.parse().ok());
+        self.testbed.coordinators.extend(id.map(|id| (host, id)));
+        Ok(approved)
+    }
+}

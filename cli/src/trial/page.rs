@@ -1,0 +1,114 @@
+//! The parts of `quorate status -o json` that the operator reads.
+
+use quorate_proto::pb::v1::{
+    Alarm, ClusterReading, ClusterStatus, MemberReading, MemberState, MemberStatus,
+};
+use serde::Deserialize;
+
+/// The status page of a deployment with one cluster.
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Page {
+    clusters: Vec<ClusterStatus>,
+    readings: Vec<ClusterReading>,
+    pub alarms: Vec<Alarm>,
+    recovery: Vec<Recovery>,
+    pub restrictions: Vec<Restriction>,
+    pub settlement: Option<Settlement>,
+}
+
+#[derive(Debug, Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct Recovery {
+    quorum_lost: bool,
+    summary: String,
+    next: Vec<Advice>,
+}
+
+/// A command, and when and where to run it.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub(super) struct Advice {
+    pub member: Option<String>,
+    pub why: String,
+    pub command: String,
+}
+
+/// An isolation, and the command that ends it.
+#[derive(Debug, Deserialize)]
+pub(super) struct Restriction {
+    pub target: String,
+    pub command: String,
+}
+
+/// An open settlement.
+#[derive(Debug, Deserialize)]
+pub(super) struct Settlement {
+    pub command: String,
+}
+
+impl Page {
+    pub(super) fn members(&self) -> impl Iterator<Item = &MemberStatus> {
+        self.clusters.iter().flat_map(|cluster| &cluster.members)
+    }
+
+    pub(super) fn readings(&self) -> impl Iterator<Item = MemberReading> {
+        self.members().map(|member| MemberReading::of(member, self.readings.first()))
+    }
+
+    /// Returns the token of the newest decision.
+    pub(super) fn token(&self) -> &str {
+        self.clusters.first().map_or("", |cluster| &cluster.token)
+    }
+
+    /// Returns whether an action is under way.
+    pub(super) fn is_busy(&self) -> bool {
+        self.clusters.iter().any(|cluster| cluster.action.is_some())
+    }
+
+    /// Returns whether nothing stands in the way of writes, as far as the page shows.
+    pub(super) fn is_calm(&self) -> bool {
+        !self.is_busy()
+            && self.settlement.is_none()
+            && !self.recovery.iter().any(|it| it.quorum_lost)
+    }
+
+    /// Returns whether the page asks for nothing, and shows every member as up.
+    pub(super) fn is_whole(&self) -> bool {
+        self.is_calm()
+            && self.recovery.is_empty()
+            && self.restrictions.is_empty()
+            && self.members().all(|member| member.health() == MemberState::Up)
+    }
+
+    /// Returns whether a decision keeps `member` from starting.
+    pub(super) fn bars(&self, member: &str) -> bool {
+        self.members().any(|it| it.member == member && !it.tombstoned_by.is_empty())
+            || self.restrictions.iter().any(|it| it.target.strip_prefix("member:") == Some(member))
+    }
+
+    /// Lists the steps of the recovery, and then the commands that end isolations.
+    pub(super) fn advice(&self) -> Vec<Advice> {
+        let lifts = self.restrictions.iter().map(|it| Advice {
+            member: it.target.strip_prefix("member:").map(str::to_owned),
+            command: it.command.clone(),
+            why: String::new(),
+        });
+        self.recovery.iter().flat_map(|it| it.next.iter().cloned()).chain(lifts).collect()
+    }
+
+    /// Describes the page in one line.
+    pub(super) fn describe(&self) -> String {
+        let summaries = self.recovery.iter().map(|it| it.summary.clone());
+        let alarms = self.alarms.iter().map(|it| it.message.clone());
+        let mut parts: Vec<String> = summaries.chain(alarms).collect();
+        let commands =
+            Vec::from_iter(self.advice().into_iter().map(|it| format!("`{}`", it.command)));
+        parts.push(if commands.is_empty() {
+            "it prints no command".to_owned()
+        } else {
+            format!("it prints {}", commands.join(", "))
+        });
+        parts.join("; ")
+    }
+}

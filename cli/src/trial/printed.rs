@@ -1,0 +1,116 @@
+//! Finds the commands and flags that Quorate's output suggests.
+
+/// The flags that a refusal may ask for, each with the number of its words.
+const FLAGS: [(&str, usize); 6] = [
+    ("--replace ", 2),
+    ("--accept-loss ", 2),
+    ("--incarnation ", 2),
+    ("--param 'former=", 3),
+    ("--move-aside", 1),
+    (SURVIVOR_DESTROYED, 1),
+];
+
+/// The flag that attests that the survivor of an earlier recovery is gone.
+pub(super) const SURVIVOR_DESTROYED: &str = "--survivor-destroyed";
+
+/// Lists the commands in `text`: those that begin a line, and those between backticks.
+pub(super) fn commands(text: &str) -> impl Iterator<Item = &str> {
+    let candidates = text.lines().flat_map(|line| {
+        let own = line.trim_start();
+        let own = own.strip_prefix("help ").unwrap_or(own).trim_start();
+        [own].into_iter().chain(line.split('`').skip(1).step_by(2))
+    });
+    candidates.filter(|it| it.starts_with("quorate ")).map(|command| {
+        let end = ["  #", ", on ", "; "].into_iter().filter_map(|it| command.find(it)).min();
+        command[..end.unwrap_or(command.len())].trim_end()
+    })
+}
+
+/// Returns whether `command` runs the subcommand `verb`, such as `recover plan`.
+pub(super) fn is(command: &str, verb: &str) -> bool {
+    let rest = command.strip_prefix("quorate ").and_then(|it| it.strip_prefix(verb));
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with(' '))
+}
+
+/// Returns the most complete command in `text` that runs `verb`.
+pub(super) fn find<'a>(text: &'a str, verb: &str) -> Option<&'a str> {
+    commands(text).filter(|it| is(it, verb)).max_by_key(|it| it.len())
+}
+
+/// Returns the word after `flag` in `command`.
+pub(super) fn value<'a>(command: &'a str, flag: &str) -> Option<&'a str> {
+    command.split(' ').skip_while(|word| *word != flag).nth(1)
+}
+
+/// Lists the flags that the refusal in `text` asks for.
+pub(super) fn requested_flags(text: &str) -> Vec<String> {
+    let Some((_, refusal)) = text.rsplit_once("error: ") else { return Vec::new() };
+    if let Some(at) = refusal.find("; add --confirm") {
+        return Vec::from_iter(refusal[at + "; add ".len()..].lines().next().map(str::to_owned));
+    }
+    let flag = |(start, words): (&str, usize)| {
+        let rest = refusal[refusal.find(start)?..].split_whitespace();
+        let flag = Vec::from_iter(rest.take(words)).join(" ");
+        Some(flag.trim_end_matches([',', ';', '.', '`']).to_owned())
+    };
+    FLAGS.into_iter().filter_map(flag).collect()
+}
+
+/// Lists the members that `command` attests to be stopped, each with the attestation's word.
+pub(super) fn attestations(command: &str) -> impl Iterator<Item = (&str, &str)> {
+    command.split(' ').filter_map(|word| word.split_once("=attest:"))
+}
+
+/// Returns the refusal in `text`, or else all of it, on one line.
+pub(super) fn gist(text: &str) -> String {
+    let refusal = text.rsplit_once("error: ").map_or(text, |(_, refusal)| refusal);
+    Vec::from_iter(refusal.split_whitespace()).join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn commands_are_found_without_their_comments() {
+        let text = "Add more with `quorate join` or `etcdctl member add`.\nNext\n  \
+                    quorate join approve a.request --key KEY  # and --replace\n    \
+                    quorate agent hold --reason WHY, on the host of n2\n  \
+                    help    quorate proposal show 9f; fix the cause\n";
+        let expected = [
+            "quorate join",
+            "quorate join approve a.request --key KEY",
+            "quorate agent hold --reason WHY",
+            "quorate proposal show 9f",
+        ];
+        assert_eq!(Vec::from_iter(commands(text)), expected);
+        assert_eq!(find(text, "join"), Some(expected[1]));
+        assert_eq!(find(text, "agent ho"), None);
+        assert_eq!(value(expected[2], "--reason"), Some("WHY"));
+    }
+
+    #[test]
+    fn only_a_refusal_asks_for_flags() {
+        for (text, flags) in [
+            (
+                "give --accept-loss 4\nerror: it needs a confirmation; add --confirm=kv \
+                 --expect-answering 1\n  reason  NOT_CONFIRMED",
+                vec!["--confirm=kv --expect-answering 1"],
+            ),
+            (
+                "error: taken\n  help  add --replace agent/n2 to replace it",
+                vec!["--replace agent/n2"],
+            ),
+            ("error: no; give --accept-loss 4+unknown.", vec!["--accept-loss 4+unknown"]),
+            ("warning: add --replace agent/n2", vec![]),
+        ] {
+            assert_eq!(requested_flags(text), flags, "{text}");
+        }
+    }
+
+    #[test]
+    fn signed_stops_are_not_attestations() {
+        let command = "quorate proposal create declare-dead --dead n2=stop --dead n3=attest:off";
+        assert_eq!(Vec::from_iter(attestations(command)), [("n3", "off")]);
+    }
+}

@@ -1,0 +1,194 @@
+//! The results of `quorate system test`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+
+use quorate_proto::shell;
+use serde::Serialize;
+
+use super::event::{Event, Traits};
+use super::step::History;
+use super::violation::{Requirement, Violation};
+use crate::output::time::span;
+use crate::output::{Paper, Tone, View, items};
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Verdict {
+    Passed,
+    Failed,
+    Skipped,
+}
+
+/// The result of one check or history.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Entry {
+    pub(super) name: String,
+    pub(super) result: Verdict,
+    /// The seed of a random history, in decimal like every 64-bit number.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) seed: Option<String>,
+    /// All steps since the deployment began.
+    pub(super) steps: History,
+    pub(super) duration_ms: u64,
+    pub(super) events: Vec<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) requirement: Option<Requirement>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) cause: Option<String>,
+    /// What to change in the system file.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) remedy: Option<&'static str>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) logs: Option<PathBuf>,
+    /// The fewest steps that failed the same requirement.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) shortest: Option<History>,
+    /// Whether each of those was found to be needed.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) is_minimal: Option<bool>,
+    /// The command that runs the shortest failing steps again.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) command: Option<String>,
+}
+
+impl Entry {
+    pub(super) fn passed(name: impl Into<String>, steps: History) -> Self {
+        Self {
+            name: name.into(),
+            result: Verdict::Passed,
+            seed: None,
+            steps,
+            duration_ms: 0,
+            events: Vec::new(),
+            requirement: None,
+            cause: None,
+            remedy: None,
+            logs: None,
+            shortest: None,
+            is_minimal: None,
+            command: None,
+        }
+    }
+
+    pub(super) fn note_events(&mut self, events: &BTreeSet<Event>) {
+        let happened = Event::ALL.into_iter().filter(|(event, _)| events.contains(event));
+        self.events = happened.map(|(_, name)| name).collect();
+    }
+
+    /// Marks it as failed. Only a system that `is_file` gets a remedy.
+    pub(super) fn fail(&mut self, violation: Violation, is_file: bool) {
+        self.result = Verdict::Failed;
+        self.remedy = violation.remedy().filter(|_| is_file);
+        (self.requirement, self.cause) = (Some(violation.requirement), Some(violation.cause));
+    }
+
+    /// Adds the command that repeats a failure on `system`.
+    pub(super) fn name_command(&mut self, system: &str) {
+        let steps = self.shortest.as_ref().unwrap_or(&self.steps);
+        let command = shell::quorate("system test").argument(system).option("--steps", steps);
+        self.command = (self.result == Verdict::Failed).then(|| command.into());
+    }
+}
+
+impl View for Entry {
+    fn draw(&self, paper: &mut Paper) {
+        let (name, cause) = (&self.name, self.cause.as_deref().unwrap_or_default());
+        let remedy = self.remedy.map(|it| format!(". In the file, {it}")).unwrap_or_default();
+        let steps = self.seed.as_ref().map(|_| format!(": {}", self.steps)).unwrap_or_default();
+        let (tone, sign, result) = match self.result {
+            Verdict::Passed => {
+                (Tone::Good, "✔", format!("passed in {}{steps}", span(self.duration_ms)))
+            }
+            Verdict::Failed => (Tone::Bad, "✖", format!("failed: {cause}{remedy}")),
+            Verdict::Skipped => (Tone::Warn, "●", format!("skipped: {cause}")),
+        };
+        paper.line(format_args!("{} {name:16}  {result}", paper.tone(tone, sign)));
+    }
+}
+
+/// The result of a whole run.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct Report {
+    system: String,
+    passed: usize,
+    failed: usize,
+    skipped: usize,
+    results: Vec<Entry>,
+    /// For random histories, the number in which each kind of event happened.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    events: BTreeMap<&'static str, usize>,
+    /// The kinds that this system cannot have, each with the reason.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    impossible_events: BTreeMap<&'static str, &'static str>,
+}
+
+impl Report {
+    pub(super) fn new(system: &str, traits: Traits, results: Vec<Entry>) -> Self {
+        let count = |verdict| results.iter().filter(|it| it.result == verdict).count();
+        let (mut events, mut impossible_events) = (BTreeMap::new(), BTreeMap::new());
+        for (event, name) in
+            Event::ALL.into_iter().filter(|_| results.iter().any(|it| it.seed.is_some()))
+        {
+            if let Some(why) = event.obstacle(traits) {
+                impossible_events.insert(name, why);
+            } else {
+                events.insert(name, results.iter().filter(|it| it.events.contains(&name)).count());
+            }
+        }
+        Self {
+            system: system.to_owned(),
+            passed: count(Verdict::Passed),
+            failed: count(Verdict::Failed),
+            skipped: count(Verdict::Skipped),
+            results,
+            events,
+            impossible_events,
+        }
+    }
+
+    pub(crate) fn has_passed(&self) -> bool {
+        self.failed == 0
+    }
+}
+
+/// Draws the summary only, because each entry is printed as soon as it is known.
+impl View for Report {
+    fn draw(&self, paper: &mut Paper) {
+        paper.line("");
+        paper.line(format_args!(
+            "{} passed, {} failed, {} skipped",
+            self.passed, self.failed, self.skipped
+        ));
+        if !self.events.is_empty() {
+            let counted = self.events.iter().map(|(name, count)| (name, count.to_string()));
+            let never =
+                self.impossible_events.iter().map(|(name, why)| (name, format!("never: {why}")));
+            paper.line("");
+            let rows = counted.chain(never).map(|(name, count)| vec![(*name).to_owned(), count]);
+            paper.table(&["event", "histories"], rows.collect());
+        }
+        for entry in
+            self.results.iter().filter(|it| it.result == Verdict::Failed || it.logs.is_some())
+        {
+            let shortest =
+                if entry.is_minimal == Some(true) { "minimal steps" } else { "shortest steps" };
+            paper.heading(&entry.name);
+            paper.facts(&[
+                ("steps", entry.steps.to_string()),
+                (shortest, entry.shortest.as_ref().map(History::to_string).unwrap_or_default()),
+                (
+                    "logs",
+                    entry.logs.as_ref().map(|it| it.display().to_string()).unwrap_or_default(),
+                ),
+                ("run again", entry.command.clone().unwrap_or_default()),
+            ]);
+        }
+    }
+
+    fn items(&self) -> Option<Vec<serde_json::Value>> {
+        items(&self.results)
+    }
+}

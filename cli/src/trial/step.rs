@@ -1,0 +1,205 @@
+//! The steps of a history, and their text.
+
+use std::fmt::{self, Display, Formatter};
+use std::str::FromStr;
+
+use serde::{Serialize, Serializer};
+
+use crate::lab::MEMBERS;
+
+/// The action of a step. `docs/how-to/test-your-recovery.md` describes each.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    Shared,
+    Dedicated,
+    Hang,
+    Crash,
+    Lag,
+    Cut,
+    Damage,
+    Erase,
+    Off,
+    Lose,
+    LoseCoordinators,
+    EraseCoordinators,
+    On,
+    Return,
+    Rotate,
+    RotateOperator,
+    Backup,
+    BackupData,
+    Doctor,
+    Compare,
+    Serve,
+    Recover,
+}
+
+/// Each verb's word, and the fewest and most members that it takes.
+const VERBS: [(Verb, &str, usize, usize); 22] = [
+    (Verb::Shared, "shared", 0, 0),
+    (Verb::Dedicated, "dedicated", 0, 0),
+    (Verb::Hang, "hang", 1, 1),
+    (Verb::Crash, "crash", 1, 3),
+    (Verb::Lag, "lag", 1, 1),
+    (Verb::Cut, "cut", 1, 1),
+    (Verb::Damage, "damage", 1, 3),
+    (Verb::Erase, "erase", 1, 3),
+    (Verb::Off, "off", 1, 3),
+    (Verb::Lose, "lose", 1, 2),
+    (Verb::LoseCoordinators, "lose-coordinators", 0, 0),
+    (Verb::EraseCoordinators, "erase-coordinators", 0, 0),
+    (Verb::On, "on", 0, 3),
+    (Verb::Return, "return", 0, 0),
+    (Verb::Rotate, "rotate", 1, 1),
+    (Verb::RotateOperator, "rotate-operator", 0, 0),
+    (Verb::Backup, "backup", 0, 0),
+    (Verb::BackupData, "backup-data", 1, 1),
+    (Verb::Doctor, "doctor", 0, 0),
+    (Verb::Compare, "compare", 0, 0),
+    (Verb::Serve, "serve", 0, 0),
+    (Verb::Recover, "recover", 0, 0),
+];
+
+/// A member, by its name or by its role when the step begins.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Who {
+    Member(&'static str),
+    /// The member that acknowledged the newest write.
+    Writer,
+    /// The first running member besides that one.
+    Standby,
+}
+
+impl Who {
+    fn word(self) -> &'static str {
+        match self {
+            Self::Member(name) => name,
+            Self::Writer => "writer",
+            Self::Standby => "standby",
+        }
+    }
+
+    fn all() -> impl Iterator<Item = Self> {
+        MEMBERS.into_iter().map(Self::Member).chain([Self::Writer, Self::Standby])
+    }
+}
+
+/// One step, such as `lose n2 n3`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Step {
+    pub verb: Verb,
+    pub members: Vec<Who>,
+}
+
+impl Step {
+    /// Returns whether the step chooses where the coordinators run.
+    pub(super) fn is_layout(&self) -> bool {
+        matches!(self.verb, Verb::Shared | Verb::Dedicated)
+    }
+
+    /// Returns whether the operator acts until the cluster works again.
+    pub(super) fn is_recovery(&self) -> bool {
+        matches!(self.verb, Verb::Serve | Verb::Recover)
+    }
+}
+
+impl FromStr for Step {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let mut words = text.split_whitespace();
+        let word = words.next().unwrap_or_default();
+        let Some((verb, _, fewest, most)) = VERBS.into_iter().find(|it| it.1 == word) else {
+            let known = VERBS.map(|it| it.1).join(", ");
+            return Err(format!("there is no step {word:?}; the steps are {known}"));
+        };
+        let mut members = Vec::new();
+        for name in words {
+            let who = Who::all().find(|who| who.word() == name && !members.contains(who));
+            members.push(who.ok_or_else(|| {
+                let known = Vec::from_iter(Who::all().map(Who::word)).join(", ");
+                format!(
+                    "{word} {name}: name each of {known} at most once, and end a step with a comma"
+                )
+            })?);
+        }
+        if !(fewest..=most).contains(&members.len()) {
+            return Err(match (fewest, most) {
+                (0, 0) => format!("{word} takes no member"),
+                (1, 1) => format!("{word} takes one member"),
+                _ => format!("{word} takes {fewest} to {most} members"),
+            });
+        }
+        Ok(Self { verb, members })
+    }
+}
+
+impl Display for Step {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        let word = VERBS.into_iter().find(|it| it.0 == self.verb).map(|it| it.1);
+        let words = word.into_iter().chain(self.members.iter().map(|who| who.word()));
+        out.write_str(&Vec::from_iter(words).join(" "))
+    }
+}
+
+/// A list of steps, separated by commas in its text.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) struct History(pub(super) Vec<Step>);
+
+impl FromStr for History {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let steps = text.split([',', '\n']).filter(|step| !step.trim().is_empty());
+        let steps = steps.map(str::parse).collect::<Result<Vec<Step>, _>>()?;
+        if steps.is_empty() {
+            return Err("name at least one step, as in 'lose n2 n3, recover'".to_owned());
+        }
+        if let Some(late) = steps.iter().skip(1).find(|step| step.is_layout()) {
+            return Err(format!("{late} can only be the first step"));
+        }
+        Ok(Self(steps))
+    }
+}
+
+impl Display for History {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        out.write_str(&Vec::from_iter(self.0.iter().map(Step::to_string)).join(", "))
+    }
+}
+
+impl Serialize for History {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_history_parses_to_itself() {
+        let text = "dedicated, lag standby, lose n1 writer, on, erase-coordinators, recover";
+        assert_eq!(text.parse::<History>().unwrap().to_string(), text);
+        assert_eq!(" off  n1\nserve,".parse::<History>().unwrap().to_string(), "off n1, serve");
+    }
+
+    #[test]
+    fn a_wrong_step_is_refused_with_the_choices() {
+        for (text, error) in [
+            ("", "at least one step"),
+            ("loose n1", "the steps are shared, dedicated, hang"),
+            ("lose n4", "n1, n2, n3, writer, standby"),
+            ("lose n1 n1", "at most once"),
+            ("lose n1 recover", "end a step with a comma"),
+            ("lose n1 n2 n3", "lose takes 1 to 2 members"),
+            ("hang", "hang takes one member"),
+            ("serve n1", "serve takes no member"),
+            ("serve, shared", "shared can only be the first step"),
+        ] {
+            let refusal = text.parse::<History>().unwrap_err();
+            assert!(refusal.contains(error), "{text}: {refusal}");
+        }
+    }
+}
