@@ -57,7 +57,7 @@ pub(crate) fn typed() -> Vec<OsString> {
     join_reasons(std::env::args_os())
 }
 
-fn typed_words() -> impl Iterator<Item = String> {
+pub(super) fn typed_words() -> impl Iterator<Item = String> {
     typed().into_iter().skip(1).map(|word| word.to_string_lossy().into_owned())
 }
 

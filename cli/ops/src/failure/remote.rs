@@ -92,7 +92,12 @@ fn no_quorum(attempts: &Attempts) -> Failure {
         quorate_attest::shell::quorate("recover collect").option("--out", "survivor.collection")
     );
     let help = if have == 0 {
-        format!("{start}; {recover}; if you have, continue with `quorate recover plan`")
+        let restore = quorate_attest::shell::quorate("restore").argument("BACKUP");
+        format!(
+            "{start}; {recover}; if you have, continue with `quorate recover plan`; if every \
+             coordinator's store is lost, run `{}` instead",
+            restore.option("--out", "survivor.collection")
+        )
     } else if have >= majority {
         "repeat the command after the election; if it fails again, check that the coordinators can \
          connect to each other's peer ports; `--stale` reads from any coordinator that answers"
