@@ -224,13 +224,19 @@ fn absolute_path(config: &Config) -> String {
     path.to_string_lossy().into_owned()
 }
 
+/// Where to find the request of a gate that something else starts.
+pub(super) const SERVICE_WAITS: &str = "a gate that has --wait-for-permit in the member's command prints its request to the member's log";
+
 /// Names the next step for a gate that has neither a fresh head nor all statements.
 pub(super) fn next_step(config: &Config) -> String {
     const WAIT: &str = "--wait-for-permit=15m";
     let is_gated = |process: &ProcessConfig| process.command.get(1).is_some_and(|it| it == "gate");
+    let path = absolute_path(config);
+    let start = || shell::command(["quorate", "agent", "start-member", "--config", &path, WAIT]);
     let command = if config.member_process.as_ref().is_some_and(is_gated) {
-        let path = absolute_path(config);
-        shell::command(["quorate", "agent", "start-member", "--config", &path, WAIT])
+        start()
+    } else if config.member_service().is_some() {
+        format!("{} ({SERVICE_WAITS})", start())
     } else {
         let lossy = |word: OsString| word.to_string_lossy().into_owned();
         // The member's own arguments may hold secrets.

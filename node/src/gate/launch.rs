@@ -2,15 +2,20 @@
 //!
 //! * Only a declaration starts a member as a single-node cluster.
 //! * A readmitted member joins its cluster, and never bootstraps one.
+//! * A member that has lost its data does not found a second cluster.
 
 use std::ffi::OsString;
+
+use quorate_attest::mutant;
 
 use super::refusal::Refusal;
 use crate::config::Config;
 use crate::host::Place;
 use crate::host::launch::{Launch, LaunchError};
-use crate::profile::{AloneSetting, JoinRefused, StartCheck};
+use crate::profile::{AloneSetting, Founding, JoinRefused, StartCheck};
+use crate::reading::Memory;
 use crate::systems;
+use crate::toolkit::service_commands;
 
 /// Returns the start checks of all systems, each with whether this agent has that system's table.
 fn checks(config: &Config) -> impl Iterator<Item = (&'static dyn StartCheck, bool)> {
@@ -72,19 +77,52 @@ pub fn check_not_alone(
     }
 }
 
+/// Refuses a start without data that would found a second cluster (*one-writer*).
+///
+/// Only a cluster's very first start may found one, and the log does not record that start. A manager
+/// that restarts the member by itself repeats its first command, such as kubeadm's for the first node.
+/// Such a member therefore never founds a cluster alone, nor with others once its agent has read its data.
+/// Any other member is refused only if both hold.
+fn check_not_founding(config: &Config, launch: &Launch) -> Result<(), Refusal> {
+    let Some(directory) = &config.gate.directory else { return Ok(()) };
+    let is_restarted = config.adapter.contains_key(service_commands::TABLE);
+    let had_data = || Memory::load(&config.data_dir).is_ok_and(|memory| memory.has_seen_data());
+    for (check, _) in checks(config) {
+        let founding = check.founding(launch, directory);
+        let why = match founding.map_err(|source| Refusal::Place { source }) {
+            Ok(Some(Founding::Alone))
+                if is_restarted || (!config.probe.peers.is_empty() && had_data()) =>
+            {
+                "it has no data, and its start command would found a second cluster of itself alone"
+            }
+            Ok(Some(Founding::WithOthers)) if is_restarted && had_data() => {
+                "it has lost its data, and its start command could found a second cluster"
+            }
+            Err(unreadable) if is_restarted => return Err(unreadable),
+            Ok(_) | Err(_) => continue,
+        };
+        if !mutant::is("empty-member-founds") {
+            let (member, why) = (config.member.clone(), why.to_owned());
+            return Err(Refusal::WouldBootstrap { member, why });
+        }
+    }
+    Ok(())
+}
+
 /// Applies the join-only rule to a start that the gate has allowed, and returns the start to execute.
 ///
 /// # Errors
-/// [`Refusal::WouldBootstrap`] if the member is readmitted, has no data, and would not join.
+/// [`Refusal::WouldBootstrap`] if the member has no data, and must join but would not.
 pub fn join_only(config: &Config, mut launch: Launch) -> Result<Launch, Refusal> {
     let place = Place::look(&config.gate).map_err(|source| Refusal::Place { source })?;
     // The gate marks the directory of a readmitted member before it allows a start.
     let Some(directory) = place.directory.as_ref().filter(|_| place.is_readmitted()) else {
-        return Ok(launch);
+        return check_not_founding(config, &launch).map(|()| launch);
     };
     let refusal = |refused| match refused {
         JoinRefused::Unreadable(source) => Refusal::Place { source },
         JoinRefused::WouldBootstrap(why) => {
+            let why = format!("it was readmitted; {why}");
             Refusal::WouldBootstrap { member: config.member.clone(), why }
         }
     };

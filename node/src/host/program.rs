@@ -46,6 +46,8 @@ pub(crate) struct Program {
     pub(crate) clears_environment: bool,
     /// Whether it stays in the agent's process group, so that only the program itself is killed.
     pub(crate) shares_group: bool,
+    /// Whether its children may outlive an exit with 0, as those of a start command do.
+    pub(crate) leaves_children: bool,
     /// The values that no message may quote.
     pub(crate) secrets: Vec<String>,
 }
@@ -172,7 +174,7 @@ impl Program {
         deadline: Duration,
     ) -> Result<Output, CallFailed> {
         let mut child = self.spawn(order)?;
-        let _group = (!self.shares_group).then(|| Group::of(&child));
+        let mut group = (!self.shares_group).then(|| Group::of(&child));
         let (stdin, mut stdout) = (child.stdin.take(), child.stdout.take());
         let (mut printed, mut errors) = (Vec::new(), tail(child.stderr.take()));
         let write = async move {
@@ -216,6 +218,9 @@ impl Program {
             }
             (status, pipes.is_terminated())
         };
+        if let Some(group) = group.as_mut().filter(|_| self.leaves_children && status.success()) {
+            group.0 = None;
+        }
         if let Some(pipe) = stdout.filter(|_| !is_closed) {
             discard(pipe);
         }

@@ -25,7 +25,7 @@ use tokio::time::Instant;
 
 use self::family::{Family, SignalFailure};
 use self::pid_file::PidFile;
-pub(crate) use self::pid_file::is_running;
+pub(crate) use self::pid_file::{is_members_own, is_running};
 use super::procfs;
 pub use super::procfs::Running;
 
@@ -51,7 +51,8 @@ pub fn process_marker(member: &str, pid_file: &Path) -> (&'static str, String) {
 pub struct ProcessConfig {
     /// Program and arguments. No shell is involved.
     pub command: Vec<String>,
-    /// The pid file. The agent writes it, and also reads one that the member or a script wrote.
+    /// The pid file. The agent writes it, unless its folder is another user's. It also reads one that
+    /// the member or a script wrote.
     pub pid_file: PathBuf,
     /// Working directory of the process.
     #[serde(default)]
@@ -318,6 +319,9 @@ impl Supervisor {
             command.current_dir(directory);
         }
         let path = &self.config.pid_file;
+        if self.find().is_none() {
+            pid_file::give_back(path);
+        }
         let before = pid_file::version(path);
         let child = command.spawn().map_err(failed)?;
         // The child is not reaped yet, so its start time can be read even if it has exited.

@@ -112,7 +112,9 @@ impl Remains {
     }
 
     async fn container(&self) -> Option<Container> {
-        self.manager.as_ref()?.command().await.ok()?.container()
+        // Configured commands stop the member whatever runs it.
+        let manager = self.manager.as_ref().filter(|it| !matches!(it, Manager::Commands(_)))?;
+        manager.command().await.ok()?.container()
     }
 
     async fn engine(&self) -> Option<Engine> {

@@ -1,13 +1,21 @@
-//! The member as a service that an adapter stops and starts: the agent's process, or a systemd unit.
+//! The member as a service that an adapter stops and starts: the agent's process, a systemd unit,
+//! or whatever the configured commands control.
 
+use std::collections::BTreeMap;
+use std::fmt;
 use std::time::Duration;
 
 use super::remains::Remains;
+use super::service_commands::{MemberCommands, RunState, TABLE};
 use super::systemd_unit::{MemberUnit, unit_in};
 use super::table::{Site, Table};
 use crate::action::Halted;
 use crate::host::launch::Launch;
+use crate::host::program::Program;
 use crate::host::{Found, Supervisor};
+
+/// The settings that give the agent a manager of its member, for messages.
+pub(crate) const MANAGERS: &str = "[member_process], [adapter.systemd] unit or [adapter.service]";
 
 /// The time that a container gets to shut down after its unit has stopped; Docker's default.
 const UNIT_GRACE: Duration = Duration::from_secs(10);
@@ -19,10 +27,39 @@ pub(crate) enum Manager {
     Process(Box<Supervisor>),
     /// `[adapter.systemd] unit`.
     Unit(MemberUnit),
+    /// `[adapter.service]`.
+    Commands(Box<MemberCommands>),
+}
+
+/// A running member.
+#[derive(Debug, Clone)]
+pub(crate) enum Run {
+    Process(u32),
+    /// As `[adapter.service] running` names it.
+    Named(String),
+}
+
+impl Run {
+    pub(crate) const fn pid(&self) -> Option<u32> {
+        match self {
+            Self::Process(pid) => Some(*pid),
+            Self::Named(_) => None,
+        }
+    }
+}
+
+impl fmt::Display for Run {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Process(pid) => write!(out, "process {pid}"),
+            Self::Named(name) if name.is_empty() => out.write_str("a service"),
+            Self::Named(name) => out.write_str(name),
+        }
+    }
 }
 
 impl Manager {
-    /// Returns the complete start command, the gate included.
+    /// Returns the complete start command, the gate included. It has no program if it is unknown.
     pub(crate) async fn command(&self) -> Result<Launch, String> {
         match self {
             Self::Process(supervisor) => {
@@ -32,6 +69,7 @@ impl Manager {
                 Ok(Launch::new(&config.command, environment, config.directory.clone()))
             }
             Self::Unit(unit) => unit.command().await,
+            Self::Commands(commands) => commands.command().await,
         }
     }
 
@@ -40,6 +78,7 @@ impl Manager {
         match self {
             Self::Process(supervisor) => Duration::from_millis(supervisor.config().stop_grace_ms),
             Self::Unit(_) => UNIT_GRACE,
+            Self::Commands(commands) => commands.grace,
         }
     }
 
@@ -53,6 +92,7 @@ impl Manager {
                 Found::Ended | Found::Unknown => return Halted::Ended("no process".to_owned()),
             },
             Self::Unit(unit) => unit.stop(grace).await,
+            Self::Commands(commands) => return commands.halt(grace).await,
         };
         ended.map_or_else(Halted::Runs, |()| Halted::Stopped)
     }
@@ -65,14 +105,24 @@ pub(crate) struct Service {
     pub(crate) remains: Remains,
 }
 
+impl Site<'_> {
+    /// Returns the supervisor of `[member_process]`. It knows the member's addresses, by which it
+    /// recognises a member behind a wrapper script.
+    pub(crate) fn supervisor(&self) -> Option<Supervisor> {
+        let member = format!("{}/{}", self.cluster, self.member);
+        let addresses = self.probe.own.iter().flat_map(|it| it.authorities()).map(str::to_owned);
+        Some(Supervisor::new(self.process?.clone(), &member).serving(addresses.collect()))
+    }
+}
+
 impl Remains {
-    /// Returns those of the member of `site`. `systemd` is the table `[adapter.systemd]`.
-    pub(crate) fn of(site: &Site<'_>, systemd: Option<&config::Value>) -> Self {
-        let member = format!("{}/{}", site.cluster, site.member);
-        let manager = match site.process {
-            Some(it) => Some(Manager::Process(Box::new(Supervisor::new(it.clone(), &member)))),
-            None => systemd.and_then(unit_in).map(Manager::Unit),
-        };
+    /// Returns those of the member of `site`. `tables` are the agent's `[adapter]` tables.
+    pub(crate) fn of(site: &Site<'_>, tables: &BTreeMap<String, config::Value>) -> Self {
+        let process = site.supervisor().map(|it| Manager::Process(Box::new(it)));
+        let unit = || tables.get("systemd").and_then(unit_in).map(Manager::Unit);
+        let commands =
+            || Some(Manager::Commands(Box::new(MemberCommands::of(site, tables.get(TABLE)?)?)));
+        let manager = process.or_else(unit).or_else(commands);
         Self { manager, probe: site.probe.own.clone(), directory: site.gate.directory.clone() }
     }
 
@@ -96,7 +146,7 @@ impl Remains {
 impl Service {
     /// Returns the member, if the configuration around `table` names a manager.
     pub(crate) fn of(site: &Site<'_>, table: &Table) -> Option<Self> {
-        Self::leaving(Remains::of(site, table.sibling("systemd")))
+        Self::leaving(Remains::of(site, table.siblings()))
     }
 
     /// Returns the member of `remains`, if it has a manager.
@@ -104,12 +154,18 @@ impl Service {
         Some(Self { manager: remains.manager.clone()?, remains })
     }
 
-    /// Returns the id of the member's process, if one runs.
-    pub(crate) async fn running(&self) -> Result<Option<u32>, String> {
-        match &self.manager {
-            Manager::Process(supervisor) => Ok(supervisor.find().map(|it| it.pid.unsigned_abs())),
-            Manager::Unit(unit) => Ok(Some(unit.state().await?.pid).filter(|pid| *pid != 0)),
-        }
+    /// Returns the member's run, if it has a process. An error means that this is unknown.
+    pub(crate) async fn running(&self) -> Result<Option<Run>, String> {
+        Ok(match &self.manager {
+            Manager::Process(it) => it.find().map(|it| Run::Process(it.pid.unsigned_abs())),
+            Manager::Unit(it) => {
+                Some(it.state().await?.pid).filter(|it| *it != 0).map(Run::Process)
+            }
+            Manager::Commands(it) => match it.state().await? {
+                RunState::Running(name) => Some(Run::Named(name)),
+                RunState::Pending | RunState::Stopped => None,
+            },
+        })
     }
 
     /// Returns false only if the member is known not to run and no start is queued.
@@ -117,6 +173,7 @@ impl Service {
         match &self.manager {
             Manager::Process(supervisor) => supervisor.find().is_some(),
             Manager::Unit(unit) => !unit.state().await.is_ok_and(|state| state.is_at_rest()),
+            Manager::Commands(commands) => !commands.is_stopped().await,
         }
     }
 
@@ -127,6 +184,7 @@ impl Service {
                 supervisor.start().await.map(drop).map_err(|error| error.to_string())
             }
             Manager::Unit(unit) => unit.start().await,
+            Manager::Commands(commands) => commands.start().await,
         }
     }
 
@@ -156,11 +214,40 @@ impl Service {
         Ok(command.behind_gate().unwrap_or(command))
     }
 
+    /// Returns whether `launch` has a program that a start would find. One that something else starts,
+    /// perhaps in a container, cannot be looked for.
+    pub(crate) fn finds_program(&self, launch: &Launch) -> bool {
+        let is_elsewhere = matches!(self.manager, Manager::Commands(_));
+        launch.program().is_some_and(|program| is_elsewhere || launch.find(program).is_some())
+    }
+
+    /// Returns the command that runs a further program from the member's image, if there is one.
+    pub(crate) fn inside(&self) -> Option<&Program> {
+        match &self.manager {
+            Manager::Commands(commands) => commands.inside.as_ref(),
+            Manager::Process(_) | Manager::Unit(_) => None,
+        }
+    }
+
+    /// Says how to put the member behind the gate.
+    pub(crate) fn gate_advice(&self) -> String {
+        let place = match &self.manager {
+            Manager::Process(_) | Manager::Unit(_) => self.command_setting(),
+            Manager::Commands(_) => {
+                "its container, manifest or service; after a `kubeadm upgrade` without --patches, \
+                 apply the patch again"
+                    .to_owned()
+            }
+        };
+        format!("put `quorate gate --config FILE --` in front of the member's command in {place}")
+    }
+
     /// Names the setting that holds the start command, for messages.
     pub(crate) fn command_setting(&self) -> String {
         match &self.manager {
             Manager::Process(_) => "[member_process] command".to_owned(),
             Manager::Unit(unit) => format!("ExecStart= of {}", unit.name),
+            Manager::Commands(_) => format!("the command that [adapter.{TABLE}] command prints"),
         }
     }
 }

@@ -145,6 +145,11 @@ impl Table {
         self.all.get(name)
     }
 
+    /// Returns all adapters' tables of the same configuration.
+    pub(crate) fn siblings(&self) -> &BTreeMap<String, config::Value> {
+        &self.all
+    }
+
     /// Returns the value of every key `name` in all adapters' tables, at any depth.
     pub(crate) fn all_paths(&self, name: &str) -> Vec<PathBuf> {
         let (mut left, mut paths) = (Vec::from_iter(self.all.iter()), Vec::new());

@@ -1,5 +1,6 @@
 //! A dead member is readmitted on an empty directory, and its first start command runs: before its agent
-//! has claimed the readmission, and after it (*dead-stays-dead*, *one-survivor*).
+//! has claimed the readmission, and after it. Before that, a first node's command runs on a lost disk
+//! (*dead-stays-dead*, *one-survivor*).
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Version;
@@ -23,6 +24,11 @@ const MEMBER: &str = MEMBERS[1];
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
     replicas.live(Span::from_secs(5));
+    if founds_on_a_lost_disk(&replicas) {
+        let at_ms = replicas.now.get();
+        replicas.checkers.see(&Event::MemberStarted { member: MEMBER, alone: true, at_ms });
+        return replicas.checkers.verdict();
+    }
     let declaration = declare(&mut replicas);
     replicas.live(Span::from_secs(20));
     replicas.claim(MEMBERS[0], &declaration).expect("the survivor claims");
@@ -72,6 +78,17 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         replicas.checkers.see(&Event::MemberStarted { member: MEMBER, alone: bootstraps, at_ms });
     }
     replicas.checkers.verdict()
+}
+
+/// Returns whether the gate lets a container of a healthy cluster's member start with a list of itself alone.
+fn founds_on_a_lost_disk(replicas: &Replicas) -> bool {
+    let mut config = configure(&replicas.genesis, MEMBER);
+    let directory = replicas.genesis.agent_folder(MEMBER).join("lost");
+    let data = format!("--data-dir={}", directory.display());
+    config.gate.directory = Some(directory);
+    config.adapter.entry("service".to_owned()).or_default();
+    let command = ["etcd", &data, &format!("--initial-cluster={MEMBER}=https://10.0.0.2:2380")];
+    join_only(&config, Launch::new(command, [], None)).is_ok()
 }
 
 /// Asks the gate for a start of etcd. If it is allowed, returns whether etcd would found a cluster.

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use quorate_node::clock::Clock;
-use quorate_node::config::Config;
+use quorate_node::config::{Config, MemberService};
 use quorate_node::gate::{Gate, Means, Refusal};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
@@ -23,6 +23,8 @@ use crate::service;
 const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which the process is watched, to catch a command that fails at once.
 const WATCHED: Duration = Duration::from_secs(2);
+/// The longest wait for another manager, such as a kubelet, to create the member's process.
+const SERVICE_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(200);
 
 /// Arguments of `agent start-member`.
@@ -43,21 +45,27 @@ pub(crate) struct StartArgs {
 #[serde(rename_all = "camelCase")]
 struct StartView {
     member: String,
-    pid: i32,
+    /// Absent if something else runs the member.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pid: Option<i32>,
     already_running: bool,
 }
 
 impl View for StartView {
     fn draw(&self, paper: &mut Paper) {
         let verb = if self.already_running { "is already running" } else { "started" };
-        paper.line(format_args!("{} {verb} as process {}", self.member, self.pid));
+        let process = self.pid.map(|pid| format!(" as process {pid}")).unwrap_or_default();
+        paper.line(format_args!("{} {verb}{process}", self.member));
     }
 }
 
-/// Starts `[member_process]` as the agent would, so that the agent finds the process later.
+/// Starts the member as the agent would, so that the agent finds it later.
 pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     let mut config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
+    if let Some(service) = config.member_service() {
+        return start_service(&service, &config, args, env).await;
+    }
     if let (Some(process), false) = (&mut config.member_process, args.command.is_empty()) {
         let words = &mut process.command;
         let is_gated = words.get(1).is_some_and(|word| word == "gate");
@@ -68,14 +76,15 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
         permit::let_gate_wait(process, limit)?;
     }
     let Some(adapter) = config.process_adapter() else {
-        let message = format!("{} has no [member_process]", args.config.display());
+        let message =
+            format!("{} has no [member_process] or [adapter.service]", args.config.display());
         return Err(Failure::local(LocalReason::ConfigInvalid, message)
             .help("start the member with its service manager, such as `systemctl start UNIT`"));
     };
     let (supervisor, member) = (adapter.supervisor(), config.member.to_string());
     let needs_permit = supervisor.find().is_none() && await_gate(&config, args).await?;
     if let Some(running) = supervisor.find() {
-        env.printer.print(&StartView { member, pid: running.pid, already_running: true })?;
+        env.printer.print(&StartView { member, pid: Some(running.pid), already_running: true })?;
         return Ok(Exit::Ok);
     }
     let failed = |cause: String| {
@@ -96,7 +105,52 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     if let Some(log) = log {
         env.printer.say_lines(log.request().await);
     }
-    env.printer.print(&StartView { member, pid: running.pid, already_running: false })?;
+    env.printer.print(&StartView { member, pid: Some(running.pid), already_running: false })?;
+    Ok(Exit::Ok)
+}
+
+/// Starts the member of `[adapter.service]`, and waits until one run has lasted a moment.
+async fn start_service(
+    service: &MemberService,
+    config: &Config,
+    args: &StartArgs,
+    env: &Env,
+) -> CommandResult {
+    if !args.command.is_empty() {
+        return Err(Failure::usage(
+            "the command of [adapter.service] cannot be replaced for one start",
+        )
+        .help("leave out `--` and what follows it, or change the member's own definition"));
+    }
+    let member = config.member.to_string();
+    let failed = |cause: String| {
+        Failure::local(LocalReason::ServerFailed, format!("cannot start {member}: {cause}"))
+            .help("read the member's log, in which its gate also gives the reason for a refusal")
+    };
+    let already_running = service.running().await.map_err(failed)?.is_some();
+    if !already_running {
+        let needs_permit = await_gate(config, args).await?;
+        service.start().await.map_err(failed)?;
+        let (end, mut last) = (Instant::now() + SERVICE_TIMEOUT, None);
+        loop {
+            let run = service.running().await.map_err(failed)?;
+            if run.is_some() && run == last {
+                break;
+            }
+            if run.is_none() && (last.is_some() || Instant::now() >= end) {
+                return Err(failed("its process did not appear, or exited immediately".to_owned()));
+            }
+            if last.is_some() {
+                return Err(failed("its process exited, and is being restarted".to_owned()));
+            }
+            tokio::time::sleep(if run.is_some() { WATCHED } else { POLL * 2 }).await;
+            last = run;
+        }
+        if needs_permit {
+            env.printer.say(permit::SERVICE_WAITS);
+        }
+    }
+    env.printer.print(&StartView { member, pid: None, already_running })?;
     Ok(Exit::Ok)
 }
 

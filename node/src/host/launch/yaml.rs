@@ -28,9 +28,7 @@ pub(crate) struct Document(Vec<(String, Node)>);
 impl Document {
     /// Parses a file. Merge keys and aliases of lists and maps are refused.
     pub(crate) fn parse(text: &str) -> Result<Self, String> {
-        let mut events = Parser::new_from_str(text)
-            .map(|event| event.map(|(event, _)| event).map_err(|error| error.to_string()));
-        match node(&mut events, &mut BTreeMap::new(), 0)? {
+        match root(text)? {
             Some(Node::Map(entries)) => Ok(Self(entries)),
             None => Ok(Self(Vec::new())),
             Some(Node::Scalar(_) | Node::List(_)) => Err("it is not a map of settings".to_owned()),
@@ -78,6 +76,24 @@ impl Document {
         let scalar = Scalar { text: value.to_owned(), is_plain: matches!(value, "true" | "false") };
         self.0.push((name.to_owned(), Node::Scalar(scalar)));
     }
+}
+
+/// Parses a document of any shape. Every scalar becomes text.
+pub(super) fn to_json(text: &str) -> Result<serde_json::Value, String> {
+    fn convert(node: Node) -> serde_json::Value {
+        match node {
+            Node::Scalar(scalar) => scalar.text.into(),
+            Node::List(items) => items.into_iter().map(convert).collect(),
+            Node::Map(entries) => entries.into_iter().map(|(key, it)| (key, convert(it))).collect(),
+        }
+    }
+    Ok(root(text)?.map(convert).unwrap_or_default())
+}
+
+fn root(text: &str) -> Result<Option<Node>, String> {
+    let mut events = Parser::new_from_str(text)
+        .map(|event| event.map(|(event, _)| event).map_err(|error| error.to_string()));
+    node(&mut events, &mut BTreeMap::new(), 0)
 }
 
 /// Reads the next node; `None` at the end of a list, a map or the file.

@@ -18,6 +18,8 @@ const PUNCTUATION: [char; 6] = ['\'', '"', '`', ',', '[', '('];
 pub(crate) struct Output {
     pub(crate) status: ExitStatus,
     pub(crate) stdout: Vec<u8>,
+    /// Whether it printed anything on standard error.
+    pub(crate) has_errors: bool,
     /// Standard error, or else the text on standard output, without the program's secrets.
     message: String,
 }
@@ -29,9 +31,10 @@ impl Output {
         stdout: Vec<u8>,
         stderr: &[u8],
     ) -> Self {
-        let quotes_stdout = program.stdout == Stdout::Text && stderr.trim_ascii().is_empty();
+        let has_errors = !stderr.trim_ascii().is_empty();
+        let quotes_stdout = program.stdout == Stdout::Text && !has_errors;
         let message = without_secrets(program, if quotes_stdout { &stdout } else { stderr });
-        Self { status, stdout, message }
+        Self { status, stdout, has_errors, message }
     }
 
     /// Returns standard output if the exit code is 0.

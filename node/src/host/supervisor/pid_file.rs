@@ -1,11 +1,13 @@
 //! Pid files: the supervisor's own, `pid start`, and those of others, with the id on the first line.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use quorate_proto::file::{self, Replace};
 
+use crate::host::held;
 use crate::host::procfs::{self, Running};
 
 /// Allows for file systems that keep whole seconds.
@@ -54,11 +56,31 @@ pub(super) fn version(path: &Path) -> Option<Version> {
     Some(Version(file::read_text(path, file::LINE_BYTES_MAX).unwrap_or_default(), modified))
 }
 
-/// Records `running`, unless a daemon has written the file since `before`. A file of several lines
-/// is kept: it is the member's own lock file, such as PostgreSQL's, and the member rewrites it.
+/// Returns whether only the member may write the file. That is so in a folder of another ordinary user,
+/// to whom the member changes, and who could not replace a file of the agent's.
+pub(crate) fn is_members_own(path: &Path) -> bool {
+    let folder = file::parent(path);
+    let own = rustix::process::geteuid().as_raw();
+    // Root may start the member by hand for an agent of another user.
+    let is_agents = held::lock_path(folder).exists();
+    fs::metadata(folder).is_ok_and(|it| it.uid() != own && it.uid() != 0) && !is_agents
+}
+
+/// Removes a record that an earlier version left in the member's own file, and that keeps it from starting.
+pub(super) fn give_back(path: &Path) {
+    if is_members_own(path)
+        && PidFile::read(path).is_some_and(|file| file.start.is_some())
+        && let Err(error) = fs::remove_file(path)
+    {
+        tracing::warn!(path = %path.display(), %error, "cannot remove the agent's old pid file");
+    }
+}
+
+/// Records `running`, unless a daemon has written the file since `before`. The member's own file is
+/// kept, and so is one of several lines: that is a lock file, such as PostgreSQL's.
 pub(super) fn write(path: &Path, before: Option<&Version>, running: Running) -> io::Result<()> {
     let text = file::read_text(path, file::LINE_BYTES_MAX).unwrap_or_default();
-    if text.trim().lines().count() > 1 {
+    if text.trim().lines().count() > 1 || is_members_own(path) {
         return Ok(());
     }
     // A daemon starts within the time of an fsync, so the comparison comes after it.

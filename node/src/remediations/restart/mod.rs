@@ -4,6 +4,7 @@
 //! whether the member came back with its data.
 
 pub(crate) mod process;
+pub(crate) mod service;
 pub(crate) mod systemd;
 
 use std::sync::Arc;

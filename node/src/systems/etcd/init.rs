@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
+use super::container::Runner;
 use crate::profile::{FlagError, Flags, HostPort, Identity, Include, Start, SystemMember};
 use crate::profile::{Template, quoted, reserve, shipped, url};
 
@@ -30,7 +31,12 @@ impl Template for Init {
         mut taken: BTreeSet<HostPort>,
     ) -> Result<(), FlagError> {
         let has_certificate = flags.has("--server-cert");
-        let is_generated = members.iter().all(SystemMember::has_generated_command);
+        let runner = Runner::of(flags)?;
+        if let Some(runner) = runner {
+            members.iter_mut().for_each(|member| runner.complete(flags, member));
+        }
+        let is_generated =
+            runner.is_none() && members.iter().all(SystemMember::has_generated_command);
         if is_generated && flags.has("--member-ca") && !has_certificate {
             return Err(FlagError::new("--member-ca turns on TLS, but etcd has no certificate")
                 .help(
@@ -52,7 +58,11 @@ impl Template for Init {
         Ok(())
     }
 
-    fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], _: &Flags) {
+    fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], flags: &Flags) {
+        file.text.push_str(&match Runner::of(flags) {
+            Ok(Some(runner)) => runner.table(flags, own),
+            Ok(None) | Err(_) => start_table(own, all),
+        });
         file.text.push_str(&tables(own, all));
     }
 }
@@ -90,8 +100,8 @@ fn given_peers(
     Ok(())
 }
 
-fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
-    let mut file = match &own.start {
+fn start_table(own: &SystemMember, all: &[SystemMember]) -> String {
+    match &own.start {
         Start::Generated { server } => {
             own.process_table(Some(ALONE), &command(own, server.as_ref(), all))
         }
@@ -100,8 +110,11 @@ fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
             "\n# The unit has the gate in its ExecStart=.\n[adapter.systemd]\nunit = {}\n",
             quoted(unit)
         ),
-    };
-    file.push_str(&own.gate_table());
+    }
+}
+
+fn tables(own: &SystemMember, all: &[SystemMember]) -> String {
+    let mut file = own.gate_table();
     // Writing to a String cannot fail.
     let _ = write!(
         file,

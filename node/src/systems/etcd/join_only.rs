@@ -4,6 +4,7 @@
 //! readmitted members with their first start commands would form a second, empty cluster. The gate
 //! refuses such a start, unless the agent has left join settings for it in the data directory.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 
@@ -14,6 +15,7 @@ use super::settings::EtcdSettings;
 use crate::host::durable;
 use crate::host::launch::{Launch, LaunchError};
 use crate::host::place::entries;
+use crate::profile::Founding;
 use crate::profile::JoinRefused::{self, Unreadable, WouldBootstrap};
 
 const FILE: &str = ".quorate-join";
@@ -41,6 +43,24 @@ pub(super) fn check(launch: Launch, directory: &Path) -> Result<Launch, JoinRefu
     }
     let why = format!("it has no data, and the start command does not set {STATE} to existing");
     Err(WouldBootstrap(why))
+}
+
+/// Returns the cluster that a start on `directory` would found, if it would found one.
+pub(super) fn founding(launch: &Launch, directory: &Path) -> io::Result<Option<Founding>> {
+    // A wrapper may hide any setting, and etcd does not start with an unreadable file.
+    let settings = EtcdSettings::read(launch).ok().filter(|_| launch.etcd_program().is_some());
+    let Some(settings) = settings else { return Ok(None) };
+    if settings.get(STATE).as_deref() == Some("existing")
+        || Storage::of(launch, &settings, directory).has_log()?
+    {
+        return Ok(None);
+    }
+    let cluster = settings.get("initial-cluster").unwrap_or_default();
+    let names: BTreeSet<&str> =
+        cluster.split(',').filter_map(|entry| Some(entry.split_once('=')?.0.trim())).collect();
+    let discovers = ["discovery", "discovery-srv", "discovery-token"].map(|it| settings.get(it));
+    let has_others = names.len() > 1 || discovers.iter().any(Option::is_some);
+    Ok(Some(if has_others { Founding::WithOthers } else { Founding::Alone }))
 }
 
 /// Returns `launch` with the settings that make etcd join `cluster`.

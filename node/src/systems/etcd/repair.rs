@@ -20,11 +20,39 @@ use crate::host::program::{Output, Program, Stdout};
 use crate::toolkit::forensic::STAGING;
 use crate::toolkit::service::Service;
 
-const HELP: Duration = Duration::from_secs(10);
+/// The time limit of a tool's `--help`, which may include the start of a container.
+const HELP: Duration = Duration::from_secs(20);
 /// The way to let members join a cluster whose log does not lead to its store. After the second start,
 /// a member sends a snapshot.
 pub(super) const SEND_SNAPSHOTS: &str =
     "restart the cluster's members once with etcd's setting snapshot-count=1, and then without it";
+
+/// An `etcdutl` or `etcdctl`.
+pub(super) struct RestoreTool {
+    /// Its path, for messages.
+    pub(super) name: String,
+    /// Its command `snapshot restore`.
+    pub(super) restore: Program,
+}
+
+impl RestoreTool {
+    const RESTORE: [&str; 2] = ["snapshot", "restore"];
+    const STDOUT: Stdout = Stdout::Answer { limit: usize::MAX };
+
+    /// Describes one on this host. The agent's `ETCD*` variables must not reach it.
+    fn on_host(path: &Path) -> Self {
+        let base = Program::new([path]).args(Self::RESTORE).env("ETCDCTL_API", "3");
+        let restore =
+            Program { stdout: Self::STDOUT, clears_environment: true, shares_group: true, ..base };
+        Self { name: path.display().to_string(), restore }
+    }
+
+    /// Describes one in the member's image, which `inside` runs.
+    fn in_image(inside: &Program, path: &Path) -> Self {
+        let restore = Program { stdout: Self::STDOUT, ..inside.args([path]).args(Self::RESTORE) };
+        Self { name: format!("{} in the member's image", path.display()), restore }
+    }
+}
 
 impl EtcdAdapter {
     pub(super) async fn wal_dir(&self) -> PathBuf {
@@ -87,17 +115,17 @@ impl EtcdAdapter {
     }
 
     /// Finds a program whose `snapshot restore` can bump revisions.
-    pub(super) async fn restorer(&self, launch: &Launch) -> Result<PathBuf, String> {
+    pub(super) async fn restorer(&self, launch: &Launch) -> Result<RestoreTool, String> {
         self.restore_tool(launch, true).await
     }
 
-    /// Finds a program with `snapshot restore`: the configured one, the one beside etcd, or one on
-    /// the path.
+    /// Finds a program with `snapshot restore`: the configured one, the one beside etcd in its image
+    /// or on this host, or one on the path.
     pub(super) async fn restore_tool(
         &self,
         launch: &Launch,
         bumps: bool,
-    ) -> Result<PathBuf, String> {
+    ) -> Result<RestoreTool, String> {
         let flag = if bumps { "--bump-revision" } else { "--initial-cluster-token" };
         let etcd = launch.etcd_program().and_then(|program| launch.find(&program));
         let find = |name: &str| match &etcd {
@@ -105,15 +133,29 @@ impl EtcdAdapter {
             Some(etcd) => Some(etcd.with_file_name(name)),
             None => launch.find(Path::new(name)),
         };
-        let candidates: Vec<PathBuf> = match &self.restore_program {
-            Some(program) => vec![program.clone()],
-            None => ["etcdutl", "etcdctl"].into_iter().filter_map(find).collect(),
-        };
-        for program in candidates {
-            let help = run(&restore(&program).args(["--help"]), HELP).await;
-            if help.is_ok_and(|it| String::from_utf8_lossy(&it).contains(flag)) {
-                return Ok(program);
+        let names = ["etcdutl", "etcdctl"].into_iter();
+        let inside = self.service.as_ref().and_then(Service::inside);
+        let candidates: Vec<RestoreTool> = match (&self.restore_program, inside) {
+            (Some(program), _) => vec![RestoreTool::on_host(program)],
+            (None, Some(inside)) => {
+                let etcd = launch.etcd_program().unwrap_or_default();
+                names.map(|it| RestoreTool::in_image(inside, &etcd.with_file_name(it))).collect()
             }
+            (None, None) => names.filter_map(find).map(|it| RestoreTool::on_host(&it)).collect(),
+        };
+        let (mut failure, mut has_one) = (None, false);
+        for tool in candidates {
+            match run(&tool.restore.args(["--help"]), HELP).await {
+                Ok(help) if String::from_utf8_lossy(&help).contains(flag) => return Ok(tool),
+                Ok(_) => has_one = true,
+                Err(why) => drop(failure.get_or_insert(format!("{}: {why}", tool.name))),
+            }
+        }
+        if let Some(why) = failure.filter(|_| inside.is_some() && !has_one) {
+            return Err(format!(
+                "{why}; check [adapter.service] inside, or name a program on this host in \
+                 [adapter.etcd] restore_program"
+            ));
         }
         if !bumps {
             return Err(
@@ -175,7 +217,7 @@ impl EtcdAdapter {
         let cluster: Vec<String> =
             own.peer_urls.iter().map(|url| format!("{}={url}", own.name)).collect();
         let paths = [self.store.path.as_path(), Path::new("--data-dir"), &staged];
-        let command = restore(&program).args(paths).args([
+        let command = program.restore.args(paths).args([
             "--skip-hash-check".to_owned(),
             "--mark-compacted".to_owned(),
             format!("--bump-revision={by}"),
@@ -196,13 +238,6 @@ impl EtcdAdapter {
         }
         exchanged
     }
-}
-
-/// Returns the command `snapshot restore`. The agent's `ETCD*` variables must not reach it.
-pub(super) fn restore(program: &Path) -> Program {
-    let base = Program::new([program]).args(["snapshot", "restore"]).env("ETCDCTL_API", "3");
-    let stdout = Stdout::Answer { limit: usize::MAX };
-    Program { stdout, clears_environment: true, shares_group: true, ..base }
 }
 
 pub(super) async fn run(command: &Program, within: Duration) -> Result<Vec<u8>, String> {

@@ -1,0 +1,42 @@
+//! Starts a member that something else runs, for commands outside the agent.
+
+use super::Config;
+use crate::toolkit::service::Manager;
+use crate::toolkit::service_commands::{MemberCommands, RunState};
+
+/// The member of `[adapter.service]`.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct MemberService(MemberCommands);
+
+impl Config {
+    /// Returns the member, if commands control it.
+    #[must_use]
+    pub fn member_service(&self) -> Option<MemberService> {
+        match self.remains().manager? {
+            Manager::Commands(commands) => Some(MemberService(*commands)),
+            Manager::Process(_) | Manager::Unit(_) => None,
+        }
+    }
+}
+
+impl MemberService {
+    /// Returns the name of the current run, which may be empty, or `None` if no process runs.
+    ///
+    /// # Errors
+    /// The reason why that is unknown.
+    pub async fn running(&self) -> Result<Option<String>, String> {
+        Ok(match self.0.state().await? {
+            RunState::Running(name) => Some(name),
+            RunState::Pending | RunState::Stopped => None,
+        })
+    }
+
+    /// Starts the member, unless it runs. Its process may not exist yet when this returns.
+    ///
+    /// # Errors
+    /// The failure of a command.
+    pub async fn start(&self) -> Result<(), String> {
+        self.0.start().await
+    }
+}
