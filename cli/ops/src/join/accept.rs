@@ -184,11 +184,12 @@ impl<'a> Folder<'a> {
     }
 }
 
-/// Returns whether `name` is `NAME.toml` or `playbooks/NAME.toml`.
+/// Returns whether `name` is `NAME.toml`, `playbooks/NAME.toml` or the member's setup script.
 fn is_configuration(name: &str) -> bool {
     let file = Path::new(name.strip_prefix("playbooks/").unwrap_or(name));
     let parts: Vec<_> = file.components().collect();
-    matches!(parts.as_slice(), [Component::Normal(_)]) && name.ends_with(".toml")
+    let is_known = name.ends_with(".toml") || name == crate::deployment::system::SETUP_FILE;
+    matches!(parts.as_slice(), [Component::Normal(_)]) && is_known
 }
 
 /// Returns why the daemon of a complete folder would not start.
