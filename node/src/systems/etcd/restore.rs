@@ -3,7 +3,8 @@
 //! ```text
 //! every precondition holds ─► fetch the backup, compare it with the witness ─► `snapshot restore`
 //!     ─► stop ─► the others are still silent ─► exchange the data ─► one permission offered
-//!     ─► start through the gate ─► it is the only voter, holds the backup's keys and takes a write
+//!     ─► start through the gate ─► free space (if needed)
+//!     ─► it is the only voter, holds the backup's keys and takes a write
 //! ```
 //!
 //! The declaration is an ordinary one, so its tombstones and its one permission are too. Restored
@@ -18,11 +19,11 @@ use tokio::time::Instant;
 
 use super::EtcdAdapter;
 use super::act::Declaration;
-use super::measure::KeyspaceSummary;
-use super::repair::{restore, run};
+use super::measure::{KeyspaceSummary, MemberState};
+use super::repair::run;
 use super::settings::EtcdSettings;
 use super::snapshot::{AUTH, voters};
-use super::survivor::{Examination, no_leader, roster};
+use super::survivor::{Examination, no_leader, quota, roster};
 use crate::action::{
     Action, Execution, Interruption, Measure, Order, Precondition, Preflight, PrepareRefused,
     Prepared, Verdict, Witness,
@@ -32,7 +33,7 @@ use crate::remediations::data;
 use crate::remediations::data::{
     Backup, BackupError, Directory, Repository, Swap, remove_tree, with_work_folder,
 };
-use crate::toolkit::service::Service;
+use crate::toolkit::service::{MANAGERS, Service};
 
 /// The time limit of one call.
 const ASK: Duration = Duration::from_secs(1);
@@ -102,11 +103,19 @@ impl EtcdAdapter {
         let room = self.directory().room(bytes, &mut preflight);
         preflight.estimate = Some(data::estimate(bytes));
         let service = self.service.as_ref().ok_or_else(|| {
-            PrepareRefused::no_witness(
-                "this agent cannot start etcd; configure [member_process] or a unit",
-            )
+            PrepareRefused::no_witness(format!(
+                "this agent cannot start etcd; configure {MANAGERS}"
+            ))
         })?;
         let launch = service.launch().await.unwrap_or_default();
+        let quota = quota(&launch);
+        if backup.manifest.data_bytes > quota / 5 * 4 {
+            preflight.warnings.push(format!(
+                "the backup is near or above etcd's quota of {quota} bytes: if etcd refuses writes, it \
+                 is defragmented and, if needed, its history compacted; if the keys alone need more, \
+                 raise quota-backend-bytes first"
+            ));
+        }
         let mut backed_up = voters(facts);
         self.name(&mut backed_up).await;
         let program = self.restore_tool(&launch, declared.bump.is_some()).await;
@@ -123,7 +132,7 @@ impl EtcdAdapter {
             Precondition::of("roster", roster(declared, &backed_up)),
             Precondition::of("startable", self.startable(service, &own).await),
             Precondition::of("verifiable", verifiable),
-            Precondition::of("restore-program", program.map(|it| it.display().to_string())),
+            Precondition::of("restore-program", program.map(|it| it.name)),
             Precondition::of("seat", seat),
         ]);
         Ok(Examination { witness, preflight })
@@ -161,6 +170,7 @@ impl EtcdAdapter {
                 format!("{} survives, this agent is beside {}", declared.survivor, self.member);
             return Execution::refused(why);
         };
+        let end = Instant::now() + order.deadline + order.copy;
         let limit = order.copy + order.deadline / 4;
         let staging = self.stage(declared, prepared, service, &swap, Instant::now() + limit);
         let staged = match order.within(limit, staging).await {
@@ -170,11 +180,18 @@ impl EtcdAdapter {
         };
         let execution = match staged {
             Ok(kept) => {
-                let started = Box::pin(self.start_restored(declared, service, &swap, order)).await;
-                if started.answer == Answer::Applied {
-                    self.note_fork(kept, order).await;
+                match Box::pin(self.start_restored(declared, service, &swap, order)).await {
+                    Ok((alone, done)) => {
+                        self.note_fork(kept, order).await;
+                        // A snapshot keeps etcd's alarms. Its revision is already bumped.
+                        let repair = Box::pin(self.repair(service, None, prepared, &alone, end));
+                        match order.unless_abandoned(repair).await.unwrap_or(Ok(String::new())) {
+                            Ok(more) => Execution::applied(format!("{done}{more}")),
+                            Err(why) => Execution::failed(format!("{done}; {why}")),
+                        }
+                    }
+                    Err(failed) => failed,
                 }
-                started
             }
             Err(why) => {
                 swap.discard();
@@ -215,7 +232,7 @@ impl EtcdAdapter {
             peer_urls.split(',').map(|url| format!("{name}={url}")).collect();
         let program = self.restore_tool(&launch, declared.bump.is_some()).await?;
         let paths = [snapshot.path.clone(), "--data-dir".into(), swap.new_data()];
-        let mut command = restore(&program).args(paths).args([
+        let mut command = program.restore.args(paths).args([
             format!("--name={name}"),
             format!("--initial-cluster={}", cluster.join(",")),
             format!("--initial-advertise-peer-urls={peer_urls}"),
@@ -239,12 +256,12 @@ impl EtcdAdapter {
         service: &Service,
         swap: &Swap,
         order: &Order,
-    ) -> Execution {
+    ) -> Result<(MemberState, String), Execution> {
         let end = Instant::now() + order.deadline / 2;
         self.progress.step("starting the member on the backup");
         if let Err(why) = service.stop_within(STOP_GRACE).await {
             swap.discard();
-            return Execution::unknown(why);
+            return Err(Execution::unknown(why));
         }
         let silent = self.silent(declared.ended().collect(), ASK).await;
         // Nothing is awaited from the exchange to its commit, so it cannot be left half done.
@@ -262,11 +279,9 @@ impl EtcdAdapter {
                 let started = started.unwrap_or_else(|| Err(Interruption::Abandoned.to_string()));
                 let kept = format!("the old data is in {}", swap.old_data().display());
                 match (permission.withdraw() && !order.stop.is_cancelled(), started) {
-                    (true, Ok(_)) => {
-                        return Execution::applied(format!("started alone; {kept}"));
-                    }
+                    (true, Ok(alone)) => return Ok((alone, format!("started alone; {kept}"))),
                     (true, Err(why)) => {
-                        return Execution::unknown(format!("{why}; {kept}"));
+                        return Err(Execution::unknown(format!("{why}; {kept}")));
                     }
                     (false, Ok(_)) => "its gate was not asked".to_owned(),
                     (false, Err(why)) => why,
@@ -276,7 +291,7 @@ impl EtcdAdapter {
         let undone = self.undo(service, swap).await;
         let answer = if undone.is_ok() { Answer::Failed } else { Answer::Unknown };
         let state = undone.err().unwrap_or_else(|| "it is stopped, with its old data".to_owned());
-        Execution::new(answer, format!("it did not start alone: {why}; {state}"))
+        Err(Execution::new(answer, format!("it did not start alone: {why}; {state}")))
     }
 
     /// Stops the member and puts its old data back. The restored data stays in the work folder.

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_proto::foreign::etcd::Member;
+use quorate_proto::foreign::etcd::{AlarmType, Member};
 
 use super::EtcdAdapter;
 use super::measure::MemberState;
@@ -25,7 +25,14 @@ impl Snapshots for EtcdAdapter {
         std::fs::create_dir_all(parent)
             .map_err(|error| format!("{}: {error}", parent.display()))?;
         let saved = self.own.snapshot(&path, deadline).await;
-        saved.map_err(|failed| format!("cannot take a snapshot of {}: {failed}", self.member))
+        saved.map_err(|failed| format!("cannot take a snapshot of {}: {failed}", self.member))?;
+        // A restore keeps the alarm and would not serve, so this must not displace the good backups.
+        if Store::new(folder).summary().await?.alarms.contains(&AlarmType::Corrupt) {
+            let why = "etcd has a CORRUPT alarm; wipe and rejoin the member that `etcdctl alarm list` \
+                       names, and run `etcdctl alarm disarm`";
+            return Err(why.to_owned());
+        }
+        Ok(())
     }
 
     async fn inspect(&self, folder: &Path) -> Result<(u64, BTreeMap<String, String>), String> {
