@@ -152,7 +152,7 @@ impl Schedule {
             let fallen = own.filter(|it| it.highest.is_some()).and_then(|it| it.reading.position);
             let Some(position) = fallen else { continue };
             let last = self.backups.last_verified().await.ok().flatten();
-            if last.is_some_and(|it| it.manifest.position > Some(position)) {
+            if last.is_some_and(|it| it.manifest.known_position() > Some(position)) {
                 return;
             }
             sleep(WATCH_EVERY.1).await;

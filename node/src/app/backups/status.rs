@@ -9,7 +9,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::host::clock::Clock;
 use crate::log::link::Link;
-use crate::remediations::data::{Backup, BackupError, Backups};
+use crate::remediations::data::{Backup, BackupError, BackupState, Backups};
 
 /// The interval at which the store is checked for changes by the command line.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -48,17 +48,19 @@ pub(super) async fn report(
     mut failures: watch::Receiver<Option<String>>,
 ) {
     let (started, mut since) = (Instant::now(), None);
-    let (mut names, mut last, mut fall) = (None, None, None);
+    let (mut names, mut state) = (None, BackupState::default());
     loop {
         let read = within(READ, &backups, async {
             let now = Some(backups.names().await?);
-            if now != names {
-                (last, fall) = Box::pin(backups.state()).await?;
+            // A backup may become readable again under the same name.
+            if now != names || state.omission.is_some() {
+                state = Box::pin(backups.state()).await?;
                 names = now;
             }
             Ok(())
         });
         let unreadable = read.await.err().map(|why| format!("the store cannot be read: {why}"));
+        let BackupState { last, fall, omission } = &state;
         let failed = failures.borrow().as_ref().map(|why| format!("the last backup failed: {why}"));
         // The schedule of an agent that has just started takes a missing backup by itself.
         let missing = recency(&backups, last.as_ref()).err().map(|fact| format!("{fact}; {NEXT}"));
@@ -66,7 +68,7 @@ pub(super) async fn report(
             Some(_) => started.elapsed() > GRACE,
             None => is_overdue(&backups, started.elapsed()),
         });
-        let problems = [fall.clone(), failed.or(unreadable).or(missing)];
+        let problems = [fall.clone(), failed.or(unreadable).or(missing), omission.clone()];
         let problem = problems.into_iter().flatten().collect::<Vec<_>>().join(". Also, ");
         since = (!problem.is_empty()).then(|| since.unwrap_or_else(|| Clock::system().now()));
         let dated = last.as_ref().filter(|it| it.known_age().is_some());
@@ -89,10 +91,10 @@ pub(in crate::app) async fn check(backups: &Backups) -> HostCheck {
     const NAME: &str = "member-backups";
     match within(INSPECTION, backups, Box::pin(backups.state())).await {
         Err(why) => HostCheck::failed(NAME, why.to_string(), NEXT),
-        Ok((_, Some(fall))) => {
-            HostCheck::warning(NAME, fall, "run `quorate data list` on that host")
+        Ok(BackupState { fall: Some(why), .. } | BackupState { omission: Some(why), .. }) => {
+            HostCheck::warning(NAME, why, "run `quorate data list` on that host")
         }
-        Ok((last, None)) => match recency(backups, last.as_ref()) {
+        Ok(BackupState { last, .. }) => match recency(backups, last.as_ref()) {
             Ok(fact) => HostCheck::passed(NAME, fact),
             Err(fact) => HostCheck::warning(NAME, fact, NEXT),
         },

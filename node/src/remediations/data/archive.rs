@@ -3,6 +3,7 @@
 //! An archive holds only files and folders, with relative paths. Unpacking creates nothing else and
 //! overwrites nothing, so no entry can reach outside the target.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
 use std::os::unix::ffi::OsStrExt as _;
@@ -145,12 +146,16 @@ impl<R: Read> Read for CountingReader<'_, R> {
     }
 }
 
+/// The paths of an archive's files, each with the time of its last write in seconds since 1970.
+pub(super) type Files = BTreeMap<PathBuf, u64>;
+
 /// Unpacks the archive of `manifest` into the empty folder `into`. Without one, it only checks it.
 pub(super) fn unpack(
     source: impl io::BufRead,
     manifest: &Manifest,
     into: Option<&Path>,
-) -> Result<(), BackupError> {
+) -> Result<Files, BackupError> {
+    let mut files = Files::new();
     let mut decoder = zstd::Decoder::with_buffer(source).map_err(unreadable)?;
     decoder.window_log_max(WINDOW_LOG_MAX).map_err(unreadable)?;
     let overhead = manifest.entries.saturating_add(1).saturating_mul(ENTRY_OVERHEAD);
@@ -171,6 +176,7 @@ pub(super) fn unpack(
             let why = format!("its archive holds {path:?}, which is neither a file nor a folder");
             return Err(BackupError::Corrupt(why));
         }
+        files.extend(kind.is_file().then(|| (path.clone(), modified.as_secs())));
         let Some(path) = into.map(|into| into.join(path)) else { continue };
         let failed = disk("write", &path);
         if kind.is_dir() {
@@ -194,7 +200,11 @@ pub(super) fn unpack(
         }
     }
     io::copy(&mut tar.into_inner(), &mut io::sink()).map_err(unreadable)?;
-    if (bytes, count) == (manifest.data_bytes, manifest.entries) { Ok(()) } else { Err(differs()) }
+    if (bytes, count) == (manifest.data_bytes, manifest.entries) {
+        Ok(files)
+    } else {
+        Err(differs())
+    }
 }
 
 fn unreadable(error: io::Error) -> BackupError {

@@ -2,7 +2,7 @@
 
 use quorate_attest::reading::Role;
 
-use super::{Backup, fall};
+use super::{Backup, BackupError, fall};
 
 /// The backups of one cluster's name in a store, newest first.
 #[derive(Debug, Clone, Default)]
@@ -12,16 +12,40 @@ pub struct Catalog {
     pub backups: Vec<Backup>,
     /// The backups of other deployments.
     pub others: Vec<Backup>,
+    /// The backups that are left out: a pattern for the names of their objects, and the cause.
+    pub(super) skipped: Vec<(String, BackupError)>,
 }
 
 impl Catalog {
-    /// Describes each member's unexplained fall in position, with the next step.
+    /// Describes each member's unexplained fall in position and the backups that are left out, with the
+    /// next step.
     #[must_use]
     pub fn problems(&self) -> Vec<String> {
         let mut members: Vec<&String> = self.backups.iter().map(|it| &it.manifest.member).collect();
         members.sort();
         members.dedup();
-        members.into_iter().filter_map(|member| self.problem_of(member)).collect()
+        let falls = members.into_iter().filter_map(|member| self.problem_of(member));
+        falls.chain(self.omission()).collect()
+    }
+
+    /// Describes the backups that are left out, if there are any.
+    pub(super) fn omission(&self) -> Option<String> {
+        let (objects, why) = self.skipped.first()?;
+        let why = match why {
+            BackupError::Corrupt(why) => why.clone(),
+            BackupError::Failed(_) | BackupError::NotFound { .. } => why.to_string(),
+        };
+        let more = match self.skipped.len() - 1 {
+            0 => String::new(),
+            more => format!(", and so are {more} more"),
+        };
+        Some(format!("a backup is left out{more}; repair or delete {objects} in the store: {why}"))
+    }
+
+    /// Returns the failure to read a backup that may be intact.
+    pub(super) fn failure(&self) -> Option<BackupError> {
+        let mut causes = self.skipped.iter().map(|(_, why)| why);
+        causes.find(|why| matches!(why, BackupError::Failed(_))).cloned()
     }
 
     pub(super) fn problem_of(&self, member: &str) -> Option<String> {
@@ -47,7 +71,7 @@ impl Catalog {
                 held.manifest.member == manifest.member
                     && held.manifest.sequence < manifest.sequence
             };
-            let has_less = manifest.position.is_none() || fall::is_behind(manifest, good);
+            let has_less = manifest.known_position().is_none() || fall::is_behind(manifest, good);
             (backup.fall().is_some() || !held.iter().any(is_after))
                 && (manifest.sequence <= good.sequence || !has_less)
         };
@@ -69,7 +93,9 @@ impl Catalog {
         // The first of the lowest rank is the newest.
         let rank = |it: &&Backup| {
             let fit = fits(it);
-            (it.deployment().is_none(), fit == Some(false), fit.is_none())
+            // A follower fetches what its backup lacks, and another's may hold that member's settings.
+            let is_foreign = role == Some(Role::Follower) && it.manifest.member != member;
+            (it.deployment().is_none(), fit == Some(false), fit.is_none(), is_foreign)
         };
         let verified = self.sound().into_iter().filter(|it| it.verified_ms.is_some());
         let backup = verified.min_by_key(rank)?;

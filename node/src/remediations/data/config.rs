@@ -1,12 +1,14 @@
 //! The table `[adapter.data]`.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::{Component, Path, PathBuf};
 use std::time::Duration;
 
+use config::ValueKind;
 use glob::Pattern;
 use quorate_attest::remediation::Kind;
-use serde::Deserialize;
+use serde::de::Error as _;
+use serde::{Deserialize, Deserializer};
 
 use super::archive::Exclusions;
 use super::deployment::Deployment;
@@ -36,10 +38,15 @@ struct DataTable {
     store: Option<String>,
     s3: Option<S3Table>,
     scratch_dir: Option<PathBuf>,
+    #[serde(default, deserialize_with = "whole_number")]
     every_ms: Option<u64>,
-    keep: Option<usize>,
+    #[serde(default, deserialize_with = "whole_number")]
+    keep: Option<u64>,
+    #[serde(default, deserialize_with = "whole_number")]
     keep_ms: Option<u64>,
+    #[serde(default, deserialize_with = "whole_number")]
     verified_within_ms: Option<u64>,
+    #[serde(default, deserialize_with = "whole_number")]
     timeout_ms: Option<u64>,
     #[serde(default)]
     exclude: Vec<String>,
@@ -60,6 +67,16 @@ struct DataTable {
     roll_forward: Words,
     replay: Words,
     state_hash: Words,
+}
+
+/// Reads a count or a time. The usual conversion would make `keep = true` one backup, and
+/// `every_ms = 0.4` no schedule.
+fn whole_number<'de, D: Deserializer<'de>>(from: D) -> Result<Option<u64>, D::Error> {
+    let value = config::Value::deserialize(from)?;
+    let is_fraction = matches!(value.kind, ValueKind::Float(it) if it.fract() != 0.0);
+    let number = Some(value).filter(|it| !is_fraction && it.kind != ValueKind::Boolean(true));
+    let number = number.and_then(|it| it.into_uint().ok());
+    number.map(Some).ok_or_else(|| D::Error::custom("expected a whole number of at least 0"))
 }
 
 impl DataTable {
@@ -92,6 +109,7 @@ impl DataTable {
             cluster: cluster.to_owned(),
             deployment,
             verified_within: within,
+            guarded: table.guarded(),
         }))
     }
 
@@ -188,6 +206,14 @@ impl DataTable {
     }
 }
 
+/// Returns `pattern` in the form of an entry's path: without one of `roots`, `./` or a final `/`.
+fn relative<'a>(pattern: &str, roots: impl IntoIterator<Item = &'a PathBuf>) -> String {
+    let path = Path::new(pattern);
+    let inside = roots.into_iter().find_map(|root| path.strip_prefix(root).ok()).unwrap_or(path);
+    let plain: PathBuf = inside.components().filter(|it| *it != Component::CurDir).collect();
+    plain.to_string_lossy().into_owned()
+}
+
 /// Returns the store of the `[adapter.data]` beside `table`, for an adapter that restores by itself.
 pub(crate) fn repository_beside(
     site: &Site<'_>,
@@ -206,8 +232,17 @@ pub(crate) fn directory_beside(table: &Table) -> Result<Option<PathBuf>, Adapter
 impl Data {
     /// Checks the table. It reads no file and makes no connection.
     pub(crate) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
-        let read: DataTable = table.clone().read()?;
+        let mut read: DataTable = table.clone().read()?;
         let directory = read.directory(site, table)?;
+        let written = read.directory.as_deref().map(|path| site.path(path));
+        let roots = [Some(&directory.path), written.as_ref(), site.gate.directory.as_ref()];
+        for pattern in read.exclude.iter_mut().chain(&mut read.exclude_links) {
+            *pattern = relative(pattern, roots.into_iter().flatten());
+        }
+        if let Some(pattern) = read.exclude_links.iter().find(|it| it.starts_with('/')) {
+            let why = "it is outside the data directory; name the link, not its target";
+            return Err(table.refuse("exclude_links", pattern, why));
+        }
         let system = read.system(site, table, &directory.path)?;
         let scratch = read.scratch_dir.as_deref().map(|path| site.path(path));
         let scratch = resolved(&scratch.unwrap_or_else(|| table.agent().data_dir.join("scratch")));
@@ -233,7 +268,7 @@ impl Data {
             paths: patterns("exclude", &read.exclude)?,
             links: patterns("exclude_links", &read.exclude_links)?,
         };
-        let keep = read.keep.unwrap_or(24);
+        let keep = usize::try_from(read.keep.unwrap_or(24)).unwrap_or(usize::MAX);
         if keep == 0 {
             return Err(table.refuse(
                 "keep",
@@ -279,5 +314,26 @@ impl Data {
             permits: site.permit_offers(),
             progress: Progress::default(),
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn counts_and_times_are_not_rounded_or_made_from_true() {
+        let read = |text: &str| {
+            let source = config::File::from_str(text, config::FileFormat::Toml);
+            let table = config::Config::builder().add_source(source).build().unwrap();
+            table.try_deserialize::<DataTable>().map(|it| it.keep.or(it.every_ms))
+        };
+        for text in ["keep = 3", "keep = '3'", "keep = 3.0"] {
+            assert_eq!(read(text).unwrap(), Some(3), "{text}");
+        }
+        for (key, value) in [("keep", "true"), ("keep", "-1"), ("every_ms", "0.4")] {
+            let refused = read(&format!("{key} = {value}")).unwrap_err().to_string();
+            assert!(refused.contains("whole number") && refused.contains(key), "{refused}");
+        }
     }
 }

@@ -13,7 +13,7 @@ use super::repository::Repository;
 use super::request::Request;
 use super::swap::with_work_folder;
 use super::system::run;
-use super::{Backup, BackupError, Data, links, measure};
+use super::{Backup, BackupError, Data, Manifest, links, measure};
 use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::place::resolved;
 use crate::probe::{self, Presence};
@@ -69,6 +69,7 @@ impl Data {
                 let conditions = self.repository()?.conditions(&backup, action, thorough).await;
                 found.preconditions.extend(conditions);
                 found.preconditions.extend(same_version(&backup, &witness, action));
+                found.warnings.extend(self.origin_warning(&backup));
                 (found.position, found.replaces_data) = (position, true);
                 (kept, bytes) = (backup.reading(), backup.manifest.data_bytes);
                 kept.position = position;
@@ -137,6 +138,17 @@ impl Data {
         found.preconditions.push(Precondition::of("place", Ok(place)));
         found.estimate = Some(estimate(bytes));
         Ok((witness, found))
+    }
+
+    fn origin_warning(&self, backup: &Backup) -> Option<String> {
+        let of = &backup.manifest.member;
+        (*of != self.member).then(|| {
+            format!(
+                "the backup may hold settings of {of}, such as the name of its replication slot; list \
+                 the files that {} must keep in [adapter.data] preserve",
+                self.member
+            )
+        })
     }
 
     /// Measures the member as it is.
@@ -276,12 +288,14 @@ impl Data {
             && (self.system.has("roll_forward") || backup.manifest.position == Some(height))
     }
 
-    /// Names the highest verified backup that leads to `height`, by preference this member's own.
+    /// Names the highest verified backup that leads to `height`, by preference this member's own. One
+    /// from before a decision that discarded data may lie on the branch that was given up.
     async fn suggestion(&self, height: u64) -> Result<String, PrepareRefused> {
         let mut all = self.repository()?.list().await.map_err(PrepareRefused::no_witness)?;
         all.retain(|backup| self.leads_to(backup, height));
         let rank = |it: &&Backup| {
-            (it.verified_ms.is_some(), it.manifest.member == self.member, it.manifest.position)
+            let Manifest { member, decision, position, .. } = &it.manifest;
+            (it.verified_ms.is_some(), *member == self.member, *decision, *position)
         };
         // The last of equal ones wins, which is the newest in this order.
         Ok(match all.iter().rev().max_by_key(rank) {

@@ -42,9 +42,10 @@ pub(super) fn is_restart(later: &Manifest, earlier: &Manifest) -> bool {
 
 /// Returns whether `later` lacks data that `earlier` has, or is of an unrelated history.
 pub(super) fn is_behind(later: &Manifest, earlier: &Manifest) -> bool {
-    let mut now = later.reading();
-    now.position = later.position_max.or(later.position);
-    now.position.and(earlier.position).is_some() && earlier.reading().ahead_of(&now) != Loss::NONE
+    let (mut now, mut then) = (later.reading(), earlier.reading());
+    (now.position, then.position) =
+        (later.position_max.or(later.position), earlier.known_position());
+    now.position.and(then.position).is_some() && then.ahead_of(&now) != Loss::NONE
 }
 
 /// Returns the backups to hold before `next` is stored. `own` are its member's, newest first.
@@ -54,12 +55,13 @@ pub(super) fn to_hold<'a>(
     next: &Manifest,
     is_unexplained: bool,
 ) -> Vec<&'a Backup> {
-    let Some(at) = own.iter().position(|it| it.manifest.position.is_some()) else {
+    let Some(at) = own.iter().position(|it| it.manifest.known_position().is_some()) else {
         return Vec::new();
     };
     let last = &own[at].manifest;
     // An emptied member may have no position at all.
-    let is_emptied = at == 0 && next.position.is_none() && next.data_bytes < last.data_bytes / 2;
+    let is_emptied =
+        at == 0 && next.known_position().is_none() && next.data_bytes < last.data_bytes / 2;
     let is_explained = next.decision > last.decision && !is_unexplained;
     if is_explained || !(is_emptied || is_behind(next, last)) {
         return Vec::new();
@@ -76,7 +78,7 @@ pub(super) fn unresolved(all: &[Backup]) -> Vec<&Backup> {
             later.member == held.manifest.member
                 && later.sequence > held.manifest.sequence
                 && later.decision > fall.decision
-                && later.position >= held.manifest.position
+                && later.known_position() >= held.manifest.known_position()
         })
     };
     all.iter().filter(|it| it.fall().is_some_and(|fall| !is_restored(it, fall))).collect()
@@ -84,14 +86,15 @@ pub(super) fn unresolved(all: &[Backup]) -> Vec<&Backup> {
 
 /// Returns the backup of `held` with the most data, by preference a verified one.
 pub(super) fn best<'a>(held: impl IntoIterator<Item = &'a Backup>) -> Option<&'a Backup> {
-    let rank =
-        |it: &&Backup| (it.verified_ms.is_some(), it.manifest.position, it.manifest.sequence);
+    let rank = |it: &&Backup| {
+        (it.verified_ms.is_some(), it.manifest.known_position(), it.manifest.sequence)
+    };
     held.into_iter().max_by_key(rank)
 }
 
 /// Describes the fall after the `held` backup, with the next step.
 pub(super) fn describe(held: &Backup) -> String {
-    let Manifest { member, position, .. } = &held.manifest;
+    let (member, position) = (&held.manifest.member, held.manifest.known_position());
     let (before, after) = (position.unwrap_or(0), held.held.as_ref().and_then(|it| it.position));
     let change = match after {
         Some(after) if after < before => format!("fell from position {before} to {after}"),

@@ -113,6 +113,11 @@ impl Manifest {
         Ok(manifest)
     }
 
+    /// Returns a position that the member had reached: the data's, or else its own after the copy.
+    pub(crate) fn known_position(&self) -> Option<u64> {
+        self.position.or(self.position_max)
+    }
+
     /// Returns the role, the history and the lowest position of the data.
     pub(super) fn reading(&self) -> Reading {
         let mut reading = Reading::at(self.position);

@@ -10,6 +10,7 @@
 //! * `config`: the table. `request`: an action's parameters. `system`: the configured commands.
 //! * `examine`: witness and preconditions. `stage`: building the new data. `swap`: exchanging it.
 //!   `kept`: whether the member may start on it. `replace`: the whole action and its verification.
+//!   `following`: whether a follower follows its writer again.
 
 mod archive;
 mod backups;
@@ -20,6 +21,7 @@ pub(crate) mod drill;
 mod error;
 mod examine;
 mod fall;
+mod following;
 mod kept;
 mod links;
 mod manifest;
@@ -44,6 +46,7 @@ use async_trait::async_trait;
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 
+pub(crate) use self::backups::BackupState;
 pub use self::backups::{Backups, Verified};
 pub use self::catalog::Catalog;
 pub(crate) use self::config::{NAME, directory_beside, repository_beside};

@@ -21,13 +21,13 @@ use super::swap::Swap;
 use super::{Data, measure};
 use crate::action::{Execution, Interruption, Order, Precondition, Prepared, Verdict, Witness};
 use crate::probe;
-use crate::toolkit::service::Service;
+use crate::toolkit::service::{MANAGERS, Service};
 
-const POLL: Duration = Duration::from_millis(250);
+pub(super) const POLL: Duration = Duration::from_millis(250);
 /// The time limit of one measurement.
-const ASK: Duration = Duration::from_secs(5);
+pub(super) const ASK: Duration = Duration::from_secs(5);
 /// The time for which a started member must keep serving.
-const STABLE: Duration = Duration::from_secs(2);
+pub(super) const STABLE: Duration = Duration::from_secs(2);
 const TOO_SLOW: &str = "the new data was not ready within the decision's window; propose it again \
                         with --param work-ms=MILLISECONDS";
 
@@ -67,7 +67,7 @@ impl Data {
             return self.replay(&job, self.replayed(expected)).await;
         }
         let Some(service) = &self.service else {
-            return Execution::refused("configure [member_process] or [adapter.systemd] unit");
+            return Execution::refused(format!("configure {MANAGERS}"));
         };
         // A repair copies the data, which must not change meanwhile.
         let is_repair = job.request == Request::Repair;
@@ -324,7 +324,10 @@ impl Data {
             };
         }
         match self.await_serving(service, &expected(&prepared.witness), end).await {
-            Ok(fact) => (Effect::Effective, format!("{fact}; {kept}")),
+            Ok(fact) => match self.await_following(request.as_ref(), end).await {
+                Ok(()) => (Effect::Effective, format!("{fact}; {kept}")),
+                Err((effect, why)) => (effect, format!("{why}; {kept}")),
+            },
             Err(ServeError::Behind(fact)) if matches!(request, Some(Request::Resync { .. })) => {
                 (Effect::Inconclusive, format!("it is catching up: {fact}"))
             }

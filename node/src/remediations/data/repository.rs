@@ -17,7 +17,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::mpsc;
 use tokio_util::sync::CancellationToken;
 
-use super::archive::{self, CHUNK_BYTES, Entry};
+use super::archive::{self, CHUNK_BYTES, Entry, Files};
 use super::deployment::Deployment;
 use super::error::{disk, on_a_thread};
 use super::fall::Fall;
@@ -25,6 +25,7 @@ use super::manifest::{ARCHIVE, Backup, Manifest, known_since, now_ms, spoken};
 use super::store::{Download, PARTIAL, Store};
 use super::{BackupError, Catalog, Progress, links, volume};
 use crate::action::{Action, Precondition, Preflight};
+use crate::toolkit::guarded::GuardedSystems;
 
 const MANIFEST: &str = ".v2.json";
 const MANIFEST_1: &str = ".json";
@@ -46,6 +47,8 @@ pub(crate) struct Repository {
     pub(super) deployment: Deployment,
     /// The longest time since a backup's last test restore for which it may be restored.
     pub(super) verified_within: Duration,
+    /// Its reader tells whether the member would load a backup's files.
+    pub(super) guarded: GuardedSystems,
 }
 
 fn name(digest: &Digest, ending: &str) -> String {
@@ -109,8 +112,11 @@ impl Repository {
             return Err(BackupError::Corrupt(why));
         }
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).trim().to_owned();
+        // Others may delete the archive alone, as a bucket's lifecycle rule can.
+        let has_archive = names.is_none_or(|names| names.contains(&manifest.archive));
+        let verified = read(VERIFIED).await?.filter(|_| has_archive);
         Ok(Backup {
-            verified_ms: read(VERIFIED).await?.and_then(|it| text(it).parse().ok()),
+            verified_ms: verified.and_then(|it| text(it).parse().ok()),
             // A damaged record still holds it.
             held: read(HELD).await?.map(|it| serde_json::from_slice(&it).unwrap_or_default()),
             adopted_by: read(ADOPTED).await?.map(text),
@@ -123,7 +129,8 @@ impl Repository {
         Ok(Box::pin(self.catalog()).await?.backups)
     }
 
-    /// Lists all backups. A damaged manifest is logged and left out.
+    /// Lists all backups. One that is damaged or cannot be read is left out and reported, so that it
+    /// neither hides the others nor prevents new ones.
     pub(super) async fn catalog(&self) -> Result<Catalog, BackupError> {
         let (names, own) = (self.names().await?, self.deployment.name()?.unwrap_or_default());
         let digest = |name: &String| {
@@ -131,17 +138,16 @@ impl Repository {
             format!("sha256:{hex}").parse().ok()
         };
         let digests = Vec::from_iter(names.iter().filter_map(digest).collect::<BTreeSet<Digest>>());
-        let mut all = Vec::new();
+        let (mut all, mut skipped) = (Vec::new(), Vec::new());
         for batch in digests.chunks(FETCHES) {
             let loads = batch.iter().map(|it| self.load(it, Some(&names)));
             for (digest, found) in batch.iter().zip(futures::future::join_all(loads).await) {
                 match found {
                     Ok(backup) => all.push(backup),
                     Err(BackupError::NotFound { .. }) => {}
-                    Err(BackupError::Corrupt(why)) => {
-                        tracing::warn!(%digest, why, "backup skipped")
+                    Err(why @ (BackupError::Corrupt(_) | BackupError::Failed(_))) => {
+                        skipped.push((name(digest, ".*"), why));
                     }
-                    Err(failed @ BackupError::Failed(_)) => return Err(failed),
                 }
             }
         }
@@ -149,9 +155,14 @@ impl Repository {
         all.sort_by_cached_key(|it| {
             Reverse((it.manifest.sequence, it.known_age().is_some(), it.manifest.created_ms))
         });
-        let (backups, others) =
+        let (backups, others): (Vec<_>, Vec<_>) =
             all.into_iter().partition(|it| it.deployment().is_none_or(|name| name == own));
-        Ok(Catalog { backups, others })
+        let catalog = Catalog { backups, others, skipped };
+        // A store that gives no backup at all must not look empty.
+        match catalog.failure().filter(|_| catalog.backups.is_empty()) {
+            Some(failed) => Err(failed),
+            None => Ok(catalog),
+        }
     }
 
     /// Uploads `entries` of `root` as the archive of `manifest`, and completes the manifest.
@@ -279,7 +290,7 @@ impl Repository {
     }
 
     /// Streams the backup into the empty folder `into`, or without one only checks it. The folder's
-    /// content must not be used unless this succeeds.
+    /// content must not be used unless this succeeds. It also fails if the member would ignore the data.
     pub(crate) async fn unpack(
         &self,
         backup: &Backup,
@@ -290,7 +301,9 @@ impl Repository {
         if let Err(BackupError::Corrupt(_)) = unpacked {
             self.mark_damaged(&backup.digest).await;
         }
-        unpacked
+        let files = unpacked?;
+        let Some(reader) = self.guarded.reader() else { return Ok(()) };
+        reader.check_files(&files).await.map_err(BackupError::Failed)
     }
 
     async fn stream(
@@ -298,7 +311,7 @@ impl Repository {
         manifest: &Manifest,
         into: Option<&Path>,
         progress: &Progress,
-    ) -> Result<(), BackupError> {
+    ) -> Result<Files, BackupError> {
         let (length, mut chunks) = self.open(manifest).await?;
         let (send, receive) = mpsc::channel(QUEUE);
         let (expected, into) = (manifest.clone(), into.map(Path::to_owned));
@@ -324,9 +337,9 @@ impl Repository {
         };
         let (downloaded, unpacked) = tokio::join!(download, unpack);
         let digest = downloaded?;
-        unpacked?;
+        let files = unpacked?;
         if digest.as_ref() == Some(&manifest.archive_digest) {
-            return Ok(());
+            return Ok(files);
         }
         Err(BackupError::Corrupt("its archive does not have the manifest's digest".to_owned()))
     }

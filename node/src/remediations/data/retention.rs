@@ -48,10 +48,10 @@ impl Retention {
         // Those from before a restart must not displace those from before a fall.
         kept.extend(verified.iter().filter(|it| it.held.is_some()).take(HELD));
         // The next backup is compared with it.
-        kept.extend(verified.iter().find(|it| it.manifest.position.is_some()));
+        kept.extend(verified.iter().find(|it| it.manifest.known_position().is_some()));
         // A member that falls again and again must not displace the first fall or the fullest backups.
         kept.extend(held.iter().take(HELD).chain(held.iter().rev().take(HELD)));
-        held.sort_by_key(|it| Reverse(it.manifest.position));
+        held.sort_by_key(|it| Reverse(it.manifest.known_position()));
         kept.extend(held.iter().take(HELD));
         let kept: BTreeSet<&Digest> = kept.iter().map(|it| &it.digest).chain(pinned).collect();
         backups.iter().copied().filter(|it| !kept.contains(&it.digest)).collect()

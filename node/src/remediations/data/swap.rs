@@ -112,6 +112,13 @@ impl Directory {
     pub(crate) fn room(&self, bytes: u64, preflight: &mut Preflight) -> Precondition {
         let (volume, needed) = (self.or_parent(), bytes.saturating_add(SPARE_BYTES));
         let shown = volume.display();
+        if volume != self.path {
+            preflight.warnings.push(format!(
+                "{} is missing, and will belong to the owner of {shown}; if the member runs as \
+                 another user, first create it for that user",
+                self.path.display()
+            ));
+        }
         let measured = file::check_writable(volume)
             .map_err(|error| error.to_string())
             .and_then(|()| forensic::free_bytes(volume).map_err(|error| error.to_string()));

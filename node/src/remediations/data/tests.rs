@@ -29,6 +29,7 @@ impl Host {
     fn new(settings: &str) -> Self {
         let root = tempfile::tempdir().unwrap();
         let folder = root.path().display();
+        let settings = settings.replace("ROOT", &folder.to_string());
         let text = format!(
             "[member_process]\ndirectory = \"{folder}\"\npid_file = \"{folder}/pid\"\n\
              command = [\"sh\", \"-c\", \"sleep 0.5; grep -q 13 member/height || exec sleep 600\"]\n\
@@ -250,6 +251,88 @@ async fn a_copy_of_files_that_change_meanwhile_is_no_backup() {
     let refused = backups.take(&Progress::default()).await.unwrap_err().to_string();
     assert!(refused.contains("changed during the copy"), "{refused}");
     assert!(backups.repository.store.names().await.unwrap().is_empty());
+}
+
+#[tokio::test]
+async fn backups_without_an_archive_are_not_suggested_and_displace_no_intact_one() {
+    let host = Host::new("keep = 1\n");
+    let intact = host.backup_at("1").await;
+    let lost = host.backup_at("2").await;
+    fs::remove_file(host.path("store/demo").join(&lost.manifest.archive)).unwrap();
+    assert_eq!(host.backups.prune(async { Ok([].into()) }).await.unwrap(), []);
+    let catalog = host.backups.catalog().await.unwrap();
+    assert_eq!(host.backups.suggest(&catalog).await.unwrap().0.digest, intact.digest);
+}
+
+#[tokio::test]
+async fn an_unreadable_backup_is_reported_and_stops_neither_new_ones_nor_retention() {
+    let host = Host::new("keep = 1\n");
+    let (unreadable, old) = (host.backup_at("1").await, host.backup_at("2").await);
+    let manifest = |backup: &Backup| {
+        let name = format!("{}.v2.json", backup.digest).replace("sha256:", "");
+        host.path("store/demo").join(name)
+    };
+    let spoil = |backup| fs::remove_file(manifest(backup)).and(fs::create_dir(manifest(backup)));
+    spoil(&unreadable).unwrap();
+    let new = host.backup_at("3").await;
+    assert_eq!(host.backups.prune(async { Ok([].into()) }).await.unwrap(), [old.digest]);
+    assert!(host.path("store/demo").join(&unreadable.manifest.archive).exists());
+    let problems = host.backups.catalog().await.unwrap().problems();
+    assert!(problems.len() == 1 && problems[0].contains("left out"), "{problems:?}");
+    // With nothing to compare it with, an emptied member would go unnoticed.
+    spoil(&new).unwrap();
+    host.backups.take(&Progress::default()).await.unwrap_err();
+}
+
+#[tokio::test]
+async fn a_configured_scratch_folder_keeps_its_other_contents() {
+    let host = Host::new("scratch_dir = \"volume\"\n");
+    fs::create_dir_all(host.path("volume/data/other")).unwrap();
+    host.backup_at("1").await;
+    assert!(host.path("volume/data/other").exists());
+}
+
+#[tokio::test]
+async fn exclusions_match_however_their_path_is_written() {
+    let host = Host::new("exclude = [\"deep/\"]\nexclude_links = [\"./a\", \"ROOT/member/b\"]\n");
+    for link in ["member/a", "member/b"] {
+        std::os::unix::fs::symlink(host.root.path(), host.path(link)).unwrap();
+    }
+    assert_eq!(host.backup_at("1").await.manifest.entries, 1);
+}
+
+#[tokio::test]
+async fn a_fall_is_noticed_after_a_backup_that_has_only_the_members_position() {
+    let host = Host::new("");
+    let taken = host.backup_at("9").await;
+    let older_files = Manifest { position: None, ..taken.manifest.clone() };
+    let repository = &host.backups.repository;
+    let earlier = repository.publish(older_files).await.unwrap();
+    repository.mark_verified(&earlier.digest).await.unwrap();
+    let manifest = format!("{}.v2.json", taken.digest).replace("sha256:", "");
+    repository.store.delete(&manifest).await.unwrap();
+    host.backup_at("2").await;
+    let fall = host.backups.state().await.unwrap().fall.unwrap();
+    assert!(fall.contains("fell from position 9 to 2"), "{fall}");
+}
+
+#[tokio::test]
+async fn a_rollback_prefers_a_backup_of_the_present_branch() {
+    let host = Host::new("roll_forward = [\"true\"]\n");
+    let given_up = host.backup_at("8").await.manifest;
+    let later = Manifest { decision: 1, position: Some(6), position_max: Some(6), ..given_up };
+    let later = host.backups.repository.publish(later).await.unwrap();
+    host.backups.repository.mark_verified(&later.digest).await.unwrap();
+    let refused = host.prepare(Kind::RollbackToHeight, &["height 9".to_owned()]).await.unwrap_err();
+    assert!(refused.to_string().contains(&later.digest.to_string()), "{refused}");
+}
+
+#[test]
+fn a_missing_data_directory_gets_a_warning_about_its_owner() {
+    let (root, mut preflight) = (tempfile::tempdir().unwrap(), Preflight::new(Vec::new()));
+    assert!(Directory::new(root.path()).room(1, &mut preflight).holds());
+    assert!(Directory::new(&root.path().join("lost")).room(1, &mut preflight).holds());
+    assert!(matches!(&preflight.warnings[..], [only] if only.contains("lost is missing")));
 }
 
 #[test]
