@@ -61,6 +61,20 @@ fn etcd_under_its_unit_gets_no_start_command() {
 }
 
 #[test]
+fn etcd_in_a_container_gets_commands_instead_of_a_process() {
+    for (flags, expected) in [
+        (&["--service", "docker", "--container", "db-{member}"][..], "db-n2"),
+        (&["--service", "docker"][..], "docker start"),
+    ] {
+        let (said, config) = configured("etcd", flags);
+        assert!(config.member_process.is_none() && config.member_service().is_some());
+        assert_eq!(config.gate.directory.as_deref(), Some(Path::new("/var/lib/etcd")));
+        assert!(format!("{:?}", config.adapter["service"]).contains(expected));
+        assert!(said["warnings"].to_string().contains("put the gate into"), "{said}");
+    }
+}
+
+#[test]
 fn the_ledger_is_founded_once_and_joins_otherwise() {
     let (said, config) = configured("inferadb-ledger", &["--scratch-vault", "1/7"]);
     assert!(command_of(&config).ends_with("--join"));

@@ -108,8 +108,10 @@ fn forensic_directories(config: &Config) -> impl Iterator<Item = (PathBuf, Strin
 
 fn member_process(config: &Config, check: fn(&Path) -> io::Result<()>) -> Result<(), AgentError> {
     let Some(process) = &config.member_process else { return Ok(()) };
-    check(file::parent(&process.pid_file))
-        .map_err(|why| unwritable(&process.pid_file, "member_process.pid_file", &why))?;
+    if !crate::host::supervisor::is_members_own(&process.pid_file) {
+        check(file::parent(&process.pid_file))
+            .map_err(|why| unwritable(&process.pid_file, "member_process.pid_file", &why))?;
+    }
     let Some(log) = &process.log_file else { return Ok(()) };
     let checked = match log.metadata() {
         Ok(metadata) if metadata.is_file() || metadata.is_dir() => {

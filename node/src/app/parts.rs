@@ -138,7 +138,7 @@ pub(super) fn stopper(
     let brake =
         Brake::new(config.member.clone(), means(config, adapters), None).checking(config.remains());
     if !brake.is_there() {
-        let keys = "[member_process] or [adapter.systemd] unit";
+        let keys = crate::toolkit::service::MANAGERS;
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");
     }
     Stopper {

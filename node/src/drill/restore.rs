@@ -42,9 +42,9 @@ pub(crate) async fn rehearse_restore(
         return Err("a member's name does not fit into a proposal; shorten it".to_owned());
     };
     let action = Action { kind, target, params };
-    let adapter = adapters.named_by(system, kind).map_err(|why| {
-        format!("{why}; a restore needs [member_process] or [adapter.systemd] unit")
-    })?;
+    let adapter = adapters
+        .named_by(system, kind)
+        .map_err(|why| format!("{why}; a restore needs {}", crate::toolkit::service::MANAGERS))?;
     let plan = plan_of(system, &action);
     let prepared = tokio::time::timeout(LIMIT, adapter.prepare(&action, &plan, CALL)).await;
     let prepared = prepared.map_err(|_| "its preflight takes too long; check the store")?;

@@ -157,7 +157,8 @@ impl HoldRequests<'_> {
         let member = &self.who.member;
         let why = format!(
             "this agent cannot stop {member} and confirm the stop: its configuration has \
-                 neither [member_process], nor [adapter.systemd] unit with [probe] address"
+                 neither [member_process], nor [probe] address with [adapter.systemd] unit or \
+                 [adapter.service]"
         );
         Answer::Failed { why }
     }

@@ -127,7 +127,7 @@ pub enum Refusal {
         /// The readmission.
         token: FencingToken,
     },
-    #[error("{member} was readmitted and starts only by joining its cluster: {why}")]
+    #[error("{member} starts only by joining its cluster: {why}")]
     WouldBootstrap { member: MemberId, why: String },
 }
 

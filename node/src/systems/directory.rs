@@ -16,7 +16,9 @@ impl Service {
     /// Checks that the gate will not refuse the start for its data directory. A unit passes, because
     /// the agent may be unable to read its environment files.
     pub(crate) async fn check_directory(&self) -> Result<(), String> {
-        let (Manager::Process(_), Some(own)) = (&self.manager, &self.remains.directory) else {
+        let (Manager::Process(_) | Manager::Commands(_), Some(own)) =
+            (&self.manager, &self.remains.directory)
+        else {
             return Ok(());
         };
         let checked = self.launch().await?.check_data_directory(own);

@@ -2,6 +2,7 @@
 //! programs.
 
 mod board;
+mod containers;
 mod data;
 mod drills;
 mod failover;

@@ -16,6 +16,7 @@ use crate::action::{Adapter, Halted};
 use crate::host::{Found, Supervisor};
 use crate::probe::Probe;
 use crate::toolkit::remains::Remains;
+use crate::toolkit::service::MANAGERS;
 
 /// How long a stop stays unconfirmed before a waiting operator is told why.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -27,7 +28,8 @@ const STOP: Duration = Duration::from_secs(100);
 pub enum Means {
     /// Its process: `[member_process]`.
     Process(Supervisor),
-    /// The adapter that restarts it, if that can also stop it: `[adapter.systemd] unit`.
+    /// The adapter that restarts it, if that can also stop it: `[adapter.systemd] unit` or
+    /// `[adapter.service]`.
     Adapter(Arc<dyn Adapter>),
     /// Nothing.
     None,
@@ -124,10 +126,7 @@ impl Brake {
         match &self.means {
             Means::Process(supervisor) => self.stop_process(supervisor, tracks_hosts).await,
             Means::Adapter(adapter) => adapter.stop_member(STOP).await,
-            Means::None => {
-                let why = "neither [member_process] nor [adapter.systemd] unit can stop it";
-                Halted::Unknown(why.to_owned())
-            }
+            Means::None => Halted::Unknown(format!("only {MANAGERS} could stop it")),
         }
     }
 

@@ -12,7 +12,6 @@ use super::cluster::{Node, Vault};
 use super::declare::{Declare, Sample};
 use super::recover::Copier;
 use crate::action::Adapter;
-use crate::host::Supervisor;
 use crate::host::program::Program;
 use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
 use crate::toolkit::copies::Copies;
@@ -104,7 +103,7 @@ fn declare(
         let value = forensic_dir.display().to_string();
         return Err(table.refuse("declare.forensic_dir", value, "it is inside data_dir"));
     }
-    let Some(process) = site.process else {
+    let Some((process, supervisor)) = site.process.zip(site.supervisor()) else {
         let value = data_dir.display().to_string();
         return Err(table.refuse(
             "declare",
@@ -132,15 +131,14 @@ fn declare(
         })
         .map_err(|refused| table.refuse("declare.procedure", &refused.word, "no such kind"))
     });
-    let member = format!("{}/{}", site.cluster, site.member);
     Ok(Declare {
         copies: Copies::new(data_dir, forensic_dir),
         scratch: vault(config.scratch.organization, config.scratch.vault),
         samples: config.samples.into_iter().map(sample).collect(),
         full_check: config.full_check,
         procedure: procedure.transpose()?,
-        supervisor: Supervisor::new(process.clone(), &member),
-        remains: Remains::of(site, None),
+        supervisor,
+        remains: Remains::of(site, table.siblings()),
         permits: site.permit_offers(),
         place: site.gate.clone(),
     })

@@ -87,8 +87,8 @@ impl Joiner {
             Err(why) => Some(why),
             // The join stops the learner of an earlier attempt itself.
             Ok(Some(_)) if site.is_unfinished() => None,
-            Ok(Some(pid)) => Some(format!(
-                "{member} is running as process {pid}; stop it, unless it is a healthy voter and \
+            Ok(Some(run)) => Some(format!(
+                "{member} is running as {run}; stop it, unless it is a healthy voter and \
                  needs no rejoin"
             )),
             Ok(None) => answers.then(|| {

@@ -13,7 +13,7 @@ use crate::action::Action;
 use crate::host::Place;
 use crate::host::place::{entries, resolved};
 use crate::toolkit::forensic::REFUTED;
-use crate::toolkit::service::Service;
+use crate::toolkit::service::{MANAGERS, Service};
 
 /// The member's start settings, checked to allow a join.
 #[derive(Debug)]
@@ -29,9 +29,9 @@ impl Joiner {
     /// Reads the start settings, and checks that the gate can make them join.
     pub(super) async fn site(&self, action: &Action) -> Result<Site<'_>, String> {
         let member = &self.etcd.member;
-        let service = self.etcd.service.as_ref().ok_or(
-            "the agent cannot start etcd; configure [member_process] or [adapter.systemd] unit",
-        )?;
+        let service = self.etcd.service.as_ref();
+        let service =
+            service.ok_or_else(|| format!("the agent cannot start etcd; configure {MANAGERS}"))?;
         let directory = resolved(self.gate.directory.as_ref().ok_or("set [gate] directory")?);
         let setting = service.command_setting();
         let launch = service.command().await?.behind_gate();
