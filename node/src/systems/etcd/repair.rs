@@ -73,8 +73,8 @@ impl EtcdAdapter {
         ))
     }
 
-    /// Makes the start alone keep every entry that the store contains. Returns what is worth reporting.
-    /// A failure does not prevent the start: the survivor's own data is intact either way.
+    /// Makes the start alone keep every entry in the store, and the later writes in the log. Returns what
+    /// is worth reporting. A failure does not prevent the start: the survivor's own data is intact either way.
     pub(super) async fn complete_log(&self) -> Option<String> {
         let folder = self.wal_dir().await;
         let raised = async {

@@ -1,10 +1,11 @@
 //! Reads the writes in a member's write-ahead log that its store lacks, and records in a stopped member's
-//! log that the entries in its store are committed.
+//! log that the entries in its store, and the writes that follow them, are committed.
 //!
 //! etcd applies an entry before its log records the commit, and a killed member never catches up on
 //! that. `force-new-cluster` then drops the entry from the log, while the store keeps it. Members that
 //! join replay the log, so they differ from the survivor. Before 3.5.22 and 3.6.1, etcd does not
-//! correct this itself.
+//! correct this itself. It also drops writes that the leader acknowledged before this member heard of
+//! their commit.
 //!
 //! A log is a series of files of frames. Each frame is a length and a [`Record`], whose checksum
 //! continues that of the one before. The last file begins with the checksum and the Raft state so far.
@@ -208,7 +209,8 @@ fn last_file(folder: &Path) -> io::Result<(PathBuf, u64)> {
     last.ok_or_else(|| io::Error::other("it holds no log"))
 }
 
-/// Raises the commit index of the log in `folder` to `applied`. Returns by how much.
+/// Raises the commit index of the log in `folder` to `applied`, and over the writes that follow. Returns
+/// by how much.
 pub(super) fn commit_up_to(folder: &Path, applied: u64) -> io::Result<u64> {
     let (file, first_index) = open(folder)?;
     // A running etcd holds this lock.
@@ -216,10 +218,11 @@ pub(super) fn commit_up_to(folder: &Path, applied: u64) -> io::Result<u64> {
     let length = file.metadata()?.len();
     let tail = read(&file, length, first_index)?;
     let state = tail.state.ok_or_else(|| damaged("it has no Raft state"))?;
-    // etcd 3.4 stores a lease without advancing the store's index. If it had not come to that, the
-    // lease has no keys and expires.
+    // A following write was acknowledged, or its client was told of no outcome, so keeping it is right
+    // either way. That includes a lease, which etcd 3.4 stores without advancing the store's index.
+    // Any other entry, such as a change of members or a compaction, ends the run.
     let mut applied = applied.max(state.commit);
-    while tail.changes.get(&applied.wrapping_add(1)) == Some(&Change::LeaseGrant) {
+    while tail.changes.contains_key(&applied.wrapping_add(1)) {
         applied += 1;
     }
     if applied == state.commit {
@@ -327,10 +330,10 @@ mod tests {
     }
 
     #[test]
-    fn the_commit_is_raised_once_and_over_a_following_lease() {
+    fn the_commit_is_raised_once_and_over_the_following_writes() {
         let log = log(&[]);
         let raised = [4, 6, 6, 7].map(|index| commit_up_to(log.path(), index).expect("a log"));
-        assert_eq!(raised, [0, 1, 0, 2]);
+        assert_eq!(raised, [3, 0, 0, 0]);
     }
 
     #[test]
