@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{AgentLine, Charter};
 use quorate_attest::id::KeyName;
 use quorate_attest::memory::Subject;
 use quorate_attest::preflight::printable;
@@ -14,7 +14,7 @@ use quorate_node::offline::recall;
 
 use super::Unknown;
 use crate::failure::{Failure, chain};
-use crate::files::AGENT_CONFIG;
+use crate::files::{self, AGENT_CONFIG};
 use crate::names::last;
 use crate::session::Context;
 
@@ -74,6 +74,7 @@ pub fn survey(context: &Context, charter: &Charter, inquiry: &Inquiry) -> Result
     }
     let mut candidates = given(&inquiry.addresses)?;
     candidates.extend(recorded(charter).into_iter().chain(configured(context, charter)));
+    candidates.extend(first_recorded(context, charter));
     let mut settled: BTreeSet<String> = inquiry.ignored.iter().cloned().collect();
     missing.extend(settled.iter().map(|id| (id.clone(), "it is ignored".to_owned())));
     let mut tried = BTreeSet::new();
@@ -178,6 +179,18 @@ fn recorded(charter: &Charter) -> Candidates {
         }
     }
     all
+}
+
+/// Returns the addresses in each `cluster-NAME.toml`, which stays with the operators when the agents'
+/// folders move to their hosts.
+fn first_recorded(context: &Context, charter: &Charter) -> Candidates {
+    let address = |line: &AgentLine| {
+        let path = context.folder.as_ref()?.join(format!("cluster-{}.toml", line.cluster));
+        let record: toml::Table = files::read_edited(&path).ok()?.parse().ok()?;
+        let address = record.get("agents")?.get(line.member.as_str())?.as_str()?;
+        Some((last(line.key.name().as_str()).to_owned(), address.to_owned()))
+    };
+    charter.agent.iter().filter_map(address).collect()
 }
 
 /// Returns the peers of the agent that is installed here, and of those in the folder from `init`.
