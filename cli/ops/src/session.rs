@@ -27,6 +27,8 @@ use crate::{files, tls};
 
 /// The longest single attempt of a call.
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
+/// The least time for a connection, however short the deadline and however many the coordinators.
+const CONNECT_MIN: Duration = Duration::from_secs(1);
 
 /// The caller's connection options.
 #[derive(Debug, Clone)]
@@ -283,11 +285,15 @@ impl Session {
             }
         };
         let deadline = options.timeout;
-        let timeouts = ClientOptions {
+        let mut timeouts = ClientOptions {
             deadline,
             attempt_timeout: deadline.min(ATTEMPT_MAX),
             ..ClientOptions::default()
         };
+        // Hosts that are off must not use up the deadline before the last coordinator is asked.
+        let share = deadline / u32::try_from(context.endpoints.len().max(1)).unwrap_or(u32::MAX);
+        let connect = &mut timeouts.channel.connect_timeout;
+        *connect = share.max(CONNECT_MIN).min(*connect);
         let endpoints = context.endpoints.iter().chain(&context.removed).cloned();
         let mut client = Client::new(endpoints, &transport, timeouts)
             .map_err(|error| Failure::usage(error.to_string()))?

@@ -45,6 +45,8 @@ pub(super) struct Trial<'a> {
     forecast: Option<Vec<String>>,
     /// The hosts whose traffic, or whose member's traffic, is dropped.
     cut: Vec<Host>,
+    /// Whether one of them was the only writer.
+    is_writer_cut: bool,
     /// The hosts whose members were suspended, and cannot be read.
     hung: Vec<Host>,
 }
@@ -67,6 +69,7 @@ impl<'a> Trial<'a> {
             condition: Condition::Whole,
             forecast: None,
             cut: Vec::new(),
+            is_writer_cut: false,
             hung: Vec::new(),
         })
     }
@@ -74,7 +77,7 @@ impl<'a> Trial<'a> {
     /// Runs the steps of `history`, and has the operator deal with any fault that they leave.
     pub(super) fn run(&mut self, history: &History) -> Checked {
         for step in &history.0 {
-            self.testbed.lab.note(&format!("step: {step}"));
+            self.testbed.lab.note(format_args!("step: {step}"));
             self.step(step)?;
         }
         self.reach(Condition::Serving)
@@ -123,7 +126,7 @@ impl<'a> Trial<'a> {
                 let doubts = Operator::new(&mut self.testbed, self.limit).ask_doctor();
                 doubts
                     .iter()
-                    .for_each(|doubt| self.testbed.lab.note(&format!("doctor doubts {doubt}")));
+                    .for_each(|doubt| self.testbed.lab.note(format_args!("doctor doubts {doubt}")));
                 self.forecast = Some(doubts);
                 Ok(())
             }
@@ -157,7 +160,7 @@ impl<'a> Trial<'a> {
     /// Lets the operator work towards `goal`, and checks the history up to there.
     fn recover(&mut self, goal: Goal) -> Checked {
         // A writer that is cut off stays so until another has taken its place.
-        let is_failing_over = goal == Goal::Serving && self.testbed.subject.is_single_writer();
+        let is_failing_over = std::mem::take(&mut self.is_writer_cut) && goal == Goal::Serving;
         if !is_failing_over {
             self.reconnect()?;
         }

@@ -162,8 +162,11 @@ impl<'a> Testbed<'a> {
 
     /// Runs `quorate status`, and returns its page or its refusal.
     pub(super) fn status(&self) -> Result<Page, String> {
-        let command = "quorate status --timeout 3s -o json";
-        let output = self.lab.run(Host::WORKSTATION, command, COMMAND_MAX);
+        // A person who knows that the coordinators are gone does not wait long for them.
+        let on = self.coordinators.keys().filter(|host| self.lab.is_on(**host)).count();
+        let is_hopeless = self.are_stores_erased || 2 * on <= self.coordinators.len();
+        let command = if is_hopeless { "quorate status --timeout 2s" } else { "quorate status" };
+        let output = self.lab.run(Host::WORKSTATION, &format!("{command} -o json"), COMMAND_MAX);
         // A warning means that a part of the page is missing.
         if !output.is_success() || output.stderr.contains("run `quorate status` again") {
             return Err(output.stderr);

@@ -28,6 +28,8 @@ impl Trial<'_> {
             self.testbed.running().len() == 3 && self.cut.is_empty() && self.hung.is_empty();
         let Some(host) = self.running_host(step).filter(|_| is_whole) else { return Ok(()) };
         self.read_disks();
+        let writer = self.testbed.writer(&self.testbed.running());
+        self.is_writer_cut = self.testbed.subject.is_single_writer() && writer == Some(host);
         if step.verb == Verb::Cut {
             self.testbed.lab.partition(&[host])?;
         } else {
