@@ -10,6 +10,7 @@ use quorate_attest::id::{MemberId, ProposalId};
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::START_PARAM;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::NAME;
@@ -69,6 +70,8 @@ pub(super) struct FileAdapter {
     pub(super) lineage: Lineage,
     pub(super) disk: Disk,
     pub(super) marker: MarkerGuard,
+    /// Whether the last declaration that this process executed ended before the gate permitted it.
+    pub(super) was_refused: watch::Sender<bool>,
     /// The time limit of one step.
     pub(super) step: Duration,
 }
@@ -103,6 +106,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         agent,
         disk: Disk::default(),
         marker: MarkerGuard::default(),
+        was_refused: watch::Sender::new(false),
         step: table.agent().execute,
         here,
     }))

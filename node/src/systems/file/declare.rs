@@ -8,7 +8,7 @@
 use std::os::unix::fs::DirBuilderExt as _;
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Effect;
+use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::Reading;
 use quorate_attest::start::StartKind;
@@ -35,13 +35,14 @@ impl FileAdapter {
         if !self.survives(action) {
             return Execution::refused(format!("{} is not the survivor", self.here.member));
         }
+        self.was_refused.send_replace(false);
         let mut disk = self.disk.take(PATIENCE).await;
         let running = self.now().await;
         if let Err(why) = Precondition::require(&self.conditions(action, &running, ENDED).await) {
             return Execution::refused(why);
         }
         if let Err(why) = self.take_back(order.copy).await {
-            return Execution::failed(why);
+            return self.unpermitted(Execution::failed(why));
         }
         let is_call = !self.here.file.alone.restart && start_of(action) != Some(StartKind::First);
         let survivor =
@@ -102,7 +103,8 @@ impl FileAdapter {
         };
         match survivor.start_alone(order, Duration::MAX, ready, started).await {
             Ok(((), done)) => self.finish(order, start, is_call, &done).await,
-            Err(failed) => failed,
+            Err(failed) if failed.answer == Answer::Failed => self.unpermitted(failed),
+            Err(unknown) => unknown,
         }
     }
 
@@ -115,9 +117,17 @@ impl FileAdapter {
         let answered = self.gate().await.succeeds_for(order).await;
         match (permission.withdraw(), answered) {
             (true, Ok(_)) => self.finish(order, None, true, "permitted to go on alone").await,
-            (_, Err(why)) => Execution::failed(format!("the gate did not permit it: {why}")),
-            (false, Ok(_)) => Execution::failed("the gate did not take the permission"),
+            (_, answered) => {
+                let why = answered.err().unwrap_or_else(|| "it took no permission".to_owned());
+                self.unpermitted(Execution::failed(format!("the gate did not permit it: {why}")))
+            }
         }
+    }
+
+    /// Notes that nothing was done which could still make the member go on alone.
+    fn unpermitted(&self, failed: Execution) -> Execution {
+        self.was_refused.send_replace(true);
+        failed
     }
 
     /// Returns the member's gate, in front of a command that does nothing.
@@ -196,6 +206,11 @@ impl FileAdapter {
         prepared: &Prepared,
         deadline: Duration,
     ) -> Verdict {
+        if self.was_refused.send_replace(false) {
+            let after = witness_of(&self.now().await.unwrap_or_default());
+            let difference = "the survivor has not gone on alone".to_owned();
+            return Verdict { effect: Effect::Ineffective, after, difference };
+        }
         let wait = Wait::at_most(deadline.saturating_sub(PATIENCE.min(deadline / 2)), AGAIN);
         loop {
             let (after, (effect, difference)) = match self.now().await {

@@ -103,7 +103,11 @@ impl FileAdapter {
             Some(last) => last.result.clone(),
             None => {
                 let _no_start = self.exclude_starts().await?;
-                let result = self.run_stopped(source, deadline).await;
+                let stop = CancellationToken::new();
+                let result = self.run_stopped(source, deadline, &stop).await;
+                if stop.is_cancelled() {
+                    return Err(DISK_IN_USE.to_owned());
+                }
                 let stamp = stamp(self.here.data.clone()).await;
                 *last = Some(LastReading { result: result.clone(), at: Instant::now(), stamp });
                 result
@@ -143,11 +147,16 @@ impl FileAdapter {
         Ok(lock)
     }
 
-    async fn run_stopped(&self, source: &Source, deadline: Duration) -> Result<Reading, String> {
-        let (stop, id) = (CancellationToken::new(), self.reading_id());
+    async fn run_stopped(
+        &self,
+        source: &Source,
+        deadline: Duration,
+        stop: &CancellationToken,
+    ) -> Result<Reading, String> {
+        let id = self.reading_id();
         self.disk.command.send_replace(Some(stop.clone()));
         let cleanup = Cleanup(&self.disk, id);
-        let result = self.read(source, Some(&id), deadline, &stop).await;
+        let result = self.read(source, Some(&id), deadline, stop).await;
         drop(cleanup);
         // A killed process holds its locks for a moment longer.
         let gone = Wait::at_most(POLL * 50, POLL).retry(|| self.service.remains.check()).await;

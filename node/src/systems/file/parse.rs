@@ -39,6 +39,8 @@ const KEYS: &[(&str, &str)] = &[
 const SCRIPT_BYTES_MAX: usize = 16 << 10;
 /// A reading describes the present for 15 s, and a verdict waits 4 s for new ones.
 const INTERVAL_MAX: Duration = Duration::from_secs(4);
+/// More lines than a system file has settings.
+const REPAIRS_MAX: usize = 100;
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// The agent's time to verify is at most an hour, and must also hold the stability window.
 const START_TIMEOUT_MAX: Duration = Duration::from_secs(50 * 60);
@@ -58,6 +60,24 @@ struct Section<'a> {
 
 fn line_at(text: &str, offset: usize) -> usize {
     1 + text.bytes().take(offset).filter(|byte| *byte == b'\n').count()
+}
+
+/// Repairs each line at which the parser stops for a code fence or a no-break space. The reader of the
+/// file leaves those alone if there is a string of several lines, in which they would be text.
+fn without_paste_marks(mut text: String) -> String {
+    for _ in 0..REPAIRS_MAX {
+        let Some(span) = DeTable::parse(&text).err().and_then(|error| error.span()) else { break };
+        let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
+        let Some(line) = lines.get_mut(line_at(&text, span.start) - 1) else { break };
+        let (before, rest) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
+        *line = match before {
+            _ if before.starts_with("```") => String::new(),
+            _ if before.contains('\u{a0}') => before.replace('\u{a0}', " ") + rest,
+            _ => break,
+        };
+        text = lines.join("\n");
+    }
+    text
 }
 
 impl<'a> Section<'a> {
@@ -189,7 +209,7 @@ impl SystemFile {
     /// Parses `text` without running a shell. `name` is for messages.
     pub(super) fn parse(name: &str, text: &str) -> Parsed<Self> {
         // A carriage return inside a command would reach the shell.
-        let text = text.replace("\r\n", "\n");
+        let text = without_paste_marks(text.replace("\r\n", "\n"));
         let document = DeTable::parse(&text).map_err(|error| {
             let line = line_at(&text, error.span().unwrap_or_default().start);
             SystemFileError(format!(
@@ -498,6 +518,8 @@ read = "store list"
         std::fs::write(&path, format!("\u{feff}{}", GOOD.replace('\n', "\r\n"))).unwrap();
         let plain = SystemFile::parse(path.to_str().unwrap(), GOOD).unwrap();
         assert_eq!(SystemFile::read(&path).unwrap(), plain);
+        let pasted = format!("```toml\n{}```\n", GOOD.replace(" = ", "\u{a0}=\u{a0}"));
+        assert_eq!(SystemFile::parse("s.toml", &pasted).unwrap().text.trim(), GOOD.trim());
         assert_eq!(plain.data(&Values::new("shop", "n1")), "/var/lib/n1");
     }
 

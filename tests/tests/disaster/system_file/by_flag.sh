@@ -4,7 +4,7 @@
 describe << END
 before = "touch {data}/unsafe && test ! -e $PWD/fail"
 arguments = ["--single-member"]
-detect = "ls {data}/unsafe"
+detect = "find {data} -name unsafe | grep ."
 END
 found
 put 1 one
@@ -21,31 +21,37 @@ eventually reported 4 1
 
 # A step that fails is taken back, and the survivor runs as before.
 touch fail
-refused 'alone. before ended with exit status: 1' declare_n1 --accept-loss 1
-DECISION=2
-test ! -e "$(data 1)/unsafe" && test ! -e prod/agent-n1/data/system.start
+declare_n1 --accept-loss 1
+if decide; then exit 1; fi
+recorded 1 'alone. before ended with exit status: 1'
+test ! -e "$(data 1)/unsafe"
+test ! -e prod/agent-n1/data/system.start
 rm fail
 
-says 'takes writes at position 3, before 3.*data loss 1' declare_n1 --accept-loss 1
-DECISION=3
+declare_n1 --accept-loss 1
+decide
+recorded 1 'takes writes at position 3, before 3; data loss 1'
 put 1 three
 compgen -G 'prod/agent-n1/data/copies/*/data/log'
 if compgen -G 'prod/agent-n1/data/copies/*/data/cache'; then exit 1; fi
 
 gate() { quorate gate --config "$(config 1)" -- true "$@"; }
-gate
+gate --other
 for spelling in --single-member --single_member --single-member=1 --found; do
     refused 'would start n1 alone' gate "$spelling"
 done
 touch "$(data 1)/unsafe"
-refused 'unsafe, found by .alone. detect in line [0-9]+ .* would start n1 alone' gate
+refused 'unsafe, found by .alone. detect in line [0-9]+ .* would start n1 alone' gate --other
 rm "$(data 1)/unsafe"
 refused DECLARED_DEAD start_member 2
 
-says 'without its old data' rejoin 2
-DECISION=4
+rejoin 2
+decide
+recorded 2 'without its old data'
 grep -qx given-up prod/agent-n2/data/copies/*-old-1/data/log
-says 'on its old data' rejoin 3
+rejoin 3
+decide
+recorded 3 'on its old data'
 put 3 four
 for n in 1 2 3; do [ "$(log_of "$n")" = 'founded one two three four' ]; done
 

@@ -14,6 +14,7 @@ has 'has no snapshot command'
 test ! -e prod
 
 # The file is saved as on Windows, and then damaged in an agent's folder.
+# shellcheck disable=SC2016 # The agent's shell expands it.
 { printf '\xef\xbb\xbf'; echo 'snapshot = "cp {data}/log $QUORATE_DIR"'; cat store.toml; } | sed 's/$/\r/' > saved.toml
 init --system saved.toml --members "$(members)" --backup-store "$PWD/backups"
 says 'valid for' quorate agent run --check --config "$(config 1)"

@@ -2,6 +2,7 @@
 # A deployment of three FAKE members (`store`), which a system file describes. Their folders have a name
 # that a shell would misread.
 
+# shellcheck disable=SC2034 # The prelude uses it.
 POLL_SECONDS=0.3
 cc -o listen "$ROOT/tests/tests/disaster/system_file/listen.c"
 cp "$ROOT/tests/tests/disaster/system_file/store" .
@@ -46,15 +47,13 @@ found() {
 put() { store put "$(data "$1")" "$2"; }
 log_of() { xargs < "$(data "$1")/log"; }
 hold() { eventually quorate agent hold --config "$(config "$1")" --reason test --wait; }
-release() { quorate agent release --config "$(config "$1")" --wait; }
 
-# Declares n2 and n3 dead by their signed stops, which spares the waits.
-declare_n1() {
-    eventually propose declare-dead --survivor n1 --dead n2=stop --dead n3=stop "$@"
-    decide
-}
+opens() { propose "$@" && [ -n "$ID" ]; }
 
-rejoin() {
-    eventually propose rejoin "member:n$1"
-    decide
-}
+# Proposes to declare n2 and n3 dead by their signed stops, which spares the waits.
+declare_n1() { eventually opens declare-dead --survivor n1 --dead n2=stop --dead n3=stop "$@"; }
+
+rejoin() { eventually opens rejoin "member:n$1"; }
+
+# Succeeds if the record of the last decision, by the agent of member $1, matches $2.
+recorded() { says "$2" cat prod/agent-n"$1"/data/evidence/kv/"$DECISION"-*.json; }
