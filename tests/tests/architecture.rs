@@ -47,7 +47,7 @@ const LAYERS: &[(&str, &str)] = &[
          deployment instructions etcd leader members texts decisions failover growth idle overload \
          recover steady votes board fleet results all summary",
     ),
-    ("cli/src", "exit failpoint output view args confirm env service demo command"),
+    ("cli/src", "exit failpoint output view args confirm env service demo lab trial command"),
     (
         "cli/ops/src",
         "failure names clock files tls session signing permit amendment audit settle evidence checklist \
@@ -84,6 +84,7 @@ const SYSTEMS: &[(&str, &str)] = &[
     ("bitcoin", "bitcoin setban"),
     ("cometbft", "cometbft"),
     ("etcd", "etcd etcds etcdctl"),
+    ("file", "consul galera mongodb"),
     ("ledger", "inferadb inferadbs"),
     ("neo", "neo"),
     ("nostr", "nostr nostream nip86"),
