@@ -8,7 +8,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
 use quorate_proto::file;
-use rustix::fs::{MemfdFlags, memfd_create};
+use rustix::fs::{MemfdFlags, OFlags, memfd_create};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 
 /// The only variables of the caller that a lab's processes see, besides `PATH`.
@@ -65,6 +65,33 @@ pub(super) fn command(program: &str) -> Command {
     command.env_clear().env("PATH", path.unwrap_or_default()).envs(inherited);
     command.current_dir("/").stdin(Stdio::null()).process_group(0);
     command
+}
+
+/// Lists the descriptors above the standard ones that this process has inherited, and would pass on.
+fn inherited_descriptors() -> Vec<u32> {
+    let inherited = |entry: std::fs::DirEntry| {
+        let number = entry.file_name().to_str()?.parse().ok().filter(|number| *number > 2)?;
+        let facts = file::read_text(entry.path(), file::TEXT_BYTES_MAX).ok()?;
+        let flags = facts.lines().find_map(|line| line.strip_prefix("flags:"))?;
+        let flags = u32::from_str_radix(flags.trim(), 8).ok()?;
+        (flags & OFlags::CLOEXEC.bits() == 0).then_some(number)
+    };
+    std::fs::read_dir("/proc/self/fdinfo")
+        .into_iter()
+        .flatten()
+        .flatten()
+        .filter_map(inherited)
+        .collect()
+}
+
+/// Returns the words before a command that keep the inherited descriptors from it, since those lead to
+/// real files and sockets. Safe Rust cannot close them, and only bash can name those above 9.
+pub(super) fn without_descriptors() -> Vec<String> {
+    let inherited = inherited_descriptors();
+    let Some(highest) = inherited.iter().max() else { return Vec::new() };
+    let closed: Vec<String> = inherited.iter().map(|number| format!("{number}>&-")).collect();
+    let shell = if *highest > 9 { "bash" } else { "sh" };
+    [shell, "-c", &format!("exec \"$@\" {}", closed.join(" ")), shell].map(str::to_owned).into()
 }
 
 /// Returns a file in memory. Unlike a pipe, it needs no reader and no daemon can hold it open.

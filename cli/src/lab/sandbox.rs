@@ -41,6 +41,8 @@ pub(super) struct Sandbox {
     view: View,
     /// The read-only mounts of the lab that every host gets, and their paths there.
     shown: Vec<(PathBuf, PathBuf)>,
+    /// The words that close the descriptors which the caller has passed to this process.
+    closing: Vec<String>,
 }
 
 /// Formats a line of an `fstab`.
@@ -81,7 +83,8 @@ impl Sandbox {
         let mut unshare = process::command("unshare");
         unshare.args(["--user", "--map-root-user", "--net", "--mount", "--pid", "--fork"]);
         let first = FirstProcess::start(unshare.args(["--kill-child", "sh", "-c", &script]))?;
-        let mut sandbox = Self { first, view, shown: Vec::new() };
+        let closing = process::without_descriptors();
+        let mut sandbox = Self { first, view, shown: Vec::new(), closing };
         for folder in COMMON.iter().map(|(name, _)| *name).chain(["empty", "hosts", "real", "view"])
         {
             fs::create_dir(sandbox.path(folder))?;
@@ -234,6 +237,7 @@ impl Sandbox {
     pub(super) fn on(&self, host: &str, pid: i32, directory: &str) -> Command {
         let root = Self::root(host, pid).display().to_string();
         let mut nsenter = self.enter();
+        nsenter.args(&self.closing);
         nsenter.args(["nsenter", &format!("--target={pid}"), "--preserve-credentials"]);
         nsenter.args(["--mount", "--net", "--pid", "--uts", "--ipc"]);
         nsenter.arg(format!("--user=/proc/{}/ns/user", self.first.pid));

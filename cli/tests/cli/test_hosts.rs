@@ -103,6 +103,7 @@ fn a_file_reaches_no_real_directory_socket_port_or_context() {
             r#"cd {root}
             echo "saw $(cat real/rows) and [$(ls data)] with [${{QUORATE_ENDPOINTS:-}}]"
             echo changed >real/rows; echo changed >data/rows; touch real/new data/new new
+            (echo inherited >&7)
             for socket in real/socket data/socket socket; do curl -sm 1 --unix-socket $socket http://x; done
             curl -sm 1 --noproxy '*' http://{address}
             exit 9"#
@@ -120,7 +121,9 @@ fn a_file_reaches_no_real_directory_socket_port_or_context() {
         };
 
         let system = place.system(&format!("sh {root}/attempts"));
-        let mut test = place.test(text(&system), "serve", user);
+        let mut test = place.command("sh", user);
+        test.args(["-c", "exec ./quorate system test \"$0\" --steps serve 7>>real/rows"])
+            .arg(system);
         let run = RunOutput::from(
             test.env("QUORATE_ENDPOINTS", format!("1={address}")).output().unwrap(),
         );
