@@ -21,7 +21,7 @@ pub(crate) const TABLE: &str = "service";
 /// The time limit of `running` and `command`.
 const ASK: Duration = Duration::from_secs(15);
 /// The time that a stop may take beyond its grace.
-const KILL: Duration = Duration::from_secs(30);
+const KILL: Duration = Duration::from_secs(45);
 /// How long a member that was seen to run is taken to run, which spares callers that poll.
 const REMEMBERED: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(250);

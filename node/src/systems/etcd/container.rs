@@ -53,6 +53,16 @@ impl Runner {
         ));
     }
 
+    /// Returns the tables for `agent.toml` itself.
+    pub(super) const fn agent_tables(self) -> &'static str {
+        match self {
+            Self::Kubeadm => {
+                "\n# The kubelet may take 20 s to notice each stop and start.\n[action]\nexecute_ms = 180000\n"
+            }
+            Self::Docker => "",
+        }
+    }
+
     /// Formats `[adapter.service]`.
     pub(super) fn table(self, flags: &Flags, member: &SystemMember) -> String {
         let (what, commands) = match self {

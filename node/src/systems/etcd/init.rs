@@ -59,10 +59,13 @@ impl Template for Init {
     }
 
     fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], flags: &Flags) {
-        file.text.push_str(&match Runner::of(flags) {
-            Ok(Some(runner)) => runner.table(flags, own),
-            Ok(None) | Err(_) => start_table(own, all),
-        });
+        match Runner::of(flags) {
+            Ok(Some(runner)) => {
+                file.text.push_str(&runner.table(flags, own));
+                file.agent_tables.push_str(runner.agent_tables());
+            }
+            Ok(None) | Err(_) => file.text.push_str(&start_table(own, all)),
+        }
         file.text.push_str(&tables(own, all));
     }
 }

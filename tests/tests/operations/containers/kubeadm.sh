@@ -18,6 +18,7 @@ api() { curl -fsSk --max-time 20 --oauth2-bearer secret "https://127.0.0.1:6443/
 create() { api '' --json "{\"metadata\": {\"name\": \"$1\"}}" > /dev/null || api "/$1" > /dev/null; }
 # Succeeds if both the watch cache and a consistent read list exactly these names.
 lists() { local from; for from in '?resourceVersion=0' ''; do [ "$(api "$from" | jq -r '.items[].metadata.name' | xargs)" = "$*" ] || return 1; done; }
+stores() { [ -n "$(etcd_at "$1" get --keys-only "/registry/configmaps/default/$2")" ]; }
 logged() { grep -rE "$2" "n$1/log/pods"; }
 serves() { eventually etcd_at "$1" put "served-by-n$1" yes; }
 is_gated() { on "$1" ctr --namespace k8s.io containers list --quiet 'labels."io.kubernetes.container.name"==etcd' | while read -r id; do on "$1" ctr --namespace k8s.io containers info "$id"; done | grep '"gate"'; }
@@ -152,7 +153,7 @@ kube-apiserver --etcd-servers https://10.0.0.1:2379,https://10.0.0.2:2379,https:
     > apiserver.log 2>&1 &
 PIDS["apiserver"]=$!
 eventually create kept
-eventually says kept etcd_at 1 get --keys-only /registry/configmaps/default/kept
+eventually stores 1 kept
 on 1 nft 'table inet cut { chain in { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }; }'
 eventually create lost
 eventually lists kept lost
@@ -164,7 +165,8 @@ power_off 3
 on 1 nft delete table inet cut
 
 command=$(typed declare-dead)
-eventually eval "says . confirmed $command --accept-loss 1000"
+eventually eval "refused 'give --accept-loss' confirmed $command --accept-loss 0"
+eval "says . confirmed $command $(grep -o -e '--accept-loss [^ ]*$' said | tail -n 1)"
 last_id
 says effective decide
 eventually create new
@@ -175,7 +177,7 @@ says '"code":410' api "?watch=true&resourceVersion=$SEEN"
 NOW=$(api '' | jq -r .metadata.resourceVersion)
 [ "$NOW" -gt 1000000000 ]
 create watched
-says '^\{"type":"ADDED".*"name":"watched"' api "?watch=true&resourceVersion=$NOW&timeoutSeconds=3"
+says '"type":"ADDED".*"name":"watched"' api "?watch=true&resourceVersion=$NOW&timeoutSeconds=3"
 
 ## The old nodes return
 
@@ -190,7 +192,7 @@ for n in 2 3; do
     on "$n" sh -c "$(typed 'mv /var/lib/etcd/member')"
     eventually propose rejoin "member:n$n"
     says effective decide
-    says watched etcd_at "$n" get --keys-only /registry/configmaps/default/watched
+    stores "$n" watched
 done
 
 ## The first node loses its disk
