@@ -12,7 +12,8 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use quorate_attest::reading::{Gap, Reading, Role};
+use quorate_attest::id::Word;
+use quorate_attest::reading::{Fork, Gap, Reading, Role};
 use quorate_proto::blocking;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -86,6 +87,8 @@ struct Seen {
     /// The indices of the peers that have answered.
     answered: BTreeSet<usize>,
     surveyed: Option<Instant>,
+    /// A history that the own member has followed, with its forks or the time of the last request for them.
+    followed: Option<(Word, Result<Vec<Fork>, Instant>)>,
     /// The last reading of a primary without unsaved data, the time of its save, and its gap.
     saved: Option<(Reading, u64, Option<Gap>)>,
 }
@@ -97,12 +100,7 @@ impl Reader {
         let mut seen = self.seen.lock().await;
         if !seen.replicates && seen.surveyed.is_none_or(|at| at.elapsed() >= age_max) {
             seen.surveyed = Some(Instant::now());
-            let within = deadline.min(SURVEY_WITHIN);
-            let mut asked = Vec::new();
-            for peer in &self.peers {
-                asked.push(async move { Info::ask(peer.as_ref()?, within).await.ok() });
-            }
-            for (index, info) in join_all(asked).await.into_iter().enumerate() {
+            for (index, info) in self.ask_peers(deadline).await.into_iter().enumerate() {
                 let Some(info) = info else { continue };
                 seen.replicates |= info.is_replica();
                 seen.answered.insert(index);
@@ -112,6 +110,32 @@ impl Reader {
             return Some(Role::Writer);
         }
         (seen.answered.len() == self.peers.len()).then_some(Role::NotApplicable)
+    }
+
+    async fn ask_peers(&self, deadline: Duration) -> Vec<Option<Info>> {
+        let within = deadline.min(SURVEY_WITHIN);
+        let mut asked = Vec::new();
+        for peer in &self.peers {
+            asked.push(async move { Info::ask(peer.as_ref()?, within).await.ok() });
+        }
+        join_all(asked).await
+    }
+
+    /// Returns the forks of a replica's `history` as its primary knows them. A full synchronization
+    /// drops them, and the replica's data would then not compare with that primary's snapshot.
+    async fn forks_of(&self, history: &Word, deadline: Duration) -> Vec<Fork> {
+        let mut seen = self.seen.lock().await;
+        match seen.followed.as_ref().filter(|(known, _)| known == history) {
+            Some((_, Ok(forks))) => return forks.clone(),
+            Some((_, Err(asked))) if asked.elapsed() < SURVEY_EVERY => return Vec::new(),
+            Some(_) | None => {}
+        }
+        let primaries =
+            self.ask_peers(deadline).await.into_iter().flatten().filter(Info::is_primary);
+        let mut readings = primaries.map(|info| info.reading(Some(Role::Writer)));
+        let forks = readings.find(|it| it.history.as_ref() == Some(history)).map(|it| it.forks);
+        seen.followed = Some((history.clone(), forks.clone().ok_or_else(Instant::now)));
+        forks.unwrap_or_default()
     }
 
     async fn settings(&self) -> Result<(Settings, Launch), String> {
@@ -213,6 +237,12 @@ impl MemberReader for Reader {
         };
         let mut reading = info.reading(role);
         reading.gap = self.gap(&info, &reading).await;
+        if let Some(history) = reading.history.as_ref().filter(|_| info.is_replica())
+            && reading.forks.is_empty()
+        {
+            reading.forks =
+                self.forks_of(history, deadline.saturating_sub(began.elapsed()) / 2).await;
+        }
         Ok(reading)
     }
 

@@ -46,7 +46,7 @@ redis_at 1 save
 saved=$(offset)
 for n in 1 2; do eventually member "$n" "(.position | tonumber) >= $((saved + 28))"; done
 crash_and_restart
-says 'effective.*data loss 0' decide
+says 'effective.*data loss of 1.1, by n1: none' decide
 says unsaved redis_at 1 get key
 
 # A write is one.
@@ -54,5 +54,5 @@ write_key lost
 written=$(offset)
 eventually member 2 "(.position | tonumber) >= $written"
 crash_and_restart
-refused 'harmful.*the data loss is [1-9]' decide
+refused 'harmful.*data loss of 1.2, by n1: [1-9]' decide
 echo passed
