@@ -19,7 +19,7 @@ use super::report::{Reporter, ReporterHalt, Round};
 use super::undo::{self, Retries, UndoHalt};
 use crate::execute::{Executor, Halt, Settled};
 use crate::gate::stopper::{Stopper, StopperHalt};
-use crate::host::hold::Standstill;
+use crate::host::hold::{Hold, Standstill};
 use crate::journal::{Entry, JournalError, Phase};
 use crate::log::quorum::{Offered, Quorum};
 use crate::log::trust::{DecisionStatus, View};
@@ -157,7 +157,13 @@ impl Worker {
         let epoch = self.executor.view.borrow().history().map(History::epoch);
         let may_start = !phase.is_some_and(Phase::is_under_way) && epoch == Some(slot.epoch);
         if held && may_start {
-            let why = if matches!(*self.stopper.standstill.borrow(), Standstill::Releasing(_)) {
+            let is_for_start = self
+                .executor
+                .journal
+                .with(|journal| journal.held().is_some_and(Hold::is_for_start));
+            let ends = is_for_start.await.map_err(Halt::from)?
+                || matches!(*self.stopper.standstill.borrow(), Standstill::Releasing(_));
+            let why = if ends {
                 "its member's hold ends by itself once the coordinators confirm the release"
             } else {
                 "its member is held stopped: `quorate agent release`"

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use quorate_attest::export::{ExportVerifier, Root};
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, Digest, MemberId};
-use quorate_attest::log_time::CosignTime;
+use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
@@ -127,7 +127,17 @@ impl Survey {
         let up = members.iter().filter(|it| it.health() == MemberState::Up).count();
         let has_readings =
             self.readings.iter().any(|(_, it)| it.is_some_and(|it| !it.is_position()));
-        self.readings.serves() == Some(true) || !has_readings && 2 * up > members.len()
+        // Agents that have just started see members answer before they have read them.
+        let awaits_readings = self.unheard().len() == members.len()
+            || StartKind::ALL.iter().any(|kind| has_word(&self.facts, kind.as_str()));
+        self.readings.serves() == Some(true)
+            || !has_readings && !awaits_readings && 2 * up > members.len()
+    }
+
+    /// Returns the time of the newest reading by which a member serves.
+    pub fn last_served(&self) -> Option<LogTime> {
+        let notes = self.readings.iter().filter_map(|(_, note)| note);
+        notes.filter(|it| it.reading.serving == Some(true)).map(|it| it.observed).max()
     }
 
     /// Lists the members whose agents have not reported lately. They may be starting.

@@ -187,8 +187,16 @@ struct Start<'a> {
 pub(crate) async fn run(args: Args, env: &Env) -> CommandResult {
     let end = Instant::now() + args.wait.span().unwrap_or(READY_MAX);
     let session = env.session()?;
+    let founded = end.min(Instant::now() + AGENTS_MAX);
     let charter = loop {
         match session.charter().await {
+            // Coordinators that run for the first time have yet to log their charter.
+            Err(failure)
+                if failure.reason == ErrorCode::UnknownTarget.reason()
+                    && Instant::now() < founded =>
+            {
+                tokio::time::sleep(POLL).await;
+            }
             Err(failure)
                 if failure.kind == FailureKind::NoQuorum
                     && args.wait.span().is_some()
@@ -206,10 +214,12 @@ pub(crate) async fn run(args: Args, env: &Env) -> CommandResult {
         .await
 }
 
-/// Returns whether a preflight has failed for another reason than a disk that was not read yet.
+/// Returns whether a check has failed for another reason than a disk that was not read yet. A loss
+/// alone is no failure: the plan takes it over, or it rests on readings that the agent still lacks.
 fn has_failed(preflight: &pb::Preflight) -> bool {
-    let mut unmet = preflight.checks.iter().filter(|check| check.result != "passed");
-    !preflight.passed && !unmet.any(|it| it.name == "stopped" || it.name.starts_with("returns-"))
+    let mut unmet = preflight.checks.iter().filter(|check| check.result != "passed").peekable();
+    unmet.peek().is_some()
+        && !unmet.any(|it| it.name == "stopped" || it.name.starts_with("returns-"))
 }
 
 impl Start<'_> {
@@ -274,8 +284,17 @@ impl Start<'_> {
                 .join(", ")
         };
         let mut survey = Survey::take(&self.session, &self.cluster).await?;
-        while !survey.serves() && !awaited(&survey).is_empty() && Instant::now() + POLL < until {
-            if self.said.is_empty() {
+        // A reading from before this command may be from just before a power cut.
+        let old = survey.last_served();
+        let is_unsure = |survey: &Survey| {
+            if survey.serves() {
+                old.is_some() && survey.last_served() <= old
+            } else {
+                !awaited(survey).is_empty()
+            }
+        };
+        while is_unsure(&survey) && Instant::now() + POLL < until {
+            if self.said.is_empty() && !survey.serves() {
                 self.said = format!("the agents of {}", awaited(&survey));
                 self.env.printer.explain(format!("waiting: {}", self.said));
             }
@@ -336,6 +355,9 @@ impl Start<'_> {
                                 && ready.is_some_and(|at| at.elapsed() >= PREFLIGHT_MAX) =>
                         {
                             return Err(self.unfit(&plan, shown, &it.failure));
+                        }
+                        Some(it) if !it.passed => {
+                            format!("the preflight of {} ({})", plan.survivor, it.failure)
                         }
                         Some(_) | None => format!("the preflight of {}", plan.survivor),
                     }

@@ -115,6 +115,9 @@ impl Monitor {
             if view.isolations().closed_by(&self.cluster, &suspicion.member).is_some() {
                 continue;
             }
+            if self.is_joining(state, history, (&suspicion.member, suspicion.since), now) {
+                continue;
+            }
             let Some(target) = target_of(&suspicion.member) else { continue };
             let Some(wish) = self.wish(history, &suspicion, &target, now) else { continue };
             if self.is_wanted(state, history, &suspicion, (&target, &wish), now) {

@@ -170,6 +170,8 @@ struct MonitorState {
     guard: GuardHealth,
     /// The pinned playbook that was last said not to lie here.
     missing: Option<PlaybookId>,
+    /// When a first or cold start was last seen under way.
+    cluster_started: Option<LogTime>,
     asking: CallState,
     publishing: CallState,
     /// The adapters' current findings.
@@ -212,6 +214,7 @@ impl Monitor {
             abstentions: abstain::Abstentions::default(),
             guard: GuardHealth::new(),
             missing: None,
+            cluster_started: None,
             asking: CallState::No,
             publishing: CallState::No,
             found: AllFound::new(),

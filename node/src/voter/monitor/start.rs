@@ -2,7 +2,8 @@
 
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::history::History;
-use quorate_attest::log_time::LogTime;
+use quorate_attest::id::MemberId;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{DECLARE_WORD, HAS_RUN_WORD, RECOVERY_FACT, StartKind};
@@ -11,6 +12,9 @@ use super::{Monitor, MonitorState};
 use crate::host::hold::Standstill;
 use crate::probe::Reading;
 use crate::systems;
+
+/// The time after a start in which its members are left to their agents, which start them.
+const JOIN: Span = Span::from_secs(300);
 
 impl Monitor {
     /// Returns the facts `recovery`, which tell operators' tools what no profile does.
@@ -59,16 +63,32 @@ impl Monitor {
     /// down and needs a start.
     pub(super) fn awaits_start(
         &self,
-        state: &MonitorState,
+        state: &mut MonitorState,
         history: &History,
         now: LogTime,
     ) -> bool {
+        if history.start_under_way(&self.cluster).is_some() {
+            state.cluster_started = Some(now);
+            return true;
+        }
         let is_open = |it: &_| StartKind::of(history.charter(), it).is_some();
         let is_new = !history.has_run(&self.cluster) && !self.has_run(history);
         let needs_start =
             self.adapters.needs(StartKind::Cold) || is_new && self.adapters.needs(StartKind::First);
-        history.start_under_way(&self.cluster).is_some()
-            || state.open.iter().any(|open| is_open(&open.proposal))
+        state.open.iter().any(|open| is_open(&open.proposal))
             || needs_start && state.liveness.readings(now).all(|(_, seen)| seen != Reading::Up)
+    }
+
+    /// Returns whether `member`, which fails `since` then, has yet to come back from a recent start. A
+    /// restart would interrupt its transfer of the survivor's data.
+    pub(super) fn is_joining(
+        &self,
+        state: &MonitorState,
+        history: &History,
+        (member, since): (&MemberId, LogTime),
+        now: LogTime,
+    ) -> bool {
+        state.cluster_started.is_some_and(|at| since <= at && now.since(at) < JOIN)
+            && history.newest_start(&self.cluster).is_some_and(|it| it.returning.contains(member))
     }
 }

@@ -1,7 +1,7 @@
 # shellcheck shell=bash
 # A deployment of three FAKE members (fake.py) with the charter that `init` writes.
 
-FAKE=("$(command -v python3)" -S "$ROOT/tests/tests/disaster/starts/fake.py")
+FAKE=("$(python3 -c 'import sys; print(sys.executable)')" -S "$ROOT/tests/tests/disaster/starts/fake.py")
 
 words() { jq -cn '$ARGS.positional' --args -- "$@"; }
 
