@@ -17,6 +17,8 @@ pub enum Guard {
     AbsentStaysOut,
     /// The others stay tombstoned unless the start is effective.
     LiftOnlyIfEffective,
+    /// A survivor that has lost data is rolled back before the next start. Its new writes could hide the loss.
+    HarmIsUndone,
     /// No start brings back a member that an earlier one has given up.
     DeadStayOut,
     /// A first start needs every agent's word that it holds no data.
@@ -30,12 +32,13 @@ pub enum Guard {
 pub struct Starts {
     /// The starts that may be decided.
     pub starts: u8,
+    /// The writes that clients may make.
+    pub writes: u8,
     /// The rule that is missing, if any.
     pub without: Option<Guard>,
 }
 
 const MEMBERS: usize = 3;
-const WRITES: u8 = 2;
 
 /// Members, or writes, as bits.
 type Set = u8;
@@ -73,6 +76,8 @@ pub struct System {
     /// The members that the newest start was to bring back.
     returning: Set,
     slot: Option<Start>,
+    /// The survivor whose rollback holds the slot, and its forensic copy.
+    rollback: Option<(usize, Set)>,
     decided: u8,
     /// The log or an agent knows that the cluster has run.
     has_run: bool,
@@ -105,6 +110,8 @@ pub enum Action {
     Succeed,
     /// Its survivor runs alone without its data, and that is reported.
     Fail,
+    /// Its agent stops it and restores the forensic copy.
+    RollBack,
 }
 
 impl Starts {
@@ -137,6 +144,7 @@ impl Starts {
         let is_up = (state.off | state.serving | state.waiting) & only(survivor) == 0;
         if breaks.iter().any(|(guard, is_broken)| *is_broken && self.has(*guard))
             || state.slot.is_some()
+            || state.rollback.is_some()
             || !is_up
             || !is_first && is_empty(survivor)
         {
@@ -163,7 +171,9 @@ impl Starts {
             state.is_overwritten |= state.owed & !state.disks[survivor] != 0;
             state.has_run = true;
         } else {
-            (state.disks[survivor], state.has_failed) = (0, true);
+            let copy = std::mem::take(&mut state.disks[survivor]);
+            state.rollback = self.has(Guard::HarmIsUndone).then_some((survivor, copy));
+            state.has_failed = true;
         }
         if is_effective || is_first || !self.has(Guard::LiftOnlyIfEffective) {
             state.tombstoned &= !returning;
@@ -185,6 +195,7 @@ impl Model for Starts {
 
     fn actions(&self, state: &System, actions: &mut Vec<Action>) {
         actions.extend([Action::Write, Action::Wipe, Action::Succeed, Action::Fail]);
+        actions.push(Action::RollBack);
         for member in 0..MEMBERS {
             actions.extend(
                 [Action::Cut, Action::Stop, Action::Restart, Action::Join].map(|it| it(member)),
@@ -203,7 +214,7 @@ impl Model for Starts {
         let mut state = *last;
         let is_idle = state.serving | state.waiting == 0 && state.slot.is_none();
         match action {
-            Action::Write if state.serving != 0 && state.writes < WRITES => {
+            Action::Write if state.serving != 0 && state.writes < self.writes => {
                 let write = 1 << state.writes;
                 each(state.serving).for_each(|member| state.disks[member] |= write);
                 (state.writes, state.owed, state.has_run) =
@@ -227,12 +238,20 @@ impl Model for Starts {
                 state.waiting &= !only(member);
                 state.serving |= only(member);
             }
-            Action::Wipe if is_idle && !state.was_wiped => {
+            Action::Wipe if is_idle && state.rollback.is_none() && !state.was_wiped => {
                 (state.disks, state.owed, state.was_wiped) = ([0; MEMBERS], 0, true);
             }
             Action::Decide(start) => self.decide(&mut state, start)?,
             Action::Succeed => self.execute(&mut state, true)?,
             Action::Fail => self.execute(&mut state, false)?,
+            Action::RollBack => {
+                let (survivor, copy) = state.rollback.take()?;
+                state.disks[survivor] = copy;
+                state.serving &= !only(survivor);
+                state.waiting &= !only(survivor);
+                // The voted plan names the rollback, which discards the survivor's own writes.
+                state.owed &= state.disks.iter().fold(0, |held, disk| held | disk);
+            }
             Action::Write | Action::Join(_) | Action::Wipe => return None,
         }
         (state != *last).then_some(state)

@@ -65,7 +65,7 @@ fn every_model_keeps_its_guarantees_at_full_size() {
     explore("restored-disk", remediation(Agents::Restored, 3)).assert_properties();
     explore("declarations", Declaration { leaves: 4, without: None }).assert_properties();
     explore("recovery", Recovery { proposals: 3, without: None }).assert_properties();
-    explore("starts", Starts { starts: 4, without: None }).assert_properties();
+    explore("starts", Starts { starts: 4, writes: 2, without: None }).assert_properties();
 }
 
 #[test]
@@ -111,7 +111,7 @@ fn removing_any_declaration_guard_breaks_a_guarantee() {
 
 #[test]
 fn first_and_cold_starts_keep_their_guarantees_in_every_order_of_events() {
-    explore("starts", Starts { starts: 2, without: None }).assert_properties();
+    explore("starts", Starts { starts: 2, writes: 3, without: None }).assert_properties();
 }
 
 #[test]
@@ -122,11 +122,14 @@ fn removing_any_rule_for_starts_breaks_a_guarantee() {
         (Guard::NotAhead, "last-copy"),
         (Guard::AbsentStaysOut, "last-copy"),
         (Guard::LiftOnlyIfEffective, "last-copy"),
+        (Guard::HarmIsUndone, "last-copy"),
         (Guard::DeadStayOut, "last-copy"),
         (Guard::EveryoneIsEmpty, "last-copy"),
         (Guard::FirstOnce, "one first start"),
     ] {
-        let model = Starts { starts: 2, without: Some(guard) };
+        // A survivor needs a third write to catch up with a member that it has given up.
+        let writes = if guard == Guard::DeadStayOut { 3 } else { 2 };
+        let model = Starts { starts: 2, writes, without: Some(guard) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
     }
 }

@@ -87,10 +87,14 @@ fn power_cuts(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
     let second = decide(replicas, "n2", params("n2", LOSSY, Some("n1")), &everybody())?;
     finish(replicas, &second, Effect::Effective)?;
 
-    // Neither of these is decided. The checkers would object.
-    decide(replicas, "n2", params("n2", LOSSY, Some("n1")), ONE_OPERATOR);
+    // The members that came back report again.
+    replicas.live(Span::from_secs(10));
+    // Neither of the next two is decided. The checkers would object.
     if let Some(revival) = decide(replicas, "n3", params("n3", COLD, None), &everybody()) {
         return finish(replicas, &revival, Effect::Effective);
+    }
+    if let Some(alone) = decide(replicas, "n3", params("n3", LOSSY, Some("n1")), ONE_OPERATOR) {
+        return finish(replicas, &alone, Effect::Effective);
     }
     let next = decide(replicas, "n3", params("n3", LOSSY, Some("n1")), &everybody())?;
     finish(replicas, &next, Effect::Effective)?;

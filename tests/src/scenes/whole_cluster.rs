@@ -177,7 +177,8 @@ impl Adapter for ClaimsSuccess {
 
     fn roles(&self) -> Roles<'_> {
         let mut roles = Roles::default();
-        (roles.reader, roles.starts) = (Some(self), Some(self));
+        roles.reader = Some(self);
+        roles.starts = Some(self);
         roles
     }
 
