@@ -285,9 +285,11 @@ impl Session {
             }
         };
         let deadline = options.timeout;
+        // One silent coordinator must leave time for the others, or it would pass for a lost quorum.
+        let attempt = if context.endpoints.len() > 1 { deadline / 2 } else { deadline };
         let mut timeouts = ClientOptions {
             deadline,
-            attempt_timeout: deadline.min(ATTEMPT_MAX),
+            attempt_timeout: attempt.clamp(CONNECT_MIN, ATTEMPT_MAX),
             ..ClientOptions::default()
         };
         // Hosts that are off must not use up the deadline before the last coordinator is asked.

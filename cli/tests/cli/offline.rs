@@ -263,6 +263,21 @@ fn without_a_quorum_the_exit_code_is_4_and_nothing_hangs() {
 }
 
 #[test]
+fn a_silent_coordinator_leaves_a_short_timeout_time_for_the_others() {
+    let directory = tempfile::tempdir().expect("a directory");
+    let config = init(directory.path()).join("config.toml");
+    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+    let address = silent.local_addr().expect("an address").to_string();
+    let written = fs::read_to_string(&config).expect("the configuration");
+    assert!(written.contains("127.0.0.1:7700"), "{written}");
+    fs::write(&config, written.replace("127.0.0.1:7700", &address)).expect("written");
+    let status = ["--client-config", text(&config), "--timeout", "3s", "-o", "json", "status"];
+    let error = quorate(&status).refused(4, "NO_QUORUM");
+    let words = error["message"].as_str().unwrap_or_default();
+    assert!(words.starts_with("0 of 3 coordinators answered"), "{words}");
+}
+
+#[test]
 fn a_demo_directory_is_refused_by_the_real_servers() {
     let directory = tempfile::tempdir().expect("a directory");
     let prod = init(directory.path());
