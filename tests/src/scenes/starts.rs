@@ -87,16 +87,17 @@ fn power_cuts(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
     let second = decide(replicas, "n2", params("n2", LOSSY, Some("n1")), &everybody())?;
     finish(replicas, &second, Effect::Effective)?;
 
-    // The members that came back report again.
-    replicas.live(Span::from_secs(10));
-    // Neither of the next two is decided. The checkers would object.
+    // This is not decided. The checkers would object.
     if let Some(revival) = decide(replicas, "n3", params("n3", COLD, None), &everybody()) {
         return finish(replicas, &revival, Effect::Effective);
     }
-    if let Some(alone) = decide(replicas, "n3", params("n3", LOSSY, Some("n1")), ONE_OPERATOR) {
-        return finish(replicas, &alone, Effect::Effective);
+    replicas.live(Span::from_secs(4));
+    let lossy = replicas.declaration("n3", &params("n3", LOSSY, Some("n1")), Span::from_secs(150));
+    if replicas.put_to_vote(&lossy, ONE_OPERATOR) {
+        broken.push("authority: one operator decides a start that gives up a member".to_owned());
     }
-    let next = decide(replicas, "n3", params("n3", LOSSY, Some("n1")), &everybody())?;
+    let is_decided = replicas.put_to_vote(&lossy, &everybody());
+    let next = replicas.decisions.last().filter(|_| is_decided)?.1.clone();
     finish(replicas, &next, Effect::Effective)?;
 
     // The budget of a real disaster is still there, and the same member may survive it.
