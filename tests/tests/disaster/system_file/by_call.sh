@@ -28,5 +28,5 @@ touch lose
 declare_n1
 if decide; then exit 1; fi
 recorded 1 'takes writes at position 1, and held 3'
-eventually refused '' store ping 127.0.0.1 "$(port 1)"
+eventually exits 1 store ping 127.0.0.1 "$(port 1)"
 echo passed
