@@ -231,7 +231,10 @@ fn plan(args: &PlanArgs, env: &Env) -> CommandResult {
         // Before the guard records a signature that could not be saved.
         plan.write(&args.out)?;
         if args.signing.confirmation.confirm.is_some() {
-            plan.check_unread(recover_settlement::pinned(env)?.as_ref())?;
+            let sign = shell::quorate("recover sign").argument(args.out.display());
+            plan.check_unread(recover_settlement::pinned(env)?.as_ref()).map_err(|it| {
+                it.help(format!("the plan is saved; read and sign it with `{sign}`"))
+            })?;
         }
         sign(&mut plan, &args.signing, env)?;
     }

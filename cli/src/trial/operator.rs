@@ -232,7 +232,10 @@ impl<'a, 'b> Operator<'a, 'b> {
             command = format!("{command} {flag}");
             output = self.testbed.lab.run(host, &command, limit);
         }
-        output
+        // Some plans must be read before they are signed, which takes a second command.
+        let is_unsigned = printed::is(printed, "recover plan") && !output.is_success();
+        let sign = printed::find(&output.stderr, "recover sign").filter(|_| is_unsigned);
+        sign.map(str::to_owned).map_or(output, |sign| self.run(host, &sign, limit))
     }
 
     /// Runs a printed command once, and returns its output unless it was refused.
