@@ -59,11 +59,13 @@ impl<'a> Replicas<'a> {
 
     /// Returns the member that is the primary, or else the one that a failover has to replace.
     fn primary(&self) -> Option<&'a MemberStatus> {
+        // A member that answers and has no reading, as under a released agent, may be the primary.
+        let knows_roles = self.members().all(|one| !is_up(one) || self.role(one).is_some());
         let possible = self.members().filter(|one| match self.role(one) {
             Some(Role::Writer) => true,
             Some(Role::Follower) => false,
             // A primary that has lost its data has no role any more.
-            Some(_) | None => !is_up(one),
+            Some(_) | None => knows_roles && !is_up(one),
         });
         possible.max_by_key(|one| {
             let isolation = self.isolated.iter().position(|it| *it == target(one));

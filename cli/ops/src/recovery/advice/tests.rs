@@ -391,6 +391,7 @@ fn a_cluster_with_one_primary_is_advised_to_fail_over_and_to_copy_standbys() {
     let (first, second) = (Some(Writer), Some(Follower));
     for (members, roles, isolated, expected) in [
         ([up, up, up], [first, second, second], "", None),
+        ([up, up, down], [None; 3], "", None),
         ([gone, up, up], [first, second, second], "", Some((true, "RunAgent n1, Failover n1"))),
         (
             [down, up, up],
