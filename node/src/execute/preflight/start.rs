@@ -43,7 +43,7 @@ pub(crate) fn conditions(
     let is_first = kind == StartKind::First;
     let own = match kept.position {
         None => Err("the position of the survivor is unknown".to_owned()),
-        Some(0) if has_run => {
+        Some(0) if has_run || !is_first => {
             Err("the survivor has lost its data; check that its volume is mounted".to_owned())
         }
         Some(position @ 1..) if is_first => Err(format!("it holds data, at position {position}")),
