@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 use quorate_proto::resolve::timeout;
 
 use super::Readings;
-use crate::action::{Action, MemberReader, Precondition, fencing};
+use crate::action::{Action, DISK_IN_USE, MemberReader, NO_DISK_READING, Precondition, fencing};
 use crate::log::trust::Succession;
 
 const NAME: &str = "one-writer";
@@ -93,7 +93,13 @@ impl Readings {
         let disk = match disk {
             Some(note) => note.reading.clone(),
             // Its host may have been powered on just now.
-            None => timeout(deadline, reader?.read_disk(deadline)).await.ok()?.ok()?,
+            None => match timeout(deadline, reader?.read_disk(deadline)).await {
+                Ok(Ok(disk)) => disk,
+                Ok(Err(why)) if why.starts_with(NO_DISK_READING) => return None,
+                Ok(Err(why)) if why.starts_with(DISK_IN_USE) => return None,
+                // A disk that cannot be read now still has the role that it had.
+                Ok(Err(_)) | Err(_) => all.of(own)?.reading.clone(),
+            },
         };
         // Every writer whose gate is open counts, also one that is down.
         let mut others = all.clone();
