@@ -383,8 +383,7 @@ impl Backups {
         }
         volume::check_mounted(&self.directory.path)?;
         let catalog = self.catalog().await?;
-        // Without any of the member's earlier backups, a fall would go unnoticed.
-        catalog.failure().filter(|_| catalog.of(&self.member).is_empty()).map_or(Ok(()), Err)?;
+        Box::pin(self.repository.check_comparable(&self.member, &catalog)).await?;
         self.repository.folder().map_or(Ok(()), volume::check_creatable)?;
         let mut manifest = Box::pin(self.begin(&catalog)).await?;
         let is_copy = self.snapshot(scratch, progress).await?;

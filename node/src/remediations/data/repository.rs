@@ -165,6 +165,32 @@ impl Repository {
         }
     }
 
+    /// Fails if a backup that cannot be read may be the one with which the next of `member` must be
+    /// compared, since a fall would then go unnoticed. An archive's name tells its member and sequence.
+    pub(super) async fn check_comparable(
+        &self,
+        member: &str,
+        catalog: &Catalog,
+    ) -> Result<(), BackupError> {
+        let Some(omission) = catalog.failure().and(catalog.omission()) else { return Ok(()) };
+        let own = catalog.of(member);
+        let last = own.iter().find(|it| it.manifest.known_position().is_some()).or(own.first());
+        let last = last.map_or(0, |it| it.manifest.sequence);
+        let prefix = archive_prefix(self.deployment.name()?.as_deref(), member);
+        let sequence = |name: &str| -> Option<u64> {
+            name.strip_prefix(&prefix)?.strip_suffix(ARCHIVE)?.split_once('-')?.0.parse().ok()
+        };
+        let is_newer_unread = self.names().await?.iter().any(|name| {
+            sequence(name) > Some(last) && own.iter().all(|it| it.manifest.archive != *name)
+        });
+        if is_newer_unread {
+            return Err(BackupError::Failed(format!(
+                "the newest backup of {member} is needed for comparison, but {omission}"
+            )));
+        }
+        Ok(())
+    }
+
     /// Uploads `entries` of `root` as the archive of `manifest`, and completes the manifest.
     pub(super) async fn upload(
         &self,

@@ -285,6 +285,22 @@ async fn an_unreadable_backup_is_reported_and_stops_neither_new_ones_nor_retenti
 }
 
 #[tokio::test]
+async fn an_unreadable_newest_backup_stops_only_its_own_members_next() {
+    let host = Host::new("keep = 1\n");
+    host.backup_at("1").await;
+    let newest = host.backup_at("9").await;
+    let name = format!("{}.v2.json", newest.digest).replace("sha256:", "");
+    let manifest = host.path("store/demo").join(name);
+    fs::remove_file(&manifest).unwrap();
+    fs::create_dir(&manifest).unwrap();
+    host.set_height("5");
+    let refused = host.backups.take(&Progress::default()).await.unwrap_err().to_string();
+    assert!(refused.contains("needed for comparison"), "{refused}");
+    let catalog = host.backups.catalog().await.unwrap();
+    host.backups.repository.check_comparable("another", &catalog).await.unwrap();
+}
+
+#[tokio::test]
 async fn a_configured_scratch_folder_keeps_its_other_contents() {
     let host = Host::new("scratch_dir = \"volume\"\n");
     fs::create_dir_all(host.path("volume/data/other")).unwrap();
