@@ -13,10 +13,22 @@ use crate::reading::other_writer;
 
 impl Data {
     /// Returns another member that runs as the writer, and its position.
-    async fn writer(&self) -> Option<(MemberId, Option<u64>)> {
-        let readings = self.system.guarded.agent.cluster_readings().await.ok()?;
-        let writer = other_writer(&readings, &self.member.parse().ok()?, false)?;
-        Some((writer.clone(), readings.of(writer)?.reading.position))
+    async fn writer(&self) -> Result<Option<(MemberId, Option<u64>)>, String> {
+        let agent = &self.system.guarded.agent;
+        let Some(own) = self.member.parse::<MemberId>().ok().filter(|_| agent.readings().is_some())
+        else {
+            return Ok(None);
+        };
+        let readings = agent.cluster_readings().await?;
+        let writer = other_writer(&readings, &own, false);
+        Ok(writer.and_then(|it| Some((it.clone(), readings.of(it)?.reading.position))))
+    }
+
+    /// Returns whether the member is known to be of a system with a writer and followers.
+    fn has_roles(&self) -> bool {
+        let last = self.system.guarded.agent.readings().and_then(|readings| readings.own());
+        self.system.has("role")
+            || last.is_some_and(|it| matches!(it.reading.role, Some(Role::Writer | Role::Follower)))
     }
 
     /// Waits until `end` for the member to follow, if it is a follower beside a running writer.
@@ -29,11 +41,23 @@ impl Data {
         if matches!(request, Some(Request::RollBack { .. } | Request::Promote { .. })) {
             return Ok(());
         }
-        let mut now = self.system.read(ASK).await.unwrap_or_default();
-        if now.role != Some(Role::Follower) {
-            return Ok(());
-        }
-        let Some((writer, target)) = self.writer().await else { return Ok(()) };
+        let (mut now, (writer, target)) = loop {
+            let now = self.system.read(ASK).await.unwrap_or_default();
+            let why = match now.role {
+                Some(Role::Follower) => match self.writer().await {
+                    Ok(Some(writer)) => break (now, writer),
+                    Ok(None) => return Ok(()),
+                    Err(why) => format!("its writer is unknown: {why}"),
+                },
+                None if self.has_roles() => "its role cannot be read".to_owned(),
+                Some(_) | None => return Ok(()),
+            };
+            if Instant::now() >= end {
+                let why = format!("the member runs on the new data, but {why}");
+                return Err((Effect::Inconclusive, why));
+            }
+            tokio::time::sleep(POLL).await;
+        };
         // The replay of the new data's own log is no progress, so only the second half of the time counts.
         let halfway = end - end.saturating_duration_since(Instant::now()) / 2;
         let (mut since, mut earlier) = (None, None);
