@@ -8,6 +8,7 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
 use quorate_proto::file;
 
@@ -52,10 +53,10 @@ impl Memory {
         self.note.as_ref()
     }
 
-    /// Returns whether the member is known to have held data on this host.
+    /// Returns whether the member has held data on this host, even if only its disk has shown that.
     pub(crate) fn has_seen_data(&self) -> bool {
         let has_data = |it: &ReadingNote| it.highest.is_some() || it.reading.position > Some(0);
-        self.peak.is_some_and(|(peak, _)| peak > 0) || self.note.as_ref().is_some_and(has_data)
+        self.has_held_data() || self.note.as_ref().is_some_and(has_data)
     }
 
     pub(crate) const fn data_decision(&self) -> u64 {
@@ -97,6 +98,18 @@ impl Memory {
         self.data_decision = newest;
 
         let names = (history.origin().clone(), cluster.clone(), agent.clone());
+        // A cold start empties no disk, whether it succeeds or fails.
+        let start = history.newest_start(cluster).filter(|it| it.number.get() >= newest);
+        let may_be_empty = self.may_fall && start.is_none_or(|it| it.kind != StartKind::Cold);
+        let held = self.note.as_ref().and_then(|last| last.reading.position);
+        let is_empty = matches!(&attempt, Attempt::Disk(disk) if disk.position == Some(0));
+        // Its volume may only be unmounted, and what it held was acknowledged either way.
+        let attempt = if is_empty && held > Some(0) && !may_be_empty {
+            let why = Some("its data is gone; check that its volume is mounted".to_owned());
+            Attempt::Failed { why, is_stopped: true }
+        } else {
+            attempt
+        };
         let Some(mut note) = self.next(attempt, ReadingNote::new(names, now, Reading::default()))
         else {
             return;
@@ -126,18 +139,13 @@ impl Memory {
         if let Some(last) = last {
             (note.decided, note.joined, note.highest) = (last.decided, last.joined, last.highest);
         }
-        let (stopped, held) = (Some(false), last.and_then(|last| last.reading.position));
+        let stopped = Some(false);
         match attempt {
             Attempt::Running(reading) => note.reading = reading,
             Attempt::Disk(disk) if disk.position.is_none() => {
                 let why = disk.problem.or_else(|| Some("it is stopped".to_owned()));
                 note = self.next(Attempt::Failed { why, is_stopped: true }, note)?;
                 note.reading.role = disk.role.or(note.reading.role);
-            }
-            // Its volume may only be unmounted, and what it held was acknowledged either way.
-            Attempt::Disk(disk) if disk.position == Some(0) && held > Some(0) && !self.may_fall => {
-                let why = Some("its data is gone; check that its volume is mounted".to_owned());
-                return self.next(Attempt::Failed { why, is_stopped: true }, note);
             }
             Attempt::Disk(disk) => {
                 (note.source, note.reading) = (Source::Disk, disk);
