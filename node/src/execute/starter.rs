@@ -47,8 +47,6 @@ pub(crate) struct Starter {
     journal: JournalHandle,
     /// Since when no open proposal needs the hold.
     unneeded: Option<Instant>,
-    /// The start for which the hold of the survivor was ended. A later hold stays.
-    released: Option<ProposalId>,
     following: Following,
 }
 
@@ -78,7 +76,6 @@ impl Starter {
             adapters: executor.adapters.clone(),
             journal: executor.journal.clone(),
             unneeded: None,
-            released: None,
             following: Following::default(),
         }
     }
@@ -109,10 +106,8 @@ impl Starter {
         let slot = history.cluster(cluster).and_then(|known| known.slot());
         if slot.is_some_and(|slot| slot.kind == Kind::DeclareDead) {
             let own = history.start_under_way(cluster).filter(|it| it.survivor == self.member);
-            if let Some(start) = own
-                && self.released.replace(start.proposal) != Some(start.proposal)
-                && let Some(hold) = standing
-            {
+            // Only an operator ends an operator's hold.
+            if let Some(hold) = standing.filter(|hold| own.is_some() && hold.is_for_start()) {
                 self.release(hold).await?;
             }
             self.unneeded = None;
@@ -212,10 +207,15 @@ impl Starter {
     async fn follow(&mut self, history: &History) {
         let Readings { name, cluster, .. } = &self.readings;
         let decided = self.readings.own().map_or(0, |note| note.decided);
+        // An agent with a new data directory does not remember that its member has participated.
+        let standing = history.cluster(cluster).map(|known| &known.standing);
+        let readmitted = standing.and_then(|it| it.readmitted.get(&self.member));
+        let readmitted = readmitted.map_or(0, |it| it.token.number.get());
         let Some(start) = history.newest_start(cluster).filter(|start| {
             start.is_effective
                 && start.returning.contains(&self.member)
                 && decided < start.number.get()
+                && readmitted <= start.number.get()
         }) else {
             return;
         };
