@@ -124,10 +124,22 @@ impl Starts for FileAdapter {
         let _disk = self.disk.take(PATIENCE).await;
         let is_stopped = !self.service.is_starting_or_running().await;
         if start != StartKind::First {
-            return if is_stopped { self.service.start().await } else { Ok(()) };
+            if !is_stopped {
+                return Ok(());
+            }
+            self.run(self.here.file.alone.before_return.as_ref(), &self.values(), None).await?;
+            return self.service.start().await;
         }
         if is_stopped {
-            self.prepare_join(&donor.values, None).await?;
+            // No copy is taken here, so `before` must find no data to destroy.
+            let last = self.agent.readings().and_then(|readings| readings.own());
+            if last.is_some_and(|note| note.reading.position == Some(0))
+                || !self.here.has_data(&self.values()).await?
+            {
+                self.prepare_join(&donor.values, None).await?;
+            } else if !matches!(Pending::read(&self.here.state)?, Some(Pending::Join(_))) {
+                return Err("it already holds data; start it, or propose a rejoin".to_owned());
+            }
         }
         Box::pin(self.enter(&donor.values, None)).await
     }

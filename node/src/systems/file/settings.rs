@@ -116,6 +116,8 @@ pub(super) struct Alone {
     pub(super) steps: Steps,
     pub(super) restart: bool,
     pub(super) cold_start: bool,
+    /// Runs on each other member before it starts with its data after a cold start.
+    pub(super) before_return: Option<Script>,
     pub(super) detect: Option<Script>,
 }
 
@@ -174,11 +176,6 @@ impl SystemFile {
         self.data.fill(values)
     }
 
-    /// Returns whether one member must start alone after every full stop.
-    pub const fn needs_cold_start(&self) -> bool {
-        self.alone.cold_start
-    }
-
     /// Returns the text of this file for throw-away members, which their agents run by `[test] command`
     /// or else by `command`. Returns `None` if it has neither.
     pub fn for_test(&self) -> Option<String> {
@@ -225,6 +222,7 @@ impl SystemFile {
             all.extend(steps.before.iter().chain(&steps.after));
         }
         all.extend(self.alone.detect.iter().chain(&self.join.on_survivor));
+        all.extend(&self.alone.before_return);
         all
     }
 
