@@ -136,8 +136,10 @@ impl<'a> Rewriter<'a> {
                 None => return Ok(()),
                 Some('\'') => self.single_quotes()?,
                 Some('"') => self.expanded(true)?,
-                Some('#') if starts_word => {
-                    while !self.rest.starts_with('\n') && self.copy().is_some() {}
+                // A comment is dropped, because it would swallow arguments that are appended.
+                Some('#') if starts_word && !self.out.ends_with("\\ #") => {
+                    self.out.pop();
+                    self.rest = self.rest.trim_start_matches(|letter: char| letter != '\n');
                 }
                 Some('<') if self.take("<") && !self.take("<") => self.delimiter(),
                 Some('\n') => self.here_documents()?,

@@ -4,9 +4,8 @@ use std::process::{Command, Stdio};
 
 use quorate_attest::terminal;
 
-use super::placeholder::{Mistake, OF_WRITE, Text, Values};
+use super::placeholder::{Mistake, Text, Values};
 use super::quoting::{Rewritten, plain_words, rewrite};
-use super::settings::SystemFileError;
 use crate::probe::variable;
 
 pub(super) const SHELL: &str = "/bin/sh";
@@ -26,12 +25,6 @@ pub struct Script {
 }
 
 impl Script {
-    /// Parses a command that may use the placeholders of `[test] write`.
-    pub fn new(source: &str) -> Result<Self, SystemFileError> {
-        let parsed = Self::parse(source, OF_WRITE, &Rewritten::default(), (String::new(), 0));
-        parsed.map_err(|mistake| SystemFileError(mistake.why))
-    }
-
     pub(super) fn parse(
         source: &str,
         allowed: &[&str],
@@ -70,7 +63,7 @@ impl Script {
         if let Some(words) = self.fixed_words(values) {
             return words;
         }
-        let text = &self.own.text;
+        let text = self.own.text.trim_end();
         let first = text.split_whitespace().next().unwrap_or_default();
         // A shell that stayed would be the member's process in the eyes of its manager.
         let is_program = !self.own.is_compound
@@ -230,6 +223,8 @@ mod tests {
         for (text, has_shell) in [
             ("exec printf \\\n '[%s]' --dir={data}", false),
             ("printf $(echo '[%s]'; true) --dir={data}", true),
+            ("printf '[%s]' --dir={data} # it's \"$@\"", true),
+            ("printf '[%s]' --dir={data} # one\n# two", true),
             ("cd / && exec printf '[%s]' --dir={data}\n", true),
             ("printf '[%s]' --dir={data} \"$@\"; true", true),
         ] {
