@@ -376,7 +376,8 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
             .with("token", token)
             .help("keep its agent running and try again; `quorate action current` shows the wait"),
         Refusal::WouldBootstrap { .. } => closed("bootstrap", &words).help(format!(
-            "{}; or add the member by hand and start it with --initial-cluster-state=existing",
+            "{}; or add the member by hand and start it with --initial-cluster-state=existing; \
+             or, only if the cluster has never run, start it once without the gate",
             rejoin(config)
         )),
         Refusal::NotMember { .. } => {
