@@ -22,12 +22,14 @@ use crate::host::launch::Launch;
 use crate::reading::Discard;
 use crate::systems;
 use crate::toolkit::programs::file_problem;
-use crate::toolkit::service::{Manager, Service};
+use crate::toolkit::service::{MANAGERS, Manager, Service};
 use crate::toolkit::table::Site;
 
-const MANAGERS: &str = "configure [member_process], [adapter.systemd] unit or [adapter.service], and restart the agent";
-
 const CATCH_UP: &str = "let it catch up; `quorate status` shows its lag and its problem";
+
+fn configure_manager() -> String {
+    format!("configure {MANAGERS}, and restart the agent")
+}
 
 pub(crate) struct Rehearsal<'a> {
     pub(crate) site: Site<'a>,
@@ -95,7 +97,7 @@ impl Rehearsal<'_> {
     async fn gate(&self, declares: bool) -> HostCheck {
         let Some(service) = self.service() else {
             let fact = "this agent does not manage its member, so it cannot see the start command";
-            return HostCheck::unknown("gate", fact, MANAGERS);
+            return HostCheck::unknown("gate", fact, configure_manager());
         };
         let setting = service.command_setting();
         let unreadable = |why| HostCheck::unknown("gate", why, format!("check {setting}"));
@@ -158,7 +160,7 @@ impl Rehearsal<'_> {
     async fn restart(&self) -> Vec<HostCheck> {
         if self.adapters.of(Kind::Restart).is_err() {
             let fact = "this agent cannot restart or stop its member";
-            return vec![HostCheck::warning("restart", fact, MANAGERS)];
+            return vec![HostCheck::warning("restart", fact, configure_manager())];
         }
         let target = format!("member:{}", self.site.member);
         let measured = self.preflight(Kind::Restart, &target, &["planned yes".to_owned()]).await;
