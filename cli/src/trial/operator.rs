@@ -229,6 +229,10 @@ impl<'a, 'b> Operator<'a, 'b> {
             let Some(flag) = flags.find(|flag| !command.contains(flag) && is_true(flag)) else {
                 break;
             };
+            let lost = self.testbed.recovered_on.filter(|it| self.testbed.fate(*it) == Fate::Lost);
+            if let Some(survivor) = lost.filter(|_| flag == SURVIVOR_DESTROYED) {
+                self.testbed.set_fate(survivor, Fate::Destroyed);
+            }
             command = format!("{command} {flag}");
             output = self.testbed.lab.run(host, &command, limit);
         }
@@ -250,8 +254,11 @@ impl<'a, 'b> Operator<'a, 'b> {
     ) -> Checked<Option<String>> {
         let output = self.run(host, &printed.replace(" --wait", WATCH), COMMAND_MAX);
         let text = output.text();
+        // A command that hangs or panics prints no error.
+        let has_crashed = matches!(output.code, None | Some(101 | 126..));
+        let is_refused = text.contains("error: ") && !text.contains("WAIT_TIMED_OUT");
         // `--wait` also ends with an outcome that is not effective, or with its time limit.
-        if output.is_success() || !text.contains("error: ") || text.contains("WAIT_TIMED_OUT") {
+        if output.is_success() || !(has_crashed || is_refused) {
             self.waits.remove(printed);
             return Ok(Some(text));
         }
