@@ -24,6 +24,16 @@ const RETURNS: [&str; 3] = ["rejoin", "readmit", "unisolate-member"];
 /// The rules that only ration actions. An operator overrides no other.
 const RATE_LIMITS: [&str; 3] = ["budget", "gap", "retry-cap"];
 
+/// Returns the part of the system that the action in `text` relies on.
+fn part_of(text: &str) -> Option<Part> {
+    let parts = [
+        (" declare-dead cluster:", Part::Alone),
+        (" readmit member:", Part::Join),
+        (" restart member:", Part::Start),
+    ];
+    parts.into_iter().find(|(act, _)| text.contains(act)).map(|(_, part)| part)
+}
+
 impl Operator<'_, '_> {
     /// Runs the first step on `page` whose conditions hold, and returns whether there was one.
     pub(super) fn follow(&mut self, page: &Page, goal: Goal) -> Checked<bool> {
@@ -84,7 +94,9 @@ impl Operator<'_, '_> {
                     continue;
                 };
                 return self.replace_host(host, command).map(|()| true);
-            } else if is(command, "decision show") || is(command, "action") {
+            } else if is(command, "decision show") {
+                return self.watch(step);
+            } else if is(command, "action") {
                 return Ok(self.attempt(Host::WORKSTATION, command, None)?.is_some());
             } else if is_starting {
                 // The steps below give data up, and are for when a start does not help.
@@ -123,6 +135,18 @@ impl Operator<'_, '_> {
     pub(super) fn follow_alarms(&mut self, page: &Page) -> Checked<bool> {
         let mut commands = page.alarms.iter().filter_map(|it| printed::find(&it.message, "hosts"));
         commands.next().map_or(Ok(false), |command| self.permit_hosts(command))
+    }
+
+    /// Follows a decision for a while, and notes where it stands if it has not ended.
+    fn watch(&mut self, step: &Advice) -> Checked<bool> {
+        let Some(text) = self.attempt(Host::WORKSTATION, &step.command, None)? else {
+            return Ok(false);
+        };
+        let progress = text.lines().rfind(|line| line.starts_with("decision "));
+        let progress = progress.filter(|_| text.contains("WAIT_TIMED_OUT")).map(printed::gist);
+        self.setback =
+            progress.map(|it| (format!("an action does not end: {it}"), part_of(&step.why)));
+        Ok(true)
     }
 
     /// Starts a member that does not run. A refusal only explains a later failure.
@@ -198,10 +222,8 @@ impl Operator<'_, '_> {
         let shown = self.testbed.lab.run(Host::WORKSTATION, show, COMMAND_MAX).stdout;
         let Some((_, waits)) = shown.split_once("\nwaiting for\n") else { return Ok(false) };
         let waits = waits.split("\n\n").next().unwrap_or_default();
-        let part = [("declare-dead", Part::Alone), ("readmit", Part::Join)];
-        let part = part.into_iter().find(|(kind, _)| shown.contains(&format!("  {kind} ")));
         self.setback =
-            Some((format!("a proposal waits for {}", printed::gist(waits)), part.map(|it| it.1)));
+            Some((format!("a proposal waits for {}", printed::gist(waits)), part_of(&shown)));
         for line in waits.lines() {
             let Some(command) = printed::commands(line).next() else { continue };
             let is_rate_limit =
