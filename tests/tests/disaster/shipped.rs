@@ -87,6 +87,13 @@ fn a_position_that_does_not_count_writes_is_caught() {
 
 #[test]
 #[ignore = "needs consul"]
+fn positions_that_differ_between_members_are_caught() {
+    let local = ("\"position=\" $3", "\"position=\" ($3 + 10000 * substr(\"{member}\", 2))");
+    assert_eq!(failure_of(local, "dedicated, compare"), "position");
+}
+
+#[test]
+#[ignore = "needs consul"]
 fn a_probe_that_cannot_fail_is_caught() {
     let probe = ("\"http://{address}/v1/status/leader?stale\"", "\"curl -m 1 {address} || true\"");
     assert_eq!(failure_of(probe, "dedicated, hang n2, recover"), "probe");
