@@ -28,7 +28,7 @@ HOST=$(docker run --detach --init --label "$NAME" --network none --volume "$PWD:
 quorate() { docker exec --env QUORATE_CONFIG "$HOST" quorate "$@"; }
 etcdctl() { docker exec "$HOST" etcdctl "$@"; }
 start() {
-    docker exec "$HOST" sh -c 'echo $$ > "$1.pid"; exec quorate "$2" run --config "$1"' - "$1" "$(basename "$1" .toml)" >> "${1%/*}.log" 2>&1 &
+    docker exec "$HOST" /bin/sh -c 'echo $$ > "$1.pid"; exec quorate "$2" run --config "$1"' - "$1" "$(basename "$1" .toml)" >> "${1%/*}.log" 2>&1 &
     PIDS[${1%/*}]=$!
 }
 peer() { echo "http://127.0.0.1:$(($(port "$1") + 1))"; }
@@ -81,7 +81,7 @@ says effective decide
 holds_all 2
 no_automation
 for n in 1 2 3; do
-    docker exec "$HOST" sh -c "kill $(< "$(config "$n").pid")"
+    docker exec "$HOST" /bin/sh -c "kill $(< "$(config "$n").pid")"
     wait "${PIDS[prod/agent-n$n]}"
 done
 start_agents 1 2 3
