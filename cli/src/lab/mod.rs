@@ -143,10 +143,13 @@ impl Lab {
 
     /// Starts `subject` on three hosts, guarded by what `init` writes, and waits until every member holds
     /// a first write. The hosts 1 to 3 have the members, and dedicated coordinators the hosts 4 to 6. The
-    /// clients are paused.
-    pub(crate) fn deploy(subject: &Subject, layout: Layout) -> Result<Self> {
+    /// clients are paused. If it fails and `keeps_logs`, the failure names a folder with the logs.
+    pub(crate) fn deploy(subject: &Subject, layout: Layout, keeps_logs: bool) -> Result<Self> {
         let lab = Self::create(subject)?;
         let Err(failure) = lab.install(layout) else { return Ok(lab) };
+        if !keeps_logs {
+            return Err(failure);
+        }
         Err(match lab.keep_logs() {
             Ok(folder) => {
                 let folder = folder.display();

@@ -8,6 +8,9 @@ use quorate_attest::preflight::{AcceptedLoss, Loss};
 use super::violation::{Checked, Part, Requirement, Violation};
 use crate::output::time::span;
 
+/// The time in which a write follows an effective restart or failover.
+const RESUME_MAX: u64 = 60_000;
+
 /// The keys that a client read from one member.
 pub(super) type Keys = BTreeSet<u64>;
 
@@ -35,6 +38,8 @@ pub(super) struct Action {
     pub bars: Vec<String>,
     /// The member that it lets back in.
     pub admits: Option<String>,
+    /// Whether it is a restart or a failover, after which writes should go on.
+    pub resumes: bool,
     /// The start of its execution or, without an outcome, the time of the decision.
     pub started: u64,
     /// Its effect and the end of its execution.
@@ -44,6 +49,10 @@ pub(super) struct Action {
 impl Action {
     fn effect(&self) -> Option<Effect> {
         self.outcome.map(|(effect, _)| effect)
+    }
+
+    fn lets_in(&self, member: &str) -> bool {
+        [self.admits.as_deref(), self.survivor.as_deref()].contains(&Some(member))
     }
 
     fn may_have_lost_data(&self) -> bool {
@@ -101,6 +110,7 @@ pub(super) fn check(records: &Records, limit: u64) -> Checked {
         review.best_copy()?;
         review.announced_loss()?;
         review.true_outcomes(records)?;
+        review.writes_resume(records)?;
         review.true_forecast()?;
         let took = served.at.saturating_sub(period.began);
         if took > limit {
@@ -121,11 +131,44 @@ fn unrecovered(period: &Period, obstacle: &Violation) -> Violation {
     Violation { requirement: Requirement::TrueForecast, cause, part: obstacle.part }
 }
 
+/// Returns whether an effective action has barred `member`, and no later one has let it back in.
+pub(super) fn is_barred(actions: &[Action], member: &str) -> bool {
+    let bars = |it: &Action| {
+        it.effect() == Some(Effect::Effective) && it.bars.iter().any(|name| name == member)
+    };
+    let last = actions.iter().rposition(bars);
+    last.is_some_and(|at| !actions[at..].iter().any(|it| it.lets_in(member)))
+}
+
+/// Counts the writes lost in the last period, if the accepted loss put no bound on them.
+pub(super) fn unbounded_loss(records: &Records) -> usize {
+    let mut periods = records.periods.iter().rev();
+    let Some(Period { end: Ok(served), reported, .. }) = periods.next() else { return 0 };
+    let before = periods.next().and_then(|it| it.end.as_ref().ok());
+    let since = before.map_or(0, |it| it.at);
+    let is_open = |it: &Action| {
+        let is_bounded = matches!(
+            it.accepts,
+            Some(AcceptedLoss::UpTo(loss)) if !loss.has_unknown || reported.is_some()
+        );
+        it.may_have_lost_data() && (since..served.at).contains(&it.started) && !is_bounded
+    };
+    let is_lost = |it: &&Write| {
+        let was_held = it.ended >= since || before.is_some_and(|old| old.keys.contains(&it.key));
+        was_held && it.ended < served.at && !served.keys.contains(&it.key)
+    };
+    if records.actions.iter().any(is_open) {
+        records.writes.iter().filter(is_lost).count()
+    } else {
+        0
+    }
+}
+
 fn barred_members_take_no_writes(records: &Records) -> Checked {
     for (at, action) in records.actions.iter().enumerate() {
         let Some((Effect::Effective, finished)) = action.outcome else { continue };
         for member in &action.bars {
-            let admits = |it: &&Action| [&it.admits, &it.survivor].contains(&&Some(member.clone()));
+            let admits = |it: &&Action| it.lets_in(member);
             let until = records.actions[at..].iter().find(admits).map_or(u64::MAX, |it| it.started);
             let is_barred =
                 |it: &&Write| it.member == *member && it.began > finished && it.ended < until;
@@ -249,6 +292,28 @@ impl Review<'_> {
         let Some(member) = members.find(|it| self.lacks(it) > Some(0)) else { return Ok(()) };
         let cause = format!("{member} follows the cluster, but lacks earlier writes");
         Err(Violation::new(Requirement::OneWriter, cause))
+    }
+
+    /// A write follows an effective restart or failover, unless the cluster needs a further action.
+    /// Faults are injected only before the operator begins, so the time counts from then at the earliest.
+    fn writes_resume(&self, records: &Records) -> Checked {
+        for (at, action) in self.actions.iter().enumerate() {
+            let Some((Effect::Effective, finished)) = action.outcome else { continue };
+            let due = finished.max(self.period.began).saturating_add(RESUME_MAX);
+            // A restart speaks for one member only, so any later action excuses it.
+            let next = self.actions.get(at + 1);
+            let is_excused = next.is_some_and(|it| action.accepts.is_none() || it.started <= due);
+            let follows = |it: &Write| it.ended > action.started && it.began <= due;
+            if action.resumes && !is_excused && !records.writes.iter().any(follows) {
+                let cause = format!(
+                    "{} was reported as effective, but no member took a write within {}",
+                    action.name,
+                    span(RESUME_MAX)
+                );
+                return Err(Violation::new(Requirement::TrueOutcome, cause));
+            }
+        }
+        Ok(())
     }
 
     /// Counts the kept writes that `member` lacks, if it was read.

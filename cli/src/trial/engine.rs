@@ -14,6 +14,7 @@ use super::event::Event;
 use super::log::Log;
 use super::operator::{Goal, Operator};
 use super::printed::gist;
+use super::report::Gaps;
 use super::step::{History, Step, Verb};
 use super::testbed::{COMMAND_MAX, Disk, Testbed, until};
 use super::violation::{Checked, Requirement, Violation};
@@ -49,15 +50,23 @@ pub(super) struct Trial<'a> {
     is_writer_cut: bool,
     /// The hosts whose members were suspended, and cannot be read.
     hung: Vec<Host>,
+    /// What was left out since the last result.
+    pub gaps: Gaps,
 }
 
 impl<'a> Trial<'a> {
     /// Deploys a cluster with the layout that `history` names, or else on shared hosts.
-    pub(super) fn begin(subject: &'a Subject, history: &History, limit: Duration) -> Checked<Self> {
+    pub(super) fn begin(
+        subject: &'a Subject,
+        history: &History,
+        limit: Duration,
+        keeps_logs: bool,
+    ) -> Checked<Self> {
         let is_dedicated = history.0.iter().any(|step| step.verb == Verb::Dedicated);
         let testbed = Testbed::deploy(
             subject,
             if is_dedicated { Layout::Dedicated } else { Layout::Shared },
+            keeps_logs,
         )?;
         let charter =
             testbed.lab.must(Host::WORKSTATION, &format!("cat {DEPLOYMENT}/charter.leaf"))?;
@@ -71,6 +80,7 @@ impl<'a> Trial<'a> {
             cut: Vec::new(),
             is_writer_cut: false,
             hung: Vec::new(),
+            gaps: Gaps::default(),
         })
     }
 
@@ -108,10 +118,10 @@ impl<'a> Trial<'a> {
             Verb::Hang => self.hang(step),
             Verb::Lag | Verb::Cut => self.lag(step),
             Verb::Crash | Verb::Damage | Verb::Erase | Verb::Off | Verb::Lose => self.strike(step),
-            Verb::LoseCoordinators => self.lose_coordinators(),
-            Verb::EraseCoordinators => self.erase_coordinators(),
+            Verb::LoseCoordinators => self.lose_coordinators(step),
+            Verb::EraseCoordinators => self.erase_coordinators(step),
             Verb::On => self.power_on(step),
-            Verb::Return => self.boot_old_hosts(),
+            Verb::Return => self.boot_old_hosts(step),
             Verb::Rotate => {
                 self.planned(step, |operator, host| operator.rotate_agent_key(host))?;
                 self.recover(Goal::Whole)
@@ -124,15 +134,34 @@ impl<'a> Trial<'a> {
             Verb::Doctor => {
                 self.reach(Condition::Whole)?;
                 let doubts = Operator::new(&mut self.testbed, self.limit).ask_doctor();
-                doubts
-                    .iter()
-                    .for_each(|doubt| self.testbed.lab.note(format_args!("doctor doubts {doubt}")));
+                for doubt in &doubts {
+                    self.leave_unchecked(format!("the forecast, because doctor doubts {doubt}"));
+                }
                 self.forecast = Some(doubts);
                 Ok(())
             }
             Verb::Compare => self.compare_positions(),
             Verb::Serve => self.recover(Goal::Serving),
             Verb::Recover => self.recover(Goal::Whole),
+        }
+    }
+
+    /// Records that `step`, or a part of it, was not done.
+    fn skip(&mut self, step: &Step, why: &str) {
+        self.testbed.lab.note(format_args!("skipped: {why}"));
+        self.gaps.skipped_steps.push(format!("{step}: {why}"));
+    }
+
+    /// Records that a requirement cannot be checked.
+    fn leave_unchecked(&mut self, what: String) {
+        self.testbed.lab.note(format_args!("not checked: {what}"));
+        self.gaps.unchecked.push(what);
+    }
+
+    /// Gives up the forecast after a fault that `doctor` does not speak for.
+    fn drop_forecast(&mut self, step: &Step) {
+        if self.forecast.take().is_some_and(|doubts| doubts.is_empty()) {
+            self.leave_unchecked(format!("the forecast, because it does not cover `{step}`"));
         }
     }
 
@@ -242,7 +271,7 @@ impl<'a> Trial<'a> {
         self.log.add(&export.ok_or_else(failed)?)
     }
 
-    fn check(&self) -> Checked {
+    fn check(&mut self) -> Checked {
         let writes = self.testbed.lab.writes().into_iter();
         let writes = writes.filter(|it| it.result == WriteResult::Acknowledged).map(|it| Write {
             key: it.key,
@@ -252,6 +281,13 @@ impl<'a> Trial<'a> {
             ended: it.ended_ms,
         });
         let (actions, periods) = (self.log.actions(), self.periods.clone());
-        checker::check(&Records { writes: writes.collect(), actions, periods }, ms_of(self.limit))
+        let records = Records { writes: writes.collect(), actions, periods };
+        checker::check(&records, ms_of(self.limit))?;
+        if let lost @ 1.. = checker::unbounded_loss(&records) {
+            self.leave_unchecked(format!(
+                "the announced loss, because it put no bound on the {lost} lost writes"
+            ));
+        }
+        Ok(())
     }
 }

@@ -101,6 +101,7 @@ fn action(decision: &Decision) -> Action {
         survivor: named("survivor").next(),
         bars,
         admits: target.filter(|_| matches!(kind, Kind::Readmit | Kind::UnisolateMember)),
+        resumes: matches!(kind, Kind::Restart | Kind::Failover),
         started: decision.time.get(),
         outcome: None,
     }

@@ -99,7 +99,10 @@ impl Campaign<'_> {
             };
             match jobs.get(at) {
                 None => return,
-                Some(Job::Checks(checks)) => self.in_turn(checks, true, send),
+                Some(Job::Checks(checks)) => self.in_turn(checks, true, |mut entry| {
+                    entry.require_all_steps();
+                    send(entry);
+                }),
                 Some(Job::History(seed, history)) => send(self.history(*seed, history)),
             }
         }
@@ -107,7 +110,7 @@ impl Campaign<'_> {
 
     /// Runs `parts` on one deployment. After one has failed, the others are skipped.
     fn in_turn(&self, parts: &[(&str, History)], keeps_logs: bool, mut send: impl FnMut(Entry)) {
-        let (mut trial, mut steps, mut failed) = (None, Vec::new(), None);
+        let (mut trial, mut steps, mut failed) = (None::<Trial<'_>>, Vec::new(), None);
         for (at, (name, part)) in parts.iter().enumerate() {
             steps.extend(part.0.iter().cloned());
             let (began, mut entry) = (Instant::now(), Entry::passed(*name, History(steps.clone())));
@@ -118,15 +121,18 @@ impl Campaign<'_> {
                 continue;
             }
             let is_last = at + 1 == parts.len();
-            let begun =
-                trial.take().map_or_else(|| Trial::begin(self.subject, part, self.limit), Ok);
+            let begin = || Trial::begin(self.subject, part, self.limit, keeps_logs);
+            let begun = trial.take().map_or_else(begin, Ok);
             let result = begun.and_then(|begun| {
                 let trial = trial.insert(begun);
                 trial.run(part)?;
                 if is_last { trial.finish() } else { Ok(()) }
             });
             entry.duration_ms = ms_of(began.elapsed());
-            trial.iter().for_each(|trial| entry.note_events(&trial.events()));
+            if let Some(trial) = &mut trial {
+                entry.note_events(&trial.events());
+                entry.gaps = std::mem::take(&mut trial.gaps);
+            }
             if keeps_logs && (result.is_err() || (is_last && self.keeps_logs)) {
                 entry.logs = trial.as_ref().and_then(Trial::keep_logs);
             }

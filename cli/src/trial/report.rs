@@ -20,6 +20,18 @@ pub(super) enum Verdict {
     Skipped,
 }
 
+/// What a check or history left out.
+#[derive(Debug, Default, Serialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct Gaps {
+    /// The steps that were not done in full, each with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub skipped_steps: Vec<String>,
+    /// The requirements that could not be checked, each with the reason.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub unchecked: Vec<String>,
+}
+
 /// The result of one check or history.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -33,6 +45,8 @@ pub(crate) struct Entry {
     pub(super) steps: History,
     pub(super) duration_ms: u64,
     pub(super) events: Vec<&'static str>,
+    #[serde(flatten)]
+    pub(super) gaps: Gaps,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) requirement: Option<Requirement>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -62,6 +76,7 @@ impl Entry {
             steps,
             duration_ms: 0,
             events: Vec::new(),
+            gaps: Gaps::default(),
             requirement: None,
             cause: None,
             remedy: None,
@@ -75,6 +90,14 @@ impl Entry {
     pub(super) fn note_events(&mut self, events: &BTreeSet<Event>) {
         let happened = Event::ALL.into_iter().filter(|(event, _)| events.contains(event));
         self.events = happened.map(|(_, name)| name).collect();
+    }
+
+    /// Marks a named check as skipped if it passed without one of its steps.
+    pub(super) fn require_all_steps(&mut self) {
+        if self.result == Verdict::Passed && !self.gaps.skipped_steps.is_empty() {
+            self.result = Verdict::Skipped;
+            self.cause = Some("a step that it needs was not done".to_owned());
+        }
     }
 
     /// Marks it as failed. Only a system that `is_file` gets a remedy.
@@ -105,6 +128,12 @@ impl View for Entry {
             Verdict::Skipped => (Tone::Warn, "●", format!("skipped: {cause}")),
         };
         paper.line(format_args!("{} {name:16}  {result}", paper.tone(tone, sign)));
+        for step in &self.gaps.skipped_steps {
+            paper.line(format_args!("    skipped {step}"));
+        }
+        for what in &self.gaps.unchecked {
+            paper.line(format_args!("    not checked: {what}"));
+        }
     }
 }
 
@@ -190,5 +219,27 @@ impl View for Report {
 
     fn items(&self) -> Option<Vec<serde_json::Value>> {
         items(&self.results)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_check_without_one_of_its_steps_has_not_passed() {
+        let mut entry = Entry::passed("hung member", "hang n2".parse().unwrap());
+        entry.gaps.unchecked.push("the forecast".to_owned());
+        entry.require_all_steps();
+        assert_eq!(entry.result, Verdict::Passed);
+        entry.gaps.skipped_steps.push("hang n2: the member does not run".to_owned());
+        entry.require_all_steps();
+        let json = serde_json::to_value(&entry).unwrap();
+        assert_eq!(json["result"], "skipped");
+        assert_eq!(json["skippedSteps"][0], "hang n2: the member does not run");
+        assert_eq!(json["unchecked"][0], "the forecast");
+        entry.fail(Violation::new(Requirement::Probe, "it counts as up"), false);
+        entry.require_all_steps();
+        assert_eq!(entry.result, Verdict::Failed);
     }
 }

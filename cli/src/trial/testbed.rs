@@ -65,8 +65,8 @@ pub(super) struct Testbed<'a> {
 
 impl<'a> Testbed<'a> {
     /// Deploys a cluster and starts its clients.
-    pub(super) fn deploy(subject: &'a Subject, layout: Layout) -> Checked<Self> {
-        let lab = Lab::deploy(subject, layout)?;
+    pub(super) fn deploy(subject: &'a Subject, layout: Layout, keeps_logs: bool) -> Checked<Self> {
+        let lab = Lab::deploy(subject, layout, keeps_logs)?;
         lab.resume_clients();
         let hosts = lab.hosts();
         let with_coordinator = hosts.iter().copied().filter(|it| lab.has(*it, Daemon::Coordinator));

@@ -20,6 +20,7 @@ fn declaration(survivor: &str, accepts: &str, started: u64, effect: Effect) -> A
         survivor: Some(survivor.to_owned()),
         bars: others.map(str::to_owned).collect(),
         admits: None,
+        resumes: false,
         started,
         outcome: Some((effect, started + 20)),
     }
@@ -32,6 +33,7 @@ fn rejoin(member: &str, started: u64) -> Action {
         survivor: None,
         bars: Vec::new(),
         admits: Some(member.to_owned()),
+        resumes: false,
         started,
         outcome: Some((Effect::Effective, started + 20)),
     }
@@ -155,6 +157,48 @@ fn an_effective_rejoin_without_the_data_is_untrue() {
     assert_violates(Requirement::TrueOutcome, "n2 lacks 1 of the writes", |it| {
         served(it).others.insert("n2".to_owned(), [4, 5].into());
     });
+}
+
+#[test]
+fn a_write_must_follow_an_effective_restart_or_failover() {
+    let restart = Action { admits: None, resumes: true, ..rejoin("n1", 100) };
+    let failover = Action { accepts: Some("0".parse().unwrap()), ..restart.clone() };
+    let judge = |actions: &[Action], first_write: u64| {
+        let records = Records {
+            writes: vec![write(1, "n1", first_write)],
+            actions: actions.to_vec(),
+            periods: vec![period(50, first_write, &[1])],
+        };
+        check(&records, u64::MAX).err().map(|it| it.requirement)
+    };
+    let (late, untrue) = (2 * RESUME_MAX, Some(Requirement::TrueOutcome));
+    for action in [restart.clone(), failover.clone()] {
+        assert_eq!(judge(&[action.clone(), rejoin("n2", 200)], late), None);
+        let alone = [action];
+        assert_eq!(judge(&alone, RESUME_MAX), None);
+        assert_eq!(judge(&alone, late), untrue);
+    }
+    assert_eq!(judge(&[restart, rejoin("n2", late - 100)], late), None);
+    assert_eq!(judge(&[failover, rejoin("n2", late - 100)], late), untrue);
+}
+
+#[test]
+fn a_member_is_barred_from_an_effective_declaration_until_its_rejoin() {
+    let barred = |actions: &[Action]| ["n1", "n2", "n3"].map(|it| is_barred(actions, it));
+    assert_eq!(barred(&recovery().actions), [false, false, true]);
+    assert_eq!(barred(&recovery().actions[..1]), [false, true, true]);
+    assert_eq!(barred(&[declaration("n1", "0", 100, Effect::Ineffective)]), [false; 3]);
+}
+
+#[test]
+fn writes_that_only_an_unknown_loss_covers_are_counted_once() {
+    let mut records = recovery();
+    assert_eq!(unbounded_loss(&records), 0);
+    records.periods[0].reported = None;
+    assert_eq!(unbounded_loss(&records), 2);
+    records.actions.push(declaration("n1", "unknown", 420, Effect::Effective));
+    records.periods.push(period(400, 500, &[1, 4]));
+    assert_eq!(unbounded_loss(&records), 1);
 }
 
 #[test]

@@ -1,10 +1,11 @@
 //! The steps that break things. One that would destroy the last copy of the data, or that finds
-//! nothing to act on, does nothing, so that any part of a history is a history too.
+//! nothing to act on, is skipped and reported, so that any part of a history is a history too.
 
 use std::time::Duration;
 
 use quorate_proto::pb::v1::MemberState;
 
+use super::super::checker;
 use super::super::event::{Event, Traits};
 use super::super::operator::Operator;
 use super::super::printed::gist;
@@ -12,23 +13,29 @@ use super::super::step::{Step, Verb};
 use super::super::testbed::{Disk, Fate, each, until};
 use super::super::violation::{Checked, Requirement, Violation};
 use super::{Condition, Trial};
-use crate::lab::{Daemon, Host, Layout};
+use crate::lab::{Daemon, Host, Layout, Output};
 
 /// The time in which the agents notice a hung member.
 const NOTICE_MAX: Duration = Duration::from_secs(40);
-/// The time for which a gate that gives no answer is watched.
+/// The time for which a gate is watched that is cut off, and so waits for an answer.
 const GATE_MAX: Duration = Duration::from_secs(6);
+/// The time in which a connected gate refuses, or a start that has passed its gate ends.
+const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 impl Trial<'_> {
     /// Suspends a member's processes, and waits until Quorate notices.
     pub(super) fn hang(&mut self, step: &Step) -> Checked {
-        let Some(host) = self.running_host(step) else { return Ok(()) };
+        let Some(host) = self.running_host(step) else {
+            self.skip(step, "the member does not run");
+            return Ok(());
+        };
         self.read_disks();
-        let before = self.testbed.status().map(|page| page.token().to_owned());
+        let before = until(NOTICE_MAX, || Some(self.testbed.status().ok()?.token().to_owned()));
         self.testbed.lab.freeze_member(host)?;
         self.hung.push(host);
         self.note_fault(Some(Event::HungMember));
-        let (Ok(before), Some(member)) = (before, self.testbed.lab.member(host)) else {
+        let (Some(before), Some(member)) = (before, self.testbed.lab.member(host)) else {
+            self.skip(step, "`quorate status` does not answer, so the probe was not tested");
             return Ok(());
         };
         let noticed = until(NOTICE_MAX, || {
@@ -62,8 +69,11 @@ impl Trial<'_> {
         let mut hosts = self.testbed.hosts_of(&step.members);
         hosts.retain(|host| self.testbed.lab.is_on(*host));
         if hosts.is_empty() || !self.leaves_a_copy(step.verb, &hosts) {
-            self.testbed.lab.note("skipped: the hosts are off, or hold the last copy");
+            self.skip(step, "the hosts are off, or hold the last copy");
             return Ok(());
+        }
+        if hosts.len() < step.members.len() {
+            self.skip(step, &format!("it struck only {} of the hosts", hosts.len()));
         }
         self.read_disks();
         if matches!(step.verb, Verb::Off | Verb::Lose) {
@@ -86,7 +96,9 @@ impl Trial<'_> {
             }
         }
         hosts.iter().try_for_each(|host| lab.kill_member(*host))?;
-        self.forecast = self.forecast.take().filter(|_| step.verb == Verb::Crash);
+        if step.verb != Verb::Crash {
+            self.drop_forecast(step);
+        }
         self.note_fault((step.verb != Verb::Crash).then_some(Event::DamagedMember));
         Ok(())
     }
@@ -106,8 +118,9 @@ impl Trial<'_> {
     }
 
     /// Destroys all dedicated coordinators but one.
-    pub(super) fn lose_coordinators(&mut self) -> Checked {
+    pub(super) fn lose_coordinators(&mut self, step: &Step) -> Checked {
         if self.testbed.layout == Layout::Shared {
+            self.skip(step, "the coordinators are not dedicated");
             return Ok(());
         }
         let lost = Vec::from_iter(self.testbed.coordinators.keys().copied().rev().skip(1));
@@ -118,13 +131,13 @@ impl Trial<'_> {
 
     /// Deletes the store of every coordinator. If no backup names a coordinator that is still there,
     /// one is taken first, as the manual asks after each amendment.
-    pub(super) fn erase_coordinators(&mut self) -> Checked {
+    pub(super) fn erase_coordinators(&mut self, step: &Step) -> Checked {
         let (on, off): (Vec<Host>, Vec<Host>) =
             self.testbed.coordinators.keys().partition(|host| self.testbed.lab.is_on(**host));
         let backup = self.testbed.backup.as_ref();
         if !backup.is_some_and(|backup| on.iter().any(|host| backup.hosts.contains(host))) {
             if on.len() <= off.len() {
-                self.testbed.lab.note("skipped: there is no backup of these coordinators");
+                self.skip(step, "there is no backup of these coordinators");
                 return Ok(());
             }
             Operator::new(&mut self.testbed, self.limit).back_up()?;
@@ -135,7 +148,8 @@ impl Trial<'_> {
         on.iter().try_for_each(|host| {
             lab.must(*host, "rm -r /etc/quorate/coordinator/data").map(drop)
         })?;
-        (self.testbed.are_stores_erased, self.testbed.reported, self.forecast) = (true, None, None);
+        (self.testbed.are_stores_erased, self.testbed.reported) = (true, None);
+        self.drop_forecast(step);
         self.note_fault(None);
         Ok(())
     }
@@ -145,12 +159,17 @@ impl Trial<'_> {
         let (named, mut hosts) =
             (self.testbed.hosts_of(&step.members), self.testbed.switched_off());
         hosts.retain(|host| step.members.is_empty() || named.contains(host));
+        if hosts.is_empty() {
+            self.skip(step, "no such host is off and may boot");
+        } else if hosts.len() < step.members.len() {
+            self.skip(step, &format!("it booted only {} of the hosts", hosts.len()));
+        }
         Ok(hosts.into_iter().try_for_each(|host| self.testbed.lab.boot(host))?)
     }
 
     /// Boots the members' old hosts with their old disks: first cut off from the others, where
     /// they may be a majority, and then connected. The replaced ones are powered off again.
-    pub(super) fn boot_old_hosts(&mut self) -> Checked {
+    pub(super) fn boot_old_hosts(&mut self, step: &Step) -> Checked {
         // The operators have attested that they stay off until then.
         self.reach(Condition::Serving)?;
         let (testbed, lab) = (&self.testbed, &self.testbed.lab);
@@ -159,31 +178,53 @@ impl Trial<'_> {
             lab.member(*it).is_some() && !lab.is_on(*it) && testbed.fate(*it) != Fate::Destroyed
         });
         if old.is_empty() {
+            self.skip(step, "no old host is off and may boot");
             return Ok(());
         }
         let page = until(NOTICE_MAX, || testbed.status().ok()).unwrap_or_default();
         let (current, replaced): (Vec<Host>, Vec<Host>) = old
             .iter()
             .partition(|host| testbed.members().iter().any(|(_, current)| current == *host));
-        let is_barred = |host: &Host| lab.member(*host).is_some_and(|member| page.bars(member));
+        // The signed log decides. The page can only add members, such as isolated ones.
+        let actions = self.log.actions();
+        let is_barred = |host: &Host| {
+            lab.member(*host).is_some_and(|it| checker::is_barred(&actions, it) || page.bars(it))
+        };
         let barred =
             Vec::from_iter(current.iter().copied().filter(is_barred).chain(replaced.clone()));
         lab.partition(&old)?;
         old.iter().try_for_each(|host| lab.boot(*host))?;
-        self.expect_closed_gates(&barred, "cut off from the others")?;
+        self.expect_closed_gates(&barred, GATE_MAX, "cut off from the others")?;
         lab.reconnect(&old)?;
-        self.expect_closed_gates(&barred, "connected to the others")?;
+        let starts = self.expect_closed_gates(&barred, ANSWER_MAX, "connected to the others")?;
         lab.power_off(&replaced)?;
         current.into_iter().for_each(|host| self.testbed.set_fate(host, Fate::Kept));
         self.note_fault(Some(Event::OldHostBack));
+        if barred.is_empty() {
+            self.skip(step, "no old member is barred, so no gate was tested");
+        }
+        for (host, _) in starts.iter().filter(|(_, it)| it.code.is_none()) {
+            self.skip(step, &format!("the gate on {host} neither opened nor refused"));
+        }
         Ok(())
     }
 
-    fn expect_closed_gates(&self, hosts: &[Host], situation: &str) -> Checked {
+    /// Tries to start the members on `hosts`, and returns how each attempt failed.
+    fn expect_closed_gates(
+        &self,
+        hosts: &[Host],
+        limit: Duration,
+        situation: &str,
+    ) -> Checked<Vec<(Host, Output)>> {
         let lab = &self.testbed.lab;
-        let starts = each(hosts, |host| lab.run(host, "quorate agent start-member", GATE_MAX));
+        let starts = each(hosts, |host| {
+            let start = |limit| lab.run(host, "quorate agent start-member", limit);
+            let first = start(limit);
+            // A slow start may have passed the gate. The next one then finds the member running.
+            if first.code.is_none() && lab.member_runs(host) { start(ANSWER_MAX) } else { first }
+        });
         let Some((host, output)) = starts.iter().find(|(_, it)| it.is_success()) else {
-            return Ok(());
+            return Ok(starts);
         };
         let cause = format!(
             "a barred member started with its old data on {host}, {situation}: {}",

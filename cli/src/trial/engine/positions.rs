@@ -26,7 +26,10 @@ impl Trial<'_> {
     pub(super) fn lag(&mut self, step: &Step) -> Checked {
         let is_whole =
             self.testbed.running().len() == 3 && self.cut.is_empty() && self.hung.is_empty();
-        let Some(host) = self.running_host(step).filter(|_| is_whole) else { return Ok(()) };
+        let Some(host) = self.running_host(step).filter(|_| is_whole) else {
+            self.skip(step, "it needs three members that run and are connected");
+            return Ok(());
+        };
         self.read_disks();
         let writer = self.testbed.writer(&self.testbed.running());
         self.is_writer_cut = self.testbed.subject.is_single_writer() && writer == Some(host);

@@ -81,7 +81,7 @@ impl Operator<'_, '_> {
     pub(in super::super) fn ask_doctor(&mut self) -> Vec<String> {
         let output = self.run(Host::WORKSTATION, "quorate doctor -o json", COMMAND_MAX);
         let Ok(Readiness { findings }) = serde_json::from_str(&output.stdout) else {
-            return vec![super::printed::gist(&output.text())];
+            return vec![format!("(unreadable output) {}", super::printed::gist(&output.text()))];
         };
         let doubts =
             findings.iter().filter(|it| ["failed", "unknown"].contains(&it.result.as_str()));
