@@ -222,7 +222,7 @@ impl<'a> Planner<'a> {
                 Reverse(self.loss(one).known),
                 Reverse(ahead.count()),
                 self.is_unconfirmed_survivor(one),
-                own.position,
+                own.position.unwrap_or(0),
             )
         });
         let Some(best) = best.filter(|_| !is_first || !survey.has_run(self.past)) else {
