@@ -234,7 +234,7 @@ mod tests {
             out_of_reach(&read(&lost), &charter, None),
             ["e1 declare: declare-dead is irreversible, so in neo-testnet only the charter's \
               adapter may execute it, and neo cannot; the charter would have to name etcd or exec \
-              or http or inferadb-ledger or jsonrpc"]
+              or http or inferadb-ledger or jsonrpc or system"]
         );
 
         // Named by the charter, a program does it; the gate's own needs no name.

@@ -24,11 +24,12 @@ struct Place(TempDir);
 
 impl Place {
     fn new() -> Self {
-        let place = Self(tempfile::tempdir_in("/tmp").unwrap());
+        let place = Self(tempfile::tempdir_in("/tmp").expect("a temporary folder"));
         for folder in ["", "logs"] {
             place.folder(folder);
         }
-        fs::copy(env!("CARGO_BIN_EXE_quorate"), place.path("quorate")).unwrap();
+        fs::copy(env!("CARGO_BIN_EXE_quorate"), place.path("quorate"))
+            .expect("a copy of the program");
         place
     }
 
@@ -37,17 +38,18 @@ impl Place {
     }
 
     fn folder(&self, name: &str) {
-        fs::create_dir_all(self.path(name)).unwrap();
+        fs::create_dir_all(self.path(name)).expect("a new folder");
         self.open_up(name);
     }
 
     fn file(&self, name: &str, text: &str) {
-        fs::write(self.path(name), text).unwrap();
+        fs::write(self.path(name), text).expect("a new file");
         self.open_up(name);
     }
 
     fn open_up(&self, name: &str) {
-        fs::set_permissions(self.path(name), Permissions::from_mode(0o777)).unwrap();
+        fs::set_permissions(self.path(name), Permissions::from_mode(0o777))
+            .expect("a changed mode");
     }
 
     /// Writes the file of a fake system, of which only `create` ever runs.
@@ -141,7 +143,7 @@ fn a_file_reaches_no_real_directory_socket_port_or_context() {
 
 /// Counts the processes whose command line has `word`.
 fn processes_with(word: &str) -> usize {
-    let lines = fs::read_dir("/proc").unwrap().flatten();
+    let lines = fs::read_dir("/proc").expect("the process list").flatten();
     let lines = lines.filter_map(|entry| fs::read(entry.path().join("cmdline")).ok());
     lines.filter(|line| String::from_utf8_lossy(line).contains(word)).count()
 }

@@ -181,7 +181,7 @@ mod tests {
                 lost.as_str(),
                 0,
                 "; cannot be executed if the charter names neo: it would have to name etcd or exec or \
-                 http or inferadb-ledger or jsonrpc",
+                 http or inferadb-ledger or jsonrpc or system",
             ),
         ] {
             let playbook = Playbook::parse(text).unwrap();

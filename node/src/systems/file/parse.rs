@@ -68,16 +68,27 @@ fn without_paste_marks(mut text: String) -> String {
     for _ in 0..REPAIRS_MAX {
         let Some(span) = DeTable::parse(&text).err().and_then(|error| error.span()) else { break };
         let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
-        let Some(line) = lines.get_mut(line_at(&text, span.start) - 1) else { break };
-        let (before, rest) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
-        *line = match before {
-            _ if before.starts_with("```") => String::new(),
-            _ if before.contains('\u{a0}') => before.replace('\u{a0}', " ") + rest,
-            _ => break,
-        };
+        let at = line_at(&text, span.start) - 1;
+        // If a string of several lines was not recognised, the error is reported in its text.
+        let opens_string = |line: &str| line.ends_with("'''") || line.ends_with("\"\"\"");
+        let candidates = lines.iter_mut().enumerate().take(at + 1).rev();
+        let repair = candidates
+            .filter(|(index, line)| *index == at || opens_string(line))
+            .find_map(|(_, line)| Some((without_paste_mark(line)?, line)));
+        let Some((repaired, line)) = repair else { break };
+        *line = repaired;
         text = lines.join("\n");
     }
     text
+}
+
+/// Returns `line` without its code fence, or the no-break spaces before its first quote, if it has any.
+fn without_paste_mark(line: &str) -> Option<String> {
+    let (before, rest) = line.split_at(line.find(['"', '\'']).unwrap_or(line.len()));
+    if before.starts_with("```") {
+        return Some(String::new());
+    }
+    before.contains('\u{a0}').then(|| before.replace('\u{a0}', " ") + rest)
 }
 
 impl<'a> Section<'a> {
