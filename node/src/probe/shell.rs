@@ -3,11 +3,10 @@
 //! A connection is opened only where the command cannot tell: some servers count every connection that
 //! ends before a login, and then block its host.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
-use tokio::sync::OnceCell;
 
 use super::{Examination, Reading, tcp};
 use crate::host::program::Program;
@@ -32,8 +31,8 @@ pub(crate) struct ShellProbe {
     member: MemberId,
     /// Whether the command uses the probed member's host.
     reaches_a_host: bool,
-    /// Whether it fails for [`NO_HOST`]. Clones share it.
-    can_fail: Arc<OnceCell<bool>>,
+    /// Whether it fails for [`NO_HOST`]. Clones share it. Tokio's cell is not unwind safe, as probes must be.
+    can_fail: Arc<OnceLock<bool>>,
 }
 
 impl ShellProbe {
@@ -59,14 +58,14 @@ impl ShellProbe {
             .fold((*self.program).clone(), |it, (name, value)| it.env(&variable(name), value))
     }
 
-    /// Returns whether the command fails where no member can be. It is tried once.
+    /// Returns whether the command fails where no member can be. The first result is kept.
     pub(super) async fn can_fail(&self, authority: &str) -> bool {
-        let port = authority.rsplit(':').next().unwrap_or_default();
-        let trial = || async {
+        if self.reaches_a_host && self.can_fail.get().is_none() {
+            let port = authority.rsplit(':').next().unwrap_or_default();
             let ended = self.at(&format!("{NO_HOST}:{port}")).ask(TRIAL).await;
-            !ended.is_ok_and(|output| output.status.success())
-        };
-        self.reaches_a_host && *self.can_fail.get_or_init(trial).await
+            self.can_fail.get_or_init(|| !ended.is_ok_and(|output| output.status.success()));
+        }
+        self.can_fail.get() == Some(&true)
     }
 
     /// Runs the command once. Dropping the future kills it and its children.
@@ -81,7 +80,7 @@ impl ShellProbe {
         match output.status.code() {
             Some(0) if self.can_fail.get() == Some(&true) => Ok(Examination::of(true)),
             Some(0) => {
-                if self.reaches_a_host && !self.can_fail.initialized() {
+                if self.reaches_a_host && self.can_fail.get().is_none() {
                     let (this, authority) = (self.clone(), authority.to_owned());
                     tokio::spawn(async move { this.can_fail(&authority).await });
                 }
