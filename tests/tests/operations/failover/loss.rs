@@ -166,6 +166,7 @@ fn an_asynchronous_interval_outlasts_restarts_of_the_agent_and_the_server() {
             site.hosts().sql(&[0], "SELECT 1").is_some()
         });
         site.wait("the new agent reads it", || site.quorate("status").1.contains("commits wait"));
+        assert!(site.quorate("automation resume --reason test").0);
     });
 }
 
