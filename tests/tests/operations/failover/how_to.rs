@@ -43,5 +43,10 @@ fn the_validator_how_to_never_has_two_signers_and_revokes_the_key() {
     typed.insert(0, format!("ln -s '{}' deploy; bash '{}' &", deploy.display(), sampler.display()));
     typed.insert(typed.len() - 1, "echo signers: $(uniq signers)".to_owned());
     let said = manual::transcript(&manual::run(&typed));
-    manual::assert_has(&said, &["\nsigners: n1 s1\n", "GATE_CLOSED", "\nthe key is replaced\n"]);
+    // Either standby may have one block more at the failover.
+    assert!(
+        ["s1", "s2"].iter().any(|it| said.contains(&format!("\nsigners: n1 {it}\n"))),
+        "{said}"
+    );
+    manual::assert_has(&said, &["GATE_CLOSED", "\nthe key is replaced\n"]);
 }
