@@ -3,6 +3,8 @@
 
 found "$SHORT"
 id=$(etcd_at 1 member list | awk -F ', ' '$3 == "n3" { print $1 }')
+# A follower may be shut out before it has applied its removal, and could then start alone.
+eventually etcdctl --endpoints "$(address 1),$(address 2),$(address 3)" move-leader "$id"
 eventually etcd_at 1 member remove "$id"
 write 1 later
 stop host1/agent host2/agent
