@@ -21,7 +21,7 @@ const READ_LIMIT: Duration = Duration::from_secs(15);
 const INTERVAL: Duration = Duration::from_secs(1);
 const POLL: Duration = Duration::from_millis(100);
 
-/// What a client learned about its write.
+/// The result of a write, as its client saw it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum WriteResult {
     Acknowledged,

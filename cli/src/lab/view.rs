@@ -90,7 +90,7 @@ struct Survey {
 
 impl Survey {
     fn walk(&mut self, directory: &Path) {
-        // What this user cannot list stays invisible.
+        // Entries that this user cannot list stay invisible.
         let mut children: Vec<DirEntry> =
             fs::read_dir(directory).into_iter().flatten().flatten().collect();
         children.sort_by_key(DirEntry::file_name);

@@ -65,7 +65,7 @@ impl Action {
 pub(super) struct Period {
     /// When the operator began.
     pub began: u64,
-    /// What each surviving disk or backup held by then, at least.
+    /// The keys that each surviving disk or backup held by then, at least.
     pub copies: BTreeMap<String, Keys>,
     /// A time before which every write was reported to coordinators that stayed up.
     pub reported: Option<u64>,
@@ -80,9 +80,9 @@ pub(super) struct Period {
 pub(super) struct Served {
     /// The start of a write that it acknowledged.
     pub at: u64,
-    /// What the acknowledging member held after that write.
+    /// The keys that the acknowledging member held after that write.
     pub keys: Keys,
-    /// What the other members held once that write had reached them.
+    /// The keys that the other members held once that write had reached them.
     pub others: BTreeMap<String, Keys>,
 }
 

@@ -38,7 +38,7 @@ pub struct Survey {
     open: Vec<(Proposal, pb::Proposal)>,
 }
 
-/// What the log says of a cluster. It changes only with a decision or its outcome.
+/// A cluster's past, according to the log. It changes only with a decision or its outcome.
 #[derive(Debug)]
 pub struct Past {
     cluster: ClusterId,
@@ -47,7 +47,7 @@ pub struct Past {
     failed: BTreeSet<String>,
 }
 
-/// What a cluster needs.
+/// The start that a cluster needs, if any.
 #[derive(Debug)]
 #[non_exhaustive]
 pub enum Need {
