@@ -269,7 +269,7 @@ impl Config {
             Some(process) => adapters.with(Arc::new(process)),
             None => adapters,
         };
-        let adapters = adapters.with_addresses(&probe.peers);
+        let adapters = adapters.with_addresses(&site);
         Ok(adapters.judging_restarts().with_evidence(self.evidence.clone()))
     }
 

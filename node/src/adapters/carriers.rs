@@ -17,14 +17,15 @@ use crate::action::{Adapter, Carrier, Description, MemberReader, PrepareRefused}
 use crate::host::GateConfig;
 use crate::host::program::Program;
 use crate::log::trust::View;
-use crate::probe::Probe;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::declare::readmit::ReadmitAdapter;
 use crate::remediations::restart::JudgedRestart;
 use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::guarded::GuardedSystems;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::remains::Remains;
 use crate::toolkit::service::Service;
+use crate::toolkit::table::Site;
 
 /// An agent's adapters, by the kinds they execute.
 #[derive(Debug, Clone, Default)]
@@ -34,8 +35,10 @@ pub struct Adapters {
     tables: BTreeSet<String>,
     /// The host and the data directory of this agent's member.
     place: Option<(Word, Word)>,
-    /// The facts `address <member> <host>`.
+    /// The facts `address <member> <host>` of the configuration.
     addresses: BTreeSet<Fact>,
+    /// The other members, if this agent can ban.
+    bannable: Option<Peers>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
     /// The table `[adapter.data]`.
@@ -180,24 +183,33 @@ impl Adapters {
         self.evidence.as_ref()
     }
 
-    /// Records the hosts at which `peers` are probed, if this agent can ban. A loopback address
-    /// identifies no member.
+    /// Records where the other members are probed, if this agent can ban.
     #[must_use]
-    pub(crate) fn with_addresses(mut self, peers: &[(MemberId, Probe)]) -> Self {
+    pub(crate) fn with_addresses(mut self, site: &Site<'_>) -> Self {
+        let can_ban = self.by_kind.contains_key(&Kind::BanPeer);
+        self.bannable = can_ban.then(|| Peers::new(site, self.agent().clone()));
+        self.addresses = self.current_addresses();
+        self
+    }
+
+    /// Returns the facts by which the floor rules recognize a ban of a member's address. A loopback
+    /// address identifies no member.
+    pub(crate) fn current_addresses(&self) -> BTreeSet<Fact> {
         let is_loopback = |host: &str| {
             let ip = host.trim_matches(['[', ']']).parse::<std::net::IpAddr>();
             host == "localhost" || ip.is_ok_and(|ip| ip.is_loopback())
         };
-        let can_ban = self.by_kind.contains_key(&Kind::BanPeer);
-        for (member, probe) in peers.iter().filter(|_| can_ban) {
+        let mut facts = BTreeSet::new();
+        for (member, probe) in self.bannable.iter().flat_map(Peers::others) {
             for host in probe.hosts().into_iter().filter(|host| !is_loopback(host)) {
-                self.addresses.extend(format!("address {member} {host}").parse::<Fact>());
+                facts.extend(format!("address {member} {host}").parse::<Fact>());
             }
         }
-        self
+        facts
     }
 
-    /// Returns the facts by which the floor rules recognize a ban of a member's address.
+    /// Returns the facts `address <member> <host>` of the configuration. The agent reports the
+    /// charter's address in place of one that has changed.
     pub fn addresses(&self) -> impl Iterator<Item = &Fact> {
         self.addresses.iter()
     }

@@ -16,7 +16,9 @@ use crate::remediations::failover::{self, revoke_key};
 use crate::remediations::restart::{service, systemd};
 use crate::remediations::{data, host_care, modes};
 use crate::systems;
+use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::guarded::GuardedSystems;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::remains::Remains;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, AgentSettings, Site, Table};
@@ -132,8 +134,11 @@ pub(crate) fn build_for(
     let shared = Arc::new(tables.clone());
     adapters.remains = Remains::of(site, tables);
     let service = Service::leaving(adapters.remains.clone());
-    let reader = systems::profiles().find_map(|system| system.reader?(site, service.clone()));
-    let mut guarded = GuardedSystems { reader, ..GuardedSystems::default() };
+    let state = AgentState::default();
+    let peers = Peers::new(site, state.clone());
+    let reader =
+        systems::profiles().find_map(|system| system.reader?(site, service.clone(), &peers));
+    let mut guarded = GuardedSystems { reader, agent: state, ..GuardedSystems::default() };
     let mut in_order: Vec<_> = tables.keys().collect();
     in_order.sort_by_key(|name| is_capability(name));
     for name in in_order {

@@ -26,13 +26,14 @@ pub(crate) use self::template::reserve;
 pub use self::template::{Include, SETUP_FILE, SYSTEM_FILE, Template};
 use crate::action::{Adapter, MemberReader, Parameters};
 use crate::remediations::failover::replication::Group;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 /// A function that builds an adapter from its table.
 pub(crate) type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
 type BuildGroup = fn(&Site<'_>, &Table) -> Result<Group, AdapterConfigError>;
-type BuildReader = fn(&Site<'_>, Option<Service>) -> Option<Arc<dyn MemberReader>>;
+type BuildReader = fn(&Site<'_>, Option<Service>, &Peers) -> Option<Arc<dyn MemberReader>>;
 type BuildInclude = fn(&Flags) -> Result<Option<Include>, FlagError>;
 
 /// Pairs the file names of shipped playbooks with their texts.

@@ -89,6 +89,11 @@ impl Server {
         Self { access: access.clone(), ..self }
     }
 
+    /// Returns a server with the same settings at another `host:port`.
+    pub(crate) fn at(&self, authority: String) -> Self {
+        Self { authority, secure: self.secure, access: self.access.clone() }
+    }
+
     /// Returns `host:port`.
     #[must_use]
     pub fn authority(&self) -> &str {

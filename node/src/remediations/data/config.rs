@@ -21,6 +21,7 @@ use super::system::System;
 use super::{Backups, Data, Progress};
 use crate::host::place::resolved;
 use crate::host::program::Program;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::text::list;
@@ -309,7 +310,8 @@ impl Data {
             backups,
             system,
             service,
-            probe: site.probe.clone(),
+            probe: site.probe.own.clone(),
+            peers: Peers::of(site, table),
             start_limit: site.verify,
             permits: site.permit_offers(),
             progress: Progress::default(),

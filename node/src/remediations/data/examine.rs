@@ -318,10 +318,10 @@ impl Data {
         target: &str,
         deadline: Duration,
     ) -> Result<String, String> {
-        let own = self.probe.own.iter().map(|probe| (self.member.as_str(), probe));
-        let all = own.chain(self.probe.peers.iter().map(|(name, probe)| (name.as_str(), probe)));
+        let all = self.peers.all();
         let mut asked = Vec::new();
-        for (name, probe) in all {
+        for (name, probe) in &all {
+            let name = name.as_str();
             if name != target && named.is_none_or(|named| named == name) {
                 asked.push(async move { (name, probe.read(deadline / 2).await) });
             }
@@ -358,11 +358,12 @@ impl Data {
 
     /// Checks that the members which a declaration lists as dead or fenced accept no connection.
     pub(super) async fn silent(&self, action: &Action, deadline: Duration) -> Vec<Precondition> {
+        let peers = self.peers.others();
         let mut asked = Vec::new();
         for param in action.params.iter().filter(|it| matches!(it.key.as_str(), "dead" | "fenced"))
         {
             let name = param.value.as_str();
-            let probe = self.probe.peers.iter().find(|(peer, _)| peer.as_str() == name);
+            let probe = peers.iter().find(|(peer, _)| peer.as_str() == name);
             let Some((_, probe)) = probe else { continue };
             asked.push(async move {
                 let result = match probe.presence(deadline / 2).await {
@@ -384,7 +385,8 @@ impl Data {
             }
             // Observers alone could decide a repair, so they approve only that of a failing member.
             Request::Repair => {
-                let probe = self.probe.peers.iter().find(|(name, _)| name.as_str() == target);
+                let peers = self.peers.others();
+                let probe = peers.iter().find(|(name, _)| name.as_str() == target);
                 let (held, fact) = match probe {
                     Some((_, probe)) if probe.read(deadline / 2).await == probe::Reading::Up => (
                         ConditionResult::No,

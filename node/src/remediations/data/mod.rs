@@ -64,7 +64,8 @@ use crate::action::{
     Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameters,
     PermitOffers, Plan, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
-use crate::probe::ProbeConfig;
+use crate::probe::Probe;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
@@ -77,7 +78,9 @@ pub(crate) struct Data {
     backups: Option<Backups>,
     system: System,
     service: Option<Service>,
-    probe: ProbeConfig,
+    /// The own member's probe.
+    probe: Option<Probe>,
+    peers: Peers,
     /// The time in which a started member must serve.
     start_limit: Duration,
     permits: PermitOffers,
@@ -185,7 +188,7 @@ impl ClusterView for Data {
     }
 
     async fn versions(&self, deadline: Duration) -> BTreeMap<String, Option<String>> {
-        let peers = self.probe.peers.iter().map(|(name, _)| name.to_string());
+        let peers = self.peers.others().into_iter().map(|(name, _)| name.to_string());
         self.system.versions(peers.chain([self.member.clone()]).collect(), deadline).await
     }
 }

@@ -242,7 +242,7 @@ impl Data {
         if !service.is_starting_or_running().await {
             return Err(ServeError::Stopped);
         }
-        if let Some(probe) = &self.probe.own
+        if let Some(probe) = &self.probe
             && probe.read(ASK).await != probe::Reading::Up
         {
             return Err(ServeError::Silent);

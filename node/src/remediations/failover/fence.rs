@@ -12,6 +12,7 @@ use crate::action::{Action, Execution, Order, Precondition, PrepareRefused, fenc
 use crate::log::trust::Isolation;
 use crate::probe::{Presence, Probe, Reading};
 use crate::toolkit::agent_state::AgentState;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::wait::Wait;
 
@@ -35,14 +36,13 @@ pub(super) struct Fence {
     pub(super) own: MemberId,
     pub(super) agent: AgentState,
     devices: BTreeMap<MemberId, Device>,
-    /// The configured probes, the own member's first.
-    probes: Vec<(MemberId, Probe)>,
+    peers: Peers,
 }
 
 impl Fence {
     pub(super) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
-        let own = site.probe.own.clone().map(|probe| (site.member.clone(), probe));
-        let probes: Vec<_> = own.into_iter().chain(site.probe.peers.iter().cloned()).collect();
+        let peers = Peers::of(site, table);
+        let probes = peers.all();
         let mut devices = BTreeMap::new();
         for (name, device) in table.clone().read::<FenceTable>()?.devices {
             let member = name.parse::<MemberId>().ok();
@@ -53,7 +53,7 @@ impl Fence {
             devices.insert(member, Device::new(site, table, device)?);
         }
         let (cluster, own) = (site.cluster.clone(), site.member.clone());
-        Ok(Self { cluster, own, agent: table.guarded().agent, devices, probes })
+        Ok(Self { cluster, own, agent: table.guarded().agent, devices, peers })
     }
 
     pub(super) fn has_probe(&self, member: &MemberId) -> bool {
@@ -62,11 +62,7 @@ impl Fence {
 
     /// Returns the probe of `member`, at the charter's address if another member has moved.
     fn probe(&self, member: &MemberId) -> Option<Probe> {
-        let moved = self.agent.address(&self.cluster, member).filter(|_| *member != self.own);
-        let configured = || self.probes.iter().find(|(of, _)| of == member).map(|it| it.1.clone());
-        moved
-            .and_then(|address| Probe::recorded(member, &address, &self.probes))
-            .or_else(configured)
+        self.peers.all().into_iter().find(|(of, _)| of == member).map(|(_, probe)| probe)
     }
 
     /// Returns the device of another member. An agent never powers off its own host.

@@ -14,7 +14,8 @@ use super::trial::Trial;
 use super::{ASK, Change, Remedy};
 use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
 use crate::host::program::Program;
-use crate::probe::{Probe, Reading};
+use crate::probe::Reading;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::undo_timer::UndoFile;
 
@@ -40,7 +41,7 @@ pub(super) struct Network {
     /// Succeeds while the network works. Without it, every peer must answer its probe.
     check: Option<Program>,
     rules: Option<PathBuf>,
-    peers: Vec<(MemberId, Probe)>,
+    peers: Peers,
     undo: UndoFile,
 }
 
@@ -64,16 +65,17 @@ impl Network {
             restore: command("network.restore", &config.restore)?,
             check: config.check.map(|words| command("network.check", &words)).transpose()?,
             rules: config.rules.map(|path| site.path(&path)),
-            peers: site.probe.peers.clone(),
+            peers: Peers::of(site, table),
             undo: UndoFile::new(&table.agent().data_dir, "network"),
         })
     }
 
     /// Returns this host's row of the reachability matrix.
-    async fn readings(&self, deadline: Duration) -> Vec<(&MemberId, Reading)> {
-        let each: Vec<_> = self.peers.iter().map(|(_, it)| Box::pin(it.read(deadline))).collect();
+    async fn readings(&self, deadline: Duration) -> Vec<(MemberId, Reading)> {
+        let peers = self.peers.others();
+        let each: Vec<_> = peers.iter().map(|(_, it)| Box::pin(it.read(deadline))).collect();
         let readings = join_all(each).await;
-        self.peers.iter().map(|(member, _)| member).zip(readings).collect()
+        peers.into_iter().map(|(member, _)| member).zip(readings).collect()
     }
 
     /// Checks that the rules are among those that were voted on, if the action names any.

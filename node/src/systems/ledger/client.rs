@@ -20,21 +20,31 @@ use quorate_proto::foreign::ledger::{
 use tonic::{Response, Status};
 
 use super::cluster::{Vault, Version};
+use crate::toolkit::peers::Peers;
 use crate::transport::{AuthorizedChannel, Server};
 
 /// The largest page of a listing.
 const PAGE_BYTES_MAX: usize = 64 << 20;
 
 #[derive(Debug, Clone)]
-pub(super) struct Client(pub(super) Server);
+pub(super) struct Client {
+    pub(super) member: String,
+    pub(super) configured: Server,
+    pub(super) peers: Peers,
+}
 
 impl Client {
+    pub(super) fn server(&self) -> Server {
+        self.peers.server(&self.member, &self.configured)
+    }
+
     async fn call<T, F, Fut>(&self, deadline: Duration, call: F) -> Result<T, String>
     where
         F: FnOnce(AuthorizedChannel) -> Fut + Send,
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
-        self.0.grpc_authorized(deadline, call).await.map_err(|failure| failure.to_string())
+        let server = self.server();
+        server.grpc_authorized(deadline, call).await.map_err(|failure| failure.to_string())
     }
 
     pub(super) async fn node(&self, deadline: Duration) -> Result<GetNodeInfoResponse, String> {
@@ -104,7 +114,7 @@ impl Client {
 
     /// Whether anything accepts a connection there. A process that is stopped, and may go on, does.
     pub(super) async fn accepts(&self, deadline: Duration) -> bool {
-        self.0.accepts(deadline).await
+        self.server().accepts(deadline).await
     }
 
     /// `Read` of one key, from this node's own data.

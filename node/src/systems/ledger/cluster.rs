@@ -115,8 +115,8 @@ impl NodeStatus {
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     pub(super) member: String,
-    /// The `host:port` at which the other nodes reach it.
-    pub(super) address: String,
+    /// Its configured `address`, if that is not the client's.
+    pub(super) address: Option<String>,
     pub(super) client: Client,
 }
 
@@ -127,6 +127,14 @@ pub(super) struct Cluster<'a> {
 }
 
 impl Node {
+    /// Returns the `host:port` at which the other nodes reach it.
+    pub(super) fn address(&self) -> String {
+        match &self.address {
+            Some(configured) => self.client.peers.endpoint(&self.member, configured),
+            None => self.client.server().authority().to_owned(),
+        }
+    }
+
     async fn says(&self, caller: u64, deadline: Duration) -> Result<NodeStatus, String> {
         let mut says = self.tips(caller, deadline).await?;
         for vault in says.tips.keys() {

@@ -15,6 +15,7 @@ use crate::action::Adapter;
 use crate::host::program::Program;
 use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
 use crate::toolkit::copies::Copies;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::remains::Remains;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::transport::Server;
@@ -150,16 +151,18 @@ pub(crate) fn build(
 ) -> Result<Arc<dyn Adapter>, AdapterConfigError> {
     let access = table.take_access(site)?;
     let config: LedgerConfig = table.clone().read()?;
+    let peers = Peers::of(site, &table);
     let node = |node: NodeConfig| {
         let server = Server::new(&node.url, &access)
             .map_err(|why| table.refuse("nodes.url", &node.url, why))?;
-        let address = node.address.unwrap_or_else(|| server.authority().to_owned());
-        Ok(Node { member: node.member, address, client: Client(server) })
+        let client =
+            Client { member: node.member.clone(), configured: server, peers: peers.clone() };
+        Ok(Node { member: node.member, address: node.address, client })
     };
     let copies_itself = config.declare.as_ref().is_some_and(|declare| declare.recovers_vaults);
     let declare = config.declare.map(|config| declare(site, &table, config)).transpose()?;
     let nodes = config.nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
-    let uses_tls = nodes.iter().any(|node| node.client.0.is_secure());
+    let uses_tls = nodes.iter().any(|node| node.client.configured.is_secure());
     access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     let directory = declare.as_ref().map(|declare| declare.copies.data_dir.clone());
     let program = config.forensic_copy.map(Program::new);

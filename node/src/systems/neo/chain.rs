@@ -13,6 +13,7 @@ use serde::Deserialize;
 use serde_json::{Value, json};
 
 use crate::probe::json_rpc;
+use crate::toolkit::peers::Peers;
 use crate::transport::HttpAddress;
 
 /// The time that the remaining nodes get once a quorum has answered. A lost host answers nothing, and
@@ -43,6 +44,8 @@ pub(super) struct Node {
     pub(super) rpc: HttpAddress,
     pub(super) p2p: Option<String>,
     pub(super) validator: bool,
+    /// Replaces `rpc` and `p2p` once the node has moved.
+    pub(super) peers: Peers,
 }
 
 #[derive(Debug, Clone)]
@@ -80,19 +83,26 @@ pub(super) struct Chain<'a> {
 }
 
 impl Node {
+    fn current_rpc(&self) -> HttpAddress {
+        self.rpc.on(self.peers.server(&self.member, self.rpc.server()))
+    }
+
     async fn ask(&self, method: &str, params: Value) -> Option<Value> {
-        json_rpc(&self.rpc, method, &params).await.ok()
+        json_rpc(&self.current_rpc(), method, &params).await.ok()
     }
 
     /// Resolves the node's P2P address, because peers report IP addresses and announced ports.
     async fn listens(&self, version: &Value) -> Vec<SocketAddr> {
-        let address = self.p2p.as_deref().unwrap_or_else(|| self.rpc.server().authority());
+        let address = match &self.p2p {
+            Some(configured) => self.peers.endpoint(&self.member, configured),
+            None => self.current_rpc().server().authority().to_owned(),
+        };
         let announced = version["tcpport"].as_u64().and_then(|port| u16::try_from(port).ok());
         let with_ports = |found: SocketAddr| {
             let ports = [self.p2p.as_ref().map(|_| found.port()), announced].into_iter().flatten();
             ports.map(move |port| SocketAddr::new(found.ip().to_canonical(), port))
         };
-        resolve::lookup(address).await.into_iter().flatten().flat_map(with_ports).collect()
+        resolve::lookup(&address).await.into_iter().flatten().flat_map(with_ports).collect()
     }
 
     pub(super) async fn height(&self) -> Option<u64> {

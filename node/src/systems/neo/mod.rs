@@ -43,6 +43,7 @@ use crate::action::{
 };
 use crate::host::program::Program;
 use crate::remediations::restart::process::ProcessAdapter;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
@@ -121,11 +122,12 @@ pub(crate) fn build(
         let program = if config.program == Variant::NeoGo { "neo-go" } else { "neo-rs" };
         return Err(table.refuse("program", program, why));
     };
+    let peers = Peers::of(site, &table);
     let node = |node: NodeConfig| {
         let rpc = HttpAddress::parse(&node.rpc, "http");
         let rpc = rpc.map_err(|why| table.refuse("nodes.rpc", &node.rpc, why))?.with(&access);
         let NodeConfig { member, p2p, validator, .. } = node;
-        Ok(Node { member, rpc, p2p, validator })
+        Ok(Node { member, rpc, p2p, validator, peers: peers.clone() })
     };
     let nodes = config.nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
     let uses_tls = nodes.iter().any(|node| node.rpc.server().is_secure());

@@ -102,7 +102,7 @@ pub(crate) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     table.note_program("command", &program);
     let kinds = KINDS.into_iter().filter(|kind| config.promotes || *kind != Kind::PromoteReplay);
     let (kinds, snapshot_ms) = (kinds.collect(), config.snapshot_ms);
-    Ok(Arc::new(QfsAdapter { program, kinds, snapshot_ms, own: OwnNode::of(site) }))
+    Ok(Arc::new(QfsAdapter { program, kinds, snapshot_ms, own: OwnNode::of(site, &table) }))
 }
 
 #[derive(Debug)]

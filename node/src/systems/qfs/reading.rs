@@ -18,7 +18,8 @@ use super::QfsAdapter;
 use super::state::{State, Status};
 use crate::action::{MemberReader, Preflight};
 use crate::probe::Probe;
-use crate::toolkit::table::Site;
+use crate::toolkit::peers::Peers;
+use crate::toolkit::table::{Site, Table};
 
 /// The age up to which a reading is reused: the engine counts all shards for each.
 const REUSE: Duration = Duration::from_secs(5);
@@ -28,16 +29,16 @@ const REUSE: Duration = Duration::from_secs(5);
 pub(super) struct OwnNode {
     member: MemberId,
     probe: Option<Probe>,
-    peers: Vec<MemberId>,
+    peers: Peers,
     last: watch::Sender<Option<(Instant, Result<Reading, String>)>>,
 }
 
 impl OwnNode {
-    pub(super) fn of(site: &Site<'_>) -> Self {
+    pub(super) fn of(site: &Site<'_>, table: &Table) -> Self {
         Self {
             member: site.member.clone(),
             probe: site.probe.own.clone(),
-            peers: site.probe.peers.iter().map(|(member, _)| member.clone()).collect(),
+            peers: Peers::of(site, table),
             last: watch::Sender::new(None),
         }
     }
@@ -60,7 +61,8 @@ impl OwnNode {
         kept.forks.extend(live.clone().map(|live| Fork::new(live, shared)));
         (preflight.kept, preflight.replaces_data) = (Some(kept), true);
         // An agent's older reading may be of an engine that has crashed since.
-        for member in self.peers.iter().chain([&self.member]) {
+        let peers = self.peers.others();
+        for member in peers.iter().map(|(member, _)| member).chain([&self.member]) {
             let mut reading = reading_of(member, state);
             reading.history.clone_from(&live);
             reading.serving = state.halted.iter().any(|mode| mode == "writes").then_some(false);

@@ -24,6 +24,7 @@ use super::snapshot::{self, PING_BYTES};
 use crate::action::{MemberReader, NO_DISK_READING};
 use crate::host::launch::Launch;
 use crate::probe::Probe;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::Site;
 use crate::transport::{Access, Server};
@@ -37,17 +38,20 @@ const SURVEY_WITHIN: Duration = Duration::from_secs(1);
 const SAVE_NOTED_WITHIN: u64 = 2;
 
 /// Returns the reader, if the agent's probe or its member's command is Redis's.
-pub(super) fn build(site: &Site<'_>, service: Option<Service>) -> Option<Arc<dyn MemberReader>> {
+pub(super) fn build(
+    site: &Site<'_>,
+    service: Option<Service>,
+    peers: &Peers,
+) -> Option<Arc<dyn MemberReader>> {
     let own = site.probe.own.as_ref();
     let launch = site.process.map(|process| Launch::new(&process.command, [], None));
     let is_started = launch.is_some_and(|it| it.arguments_of(super::PROGRAM).is_some());
     if !is_started && own.and_then(redis_server).is_none() {
         return None;
     }
-    let peers = site.probe.peers.iter().filter(|(member, _)| member != site.member);
     Some(Arc::new(Reader {
         own: own.and_then(server),
-        peers: peers.map(|(_, probe)| server(probe)).collect(),
+        peers: peers.clone(),
         service,
         directory: site.gate.directory.clone(),
         seen: Mutex::default(),
@@ -70,8 +74,7 @@ fn server(probe: &Probe) -> Option<Server> {
 #[derive(Debug)]
 struct Reader {
     own: Option<Server>,
-    /// `None` for a member whose probe has no address of Redis.
-    peers: Vec<Option<Server>>,
+    peers: Peers,
     service: Option<Service>,
     directory: Option<PathBuf>,
     seen: Mutex<Seen>,
@@ -84,8 +87,8 @@ struct Seen {
     replicates: bool,
     /// Whether the own member was a replica when it last answered.
     is_replica: bool,
-    /// The indices of the peers that have answered.
-    answered: BTreeSet<usize>,
+    /// The addresses at which peers have answered.
+    answered: BTreeSet<String>,
     surveyed: Option<Instant>,
     /// A history that the own member has followed, with its forks or the time of the last request for them.
     followed: Option<(Word, Result<Vec<Fork>, Instant>)>,
@@ -100,25 +103,32 @@ impl Reader {
         let mut seen = self.seen.lock().await;
         if !seen.replicates && seen.surveyed.is_none_or(|at| at.elapsed() >= age_max) {
             seen.surveyed = Some(Instant::now());
-            for (index, info) in self.ask_peers(deadline).await.into_iter().enumerate() {
-                let Some(info) = info else { continue };
+            for (address, info) in self.ask_peers(deadline).await {
                 seen.replicates |= info.is_replica();
-                seen.answered.insert(index);
+                seen.answered.insert(address);
             }
         }
         if seen.replicates {
             return Some(Role::Writer);
         }
-        (seen.answered.len() == self.peers.len()).then_some(Role::NotApplicable)
+        let has_answered =
+            |probe: &Probe| server(probe).is_some_and(|it| seen.answered.contains(it.authority()));
+        let peers = self.peers.others();
+        peers.iter().all(|(_, probe)| has_answered(probe)).then_some(Role::NotApplicable)
     }
 
-    async fn ask_peers(&self, deadline: Duration) -> Vec<Option<Info>> {
+    /// Returns the address and the answer of each peer that answers.
+    async fn ask_peers(&self, deadline: Duration) -> Vec<(String, Info)> {
         let within = deadline.min(SURVEY_WITHIN);
         let mut asked = Vec::new();
-        for peer in &self.peers {
-            asked.push(async move { Info::ask(peer.as_ref()?, within).await.ok() });
+        for (_, probe) in self.peers.others() {
+            let Some(peer) = server(&probe) else { continue };
+            asked.push(async move {
+                let info = Info::ask(&peer, within).await.ok()?;
+                Some((peer.authority().to_owned(), info))
+            });
         }
-        join_all(asked).await
+        join_all(asked).await.into_iter().flatten().collect()
     }
 
     /// Returns the forks of a replica's `history` as its primary knows them. A full synchronization
@@ -130,8 +140,8 @@ impl Reader {
             Some((_, Err(asked))) if asked.elapsed() < SURVEY_EVERY => return Vec::new(),
             Some(_) | None => {}
         }
-        let primaries =
-            self.ask_peers(deadline).await.into_iter().flatten().filter(Info::is_primary);
+        let answers = self.ask_peers(deadline).await;
+        let primaries = answers.into_iter().map(|(_, info)| info).filter(Info::is_primary);
         let mut readings = primaries.map(|info| info.reading(Some(Role::Writer)));
         let forks = readings.find(|it| it.history.as_ref() == Some(history)).map(|it| it.forks);
         seen.followed = Some((history.clone(), forks.clone().ok_or_else(Instant::now)));

@@ -72,7 +72,8 @@ impl Monitor {
             report_roster(&view, &self.cluster, &mut facts);
             let signals = self.shelf.signals();
             let abstentions = state.abstentions.facts().filter(|_| history.charter().is_v2());
-            let addresses = self.adapters.addresses().filter(|_| history.charter().is_v2());
+            let addresses = self.adapters.current_addresses();
+            let addresses = addresses.iter().filter(|_| history.charter().is_v2());
             let drills = signals.drill.iter().chain(&signals.drill_votes);
             let measured = signals.measured(now).iter().chain(drills);
             let measured = measured.filter(|_| history.charter().is_v2());

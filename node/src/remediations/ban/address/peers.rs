@@ -10,6 +10,7 @@ use quorate_proto::resolve;
 use rustls::pki_types::DnsName;
 use serde::Deserialize;
 
+use crate::toolkit::peers::Peers;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 const FORMS: &str = "write an IP address or a host name, with or without a port";
@@ -84,7 +85,9 @@ impl Peer {
 #[derive(Debug)]
 pub(crate) struct Members {
     own: MemberId,
+    /// The configured addresses.
     endpoints: BTreeMap<MemberId, Vec<Endpoint>>,
+    peers: Peers,
 }
 
 impl Members {
@@ -108,7 +111,20 @@ impl Members {
             let parse = |text: &String| Endpoint::parse(text).ok_or_else(|| refuse(text, FORMS));
             endpoints.insert(member, addresses.iter().map(parse).collect::<Result<_, _>>()?);
         }
-        Ok(Self { own: site.member.clone(), endpoints })
+        Ok(Self { own: site.member.clone(), endpoints, peers: Peers::of(site, table) })
+    }
+
+    /// Returns the addresses, on the new host of each member that has moved.
+    fn current(&self) -> BTreeMap<MemberId, Vec<Endpoint>> {
+        let mut all = self.endpoints.clone();
+        for (member, endpoints) in &mut all {
+            for endpoint in endpoints {
+                if let Some(host) = self.peers.moved_host(member.as_str(), &endpoint.host) {
+                    endpoint.host = host;
+                }
+            }
+        }
+        all
     }
 
     /// Returns the ports that the addresses name.
@@ -119,7 +135,8 @@ impl Members {
     /// Parses `member:ID` or `peer:ADDRESS`. As in the floor rules, `peer:ID` is that member.
     pub(super) fn peer(&self, target: &Word) -> Result<Peer, String> {
         let (prefix, name) = target.as_str().split_once(':').unwrap_or_default();
-        let known = name.parse::<MemberId>().ok().and_then(|id| self.endpoints.get_key_value(&id));
+        let current = self.current();
+        let known = name.parse::<MemberId>().ok().and_then(|id| current.get_key_value(&id));
         match (prefix, known) {
             ("member" | "peer", Some((member, _))) if *member == self.own => {
                 Err("it is this agent's own member; choose the other agents".into())
@@ -146,8 +163,9 @@ impl Members {
         addresses: &BTreeSet<IpAddr>,
         deadline: Duration,
     ) -> Result<(), String> {
+        let current = self.current();
         let mut others = Vec::new();
-        for (member, endpoints) in &self.endpoints {
+        for (member, endpoints) in &current {
             if Some(member) != peer.member.as_ref() {
                 others.extend(endpoints.iter().map(|endpoint| (member, endpoint)));
             }

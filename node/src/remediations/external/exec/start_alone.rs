@@ -27,6 +27,7 @@ use crate::probe::Probe;
 use crate::remediations::declare::survivor;
 use crate::remediations::declare::survivor::{ENDED, Survivor, can_stop, until_healthy};
 use crate::toolkit::copies::Copies;
+use crate::toolkit::peers::Peers;
 use crate::toolkit::service::{MANAGERS, Service};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
@@ -50,7 +51,7 @@ struct StartAlone {
     program: ExecAdapter,
     member: MemberId,
     own: Probe,
-    peers: Vec<(MemberId, Probe)>,
+    peers: Peers,
     service: Service,
     copies: Copies,
     permits: PermitOffers,
@@ -95,7 +96,7 @@ pub(super) fn build(
         program,
         member: site.member.clone(),
         own,
-        peers: site.probe.peers.clone(),
+        peers: Peers::of(site, table),
         service,
         copies: Copies::new(data_dir, forensic_dir),
         permits: site.permit_offers(),
@@ -130,7 +131,8 @@ impl StartAlone {
         if action.kind != Kind::DeclareDead {
             return Vec::new();
         }
-        let mut conditions = survivor::silent(&self.peers, action, silent).await;
+        let peers = self.peers.others();
+        let mut conditions = survivor::silent(&peers, action, silent).await;
         if self.survives(action) {
             let room = self.copies.room().map(|()| "the forensic copy fits".to_owned());
             conditions.push(Precondition::of("copy-space", room.map_err(|why| why.to_string())));
@@ -171,7 +173,10 @@ impl StartAlone {
         }
         let survivor =
             Survivor { service: &self.service, copies: &self.copies, permits: &self.permits };
-        let silent = survivor::silent(&self.peers, action, ENDED);
+        let silent = async {
+            let peers = self.peers.others();
+            survivor::silent(&peers, action, ENDED).await
+        };
         let started = survivor.start_alone(order, Duration::MAX, silent, |end| self.start(end));
         match order.unless_abandoned(started).await {
             Some(Ok(((), detail))) => Execution::applied(detail),

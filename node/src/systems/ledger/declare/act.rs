@@ -69,7 +69,7 @@ impl Declaration {
             .iter()
             .filter(|node| self.dead.contains(&node.member) || self.fenced.contains(&node.member))
         {
-            if let (Method::Reseat(_), Some(id)) = (&self.method, survivor.id_at(&node.address)) {
+            if let (Method::Reseat(_), Some(id)) = (&self.method, survivor.id_at(&node.address())) {
                 self.ids.entry(node.member.clone()).or_insert(id);
             }
         }

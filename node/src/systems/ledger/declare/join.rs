@@ -38,7 +38,7 @@ impl LedgerAdapter {
 
     /// Finds the id under which the leader lists this member's address.
     fn listed_id(&self, now: &Cluster<'_>) -> Option<u64> {
-        now.leader()?.1.id_at(&self.own_node()?.address)
+        now.leader()?.1.id_at(&self.own_node()?.address())
     }
 
     async fn join_conditions(
@@ -136,7 +136,7 @@ impl LedgerAdapter {
                 && Instant::now() < end
                 && led.members.get(&says.id) != Some(&true)
             {
-                said = match leader.client.join(says.id, &own.address, until(end, CHANGE)).await {
+                said = match leader.client.join(says.id, &own.address(), until(end, CHANGE)).await {
                     Ok(answer) if answer.success => String::new(),
                     Ok(answer) => format!("; JoinCluster: {}", answer.message),
                     Err(why) => format!("; JoinCluster: {why}"),
