@@ -185,7 +185,10 @@ fn reading_of(found: &BTreeMap<&str, String>) -> Result<Reading, String> {
 
 #[cfg(test)]
 mod tests {
+    use std::process::Command;
+
     use super::*;
+    use crate::systems::file::{SystemFile, Values};
 
     fn read(printed: &str) -> Result<Reading, String> {
         reading_of(&lines(printed)?)
@@ -199,6 +202,32 @@ mod tests {
         assert_eq!((position, role), (Some(7), Some(Role::Writer)));
         assert_eq!((serving, participating), (None, Some(true)));
         assert_eq!(read("position=-1").unwrap().position, None);
+    }
+
+    /// A joining server writes its id only some time after its start.
+    #[test]
+    fn a_consul_server_participates_only_if_its_own_id_is_a_voter() {
+        const CONSUL: &str = "consul() { echo 'leader_addr = a:8300'; echo 'latest_configuration = \
+            [{Suffrage:Voter ID:old Address:a:8300} {Suffrage:Nonvoter ID:new Address:b:8300}]'; }";
+        let file = SystemFile::load("consul").unwrap();
+        let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
+        for (id, expected) in [
+            (None, None),
+            (Some(""), Some(false)),
+            (Some("new"), Some(false)),
+            (Some("old"), Some(true)),
+        ] {
+            let data = tempfile::tempdir().unwrap();
+            if let Some(id) = id {
+                std::fs::write(data.path().join("node-id"), id).unwrap();
+            }
+            let values = Values::new("dc1", "n2").with_data(&data.path().to_string_lossy());
+            let mut shell = Command::new("/bin/sh");
+            shell.arg("-c").arg(format!("{CONSUL}\n{}", script.text()));
+            let output = shell.envs(script.environment(&values)).output().unwrap();
+            let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
+            assert_eq!(reading.participating, expected, "{id:?}");
+        }
     }
 
     #[test]
