@@ -33,12 +33,21 @@ pub(crate) struct ShellProbe {
     reaches_a_host: bool,
     /// Whether it fails for [`NO_HOST`]. Clones share it. Tokio's cell is not unwind safe, as probes must be.
     can_fail: Arc<OnceLock<bool>>,
+    /// Set by the one check that starts that trial, which may outlast many checks.
+    has_trial: Arc<OnceLock<()>>,
 }
 
 impl ShellProbe {
     pub(crate) fn new(program: Program, own: MemberId, reaches_a_host: bool) -> Self {
         let (program, member) = (Arc::new(program), own.clone());
-        Self { program, own, member, reaches_a_host, can_fail: Arc::default() }
+        Self {
+            program,
+            own,
+            member,
+            reaches_a_host,
+            can_fail: Arc::default(),
+            has_trial: Arc::default(),
+        }
     }
 
     pub(super) fn of(&self, member: &MemberId) -> Self {
@@ -80,7 +89,7 @@ impl ShellProbe {
         match output.status.code() {
             Some(0) if self.can_fail.get() == Some(&true) => Ok(Examination::of(true)),
             Some(0) => {
-                if self.reaches_a_host && self.can_fail.get().is_none() {
+                if self.reaches_a_host && self.has_trial.set(()).is_ok() {
                     let (this, authority) = (self.clone(), authority.to_owned());
                     tokio::spawn(async move { this.can_fail(&authority).await });
                 }
@@ -124,5 +133,27 @@ mod tests {
         for (reaches_a_host, member) in [(true, "n2"), (false, "n2"), (false, "n1")] {
             assert_eq!(read("true", reaches_a_host, member).await, Some(Reading::Down));
         }
+    }
+
+    #[tokio::test]
+    async fn checks_during_a_slow_trial_start_no_other() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let address = listener.local_addr().unwrap().to_string();
+        let folder = tempfile::tempdir().unwrap();
+        let trials = folder.path().join("trials");
+        let text = format!(
+            "test $QUORATE_VALUE_HOST = 127.0.0.1 || {{ echo >>'{}'; sleep 1; false; }}",
+            trials.display()
+        );
+        let program = Program::new(["/bin/sh", "-c", text.as_str()]);
+        let probe = ShellProbe::new(program, "n1".parse().unwrap(), true);
+        for member in ["n1", "n2", "n3"] {
+            assert!(probe.of(&member.parse().unwrap()).check(&address).await.is_ok());
+        }
+        while probe.can_fail.get().is_none() {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        assert!(probe.can_fail(&address).await);
+        assert_eq!(std::fs::read_to_string(trials).unwrap(), "\n");
     }
 }
