@@ -70,8 +70,8 @@ fn without_paste_marks(mut text: String) -> String {
         let mut lines: Vec<String> = text.split('\n').map(str::to_owned).collect();
         let at = line_at(&text, span.start) - 1;
         // If a string of several lines was not recognised, the error is reported in its text.
-        let opens_string = |line: &str| line.ends_with("'''") || line.ends_with("\"\"\"");
-        let candidates = lines.iter_mut().enumerate().take(at + 1).rev();
+        // So its first line is repaired first, and the text stays as it is.
+        let candidates = lines.iter_mut().enumerate().take(at + 1);
         let repair = candidates
             .filter(|(index, line)| *index == at || opens_string(line))
             .find_map(|(_, line)| Some((without_paste_mark(line)?, line)));
@@ -80,6 +80,12 @@ fn without_paste_marks(mut text: String) -> String {
         text = lines.join("\n");
     }
     text
+}
+
+/// Returns whether `line` gives a key a string that may have several lines.
+fn opens_string(line: &str) -> bool {
+    let split = line.split_once("'''").or_else(|| line.split_once("\"\"\""));
+    split.is_some_and(|(before, _)| before.trim_end().ends_with(['=', '[']))
 }
 
 /// Returns `line` without its code fence, or the no-break spaces before its first quote, if it has any.
@@ -548,5 +554,15 @@ read = "store list"
         );
         let without = GOOD.replace("command = \"stored --dir {data}\"", "");
         assert_eq!(SystemFile::parse("s.toml", &without).unwrap().for_test(), None);
+    }
+
+    #[test]
+    fn a_pasted_string_of_several_lines_keeps_its_text() {
+        for text in ["\none\n", " \none\n", "one &&\ntwo", "\none\u{a0}two\n```\n"] {
+            for quotes in ["'''", "\"\"\""] {
+                let file = |space: char| format!("before ={space}{quotes}{text}{quotes}\n");
+                assert_eq!(without_paste_marks(file('\u{a0}')), file(' '));
+            }
+        }
     }
 }
