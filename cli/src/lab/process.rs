@@ -41,7 +41,7 @@ impl Output {
     }
 
     /// Describes how the command ended, with what it printed.
-    pub(super) fn summary(&self) -> String {
+    pub(crate) fn summary(&self) -> String {
         let end = self.code.map_or("did not finish".to_owned(), |it| format!("exited with {it}"));
         match self.text().trim() {
             "" => end,

@@ -50,7 +50,7 @@ pub(super) struct Trial<'a> {
     is_writer_cut: bool,
     /// The hosts whose members were suspended, and cannot be read.
     hung: Vec<Host>,
-    /// What was left out since the last result.
+    /// The steps and requirements left out since the last result.
     pub gaps: Gaps,
 }
 

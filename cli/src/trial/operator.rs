@@ -262,7 +262,12 @@ impl<'a, 'b> Operator<'a, 'b> {
             self.waits.remove(printed);
             return Ok(Some(text));
         }
-        self.setback = Some((format!("`{printed}` was refused: {}", printed::gist(&text)), part));
+        let how = if has_crashed {
+            Vec::from_iter(output.summary().split_whitespace()).join(" ")
+        } else {
+            format!("was refused: {}", printed::gist(&text))
+        };
+        self.setback = Some((format!("`{printed}` {how}"), part));
         if self.has_waited(printed, REFUSED_MAX) {
             return Err(self.stuck(String::new()));
         }

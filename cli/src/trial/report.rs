@@ -20,7 +20,7 @@ pub(super) enum Verdict {
     Skipped,
 }
 
-/// What a check or history left out.
+/// The steps and requirements that a check or history left out.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct Gaps {
@@ -51,7 +51,7 @@ pub(crate) struct Entry {
     pub(super) requirement: Option<Requirement>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cause: Option<String>,
-    /// What to change in the system file.
+    /// The change to make in the system file.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) remedy: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]

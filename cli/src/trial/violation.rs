@@ -46,7 +46,7 @@ pub(super) enum Part {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Violation {
     pub requirement: Requirement,
-    /// What happened, on one line.
+    /// The cause, on one line.
     pub cause: String,
     /// The part whose action failed, if one did.
     pub part: Option<Part>,
