@@ -284,18 +284,7 @@ impl Session {
                 .help("--identity DIR with tls.pem, tls.key and ca.pem"));
             }
         };
-        let deadline = options.timeout;
-        // One silent coordinator must leave time for the others, or it would pass for a lost quorum.
-        let attempt = if context.endpoints.len() > 1 { deadline / 2 } else { deadline };
-        let mut timeouts = ClientOptions {
-            deadline,
-            attempt_timeout: attempt.clamp(CONNECT_MIN, ATTEMPT_MAX),
-            ..ClientOptions::default()
-        };
-        // Hosts that are off must not use up the deadline before the last coordinator is asked.
-        let share = deadline / u32::try_from(context.endpoints.len().max(1)).unwrap_or(u32::MAX);
-        let connect = &mut timeouts.channel.connect_timeout;
-        *connect = share.max(CONNECT_MIN).min(*connect);
+        let timeouts = timeouts(options.timeout, context.endpoints.len());
         let endpoints = context.endpoints.iter().chain(&context.removed).cloned();
         let mut client = Client::new(endpoints, &transport, timeouts)
             .map_err(|error| Failure::usage(error.to_string()))?
@@ -372,6 +361,22 @@ impl Session {
     }
 }
 
+/// Divides the `deadline` of one call among the coordinators.
+fn timeouts(deadline: Duration, coordinators: usize) -> ClientOptions {
+    // One silent coordinator must leave time for the others, or it would pass for a lost quorum.
+    let attempt = if coordinators > 1 { deadline / 2 } else { deadline };
+    let mut timeouts = ClientOptions {
+        deadline,
+        attempt_timeout: attempt.clamp(CONNECT_MIN, ATTEMPT_MAX),
+        ..ClientOptions::default()
+    };
+    // Hosts that are off must not use up the deadline before the last coordinator is asked.
+    let share = deadline / u32::try_from(coordinators.max(1)).unwrap_or(u32::MAX);
+    let connect = &mut timeouts.channel.connect_timeout;
+    *connect = share.max(CONNECT_MIN).min(*connect);
+    timeouts
+}
+
 fn is_loopback(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| all.all(|address| address.ip().is_loopback()))
 }
@@ -398,5 +403,32 @@ pub async fn incidents(
             return Ok(ListIncidentsResponse { incidents, ..page });
         }
         request.page_token = page.next_page_token;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn connect_timeout(seconds: u64, coordinators: usize) -> Duration {
+        timeouts(Duration::from_secs(seconds), coordinators).channel.connect_timeout
+    }
+
+    #[test]
+    fn hosts_that_are_off_leave_time_for_the_last_coordinator() {
+        for (seconds, coordinators) in [(3, 3), (5, 3), (10, 3), (10, 5), (10, 7)] {
+            let off = u32::try_from(coordinators - 1).unwrap();
+            let spent = connect_timeout(seconds, coordinators) * off;
+            assert!(
+                spent + CONNECT_MIN <= Duration::from_secs(seconds),
+                "{coordinators} in {seconds}s"
+            );
+        }
+    }
+
+    #[test]
+    fn the_time_for_a_connection_stays_between_the_minimum_and_the_default() {
+        assert_eq!(connect_timeout(1, 7), CONNECT_MIN);
+        assert_eq!(connect_timeout(600, 3), ClientOptions::default().channel.connect_timeout);
     }
 }

@@ -204,3 +204,31 @@ fn configured(context: &Context, charter: &Charter) -> Candidates {
     let peers = tables.filter_map(|config| config.peer_statements).flat_map(|table| table.peers);
     peers.map(|peer| (peer.agent, peer.address)).collect()
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::signed::Signed;
+
+    use super::*;
+
+    #[test]
+    fn agents_whose_folders_have_moved_are_found_by_the_clusters_record() {
+        let leaf = include_bytes!("../../../../proto/attest/tests/vectors/examples/charter.leaf");
+        let mut charter = Signed::<Charter>::parse(leaf).unwrap().statement;
+        // The folder has `cluster-kv.toml`, with n1 to n3, and no agent's folder.
+        for (line, member) in charter.agent.iter_mut().zip(["n1", "n2", "n3", "n4"]) {
+            (line.cluster, line.member) = ("kv".parse().unwrap(), member.parse().unwrap());
+        }
+        let mut context = Context::default();
+        context.folder =
+            Some(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/join"));
+        let found = first_recorded(&context, &charter);
+        assert_eq!(found[1], ("neo-2".to_owned(), "10.0.0.2:7703".to_owned()));
+
+        // Without an identity nothing is sent, and the cause shows who would have been asked.
+        let unknown = survey(&context, &charter, &Inquiry::default()).unwrap().unknown;
+        let asked = unknown.iter().filter(|it| it.why.contains("needs an identity"));
+        let asked = Vec::from_iter(asked.map(|it| it.agent.as_str()));
+        assert_eq!(asked, ["neo-1", "neo-2", "neo-3"]);
+    }
+}
