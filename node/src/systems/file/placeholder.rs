@@ -5,30 +5,21 @@ use std::collections::BTreeMap;
 use crate::profile::HostPort;
 
 /// The placeholders of a path or of a unit's name.
-pub(super) const OF_NAMES: &[&str] = ALL.split_at(2).0;
+pub(super) const OF_NAMES: &[&str] = OF_JOIN.split_at(2).0;
 /// Those of the probe, which also runs against the other members.
-pub(super) const OF_PROBE: &[&str] = ALL.split_at(5).0;
+pub(super) const OF_PROBE: &[&str] = OF_JOIN.split_at(5).0;
 /// Those of every other command.
-pub(super) const OF_MEMBER: &[&str] = ALL.split_at(9).0;
+pub(super) const OF_MEMBER: &[&str] = OF_JOIN.split_at(9).0;
 /// Those of `[join]`.
-pub(super) const OF_JOIN: &[&str] = ALL.split_at(12).0;
+pub(super) const OF_JOIN: &[&str] = ALL.split_at(1).1;
 /// Those of `[test] write`.
-pub(super) const OF_WRITE: &[&str] = &[
-    "member",
-    "cluster",
-    "host",
-    "port",
-    "address",
-    "data",
-    "members",
-    "hosts",
-    "addresses",
-    "key",
-];
+pub(super) const OF_WRITE: &[&str] = ALL.split_at(10).0;
 /// Those whose value is a number.
 pub(super) const NUMBERS: &[&str] = &["port", "survivor_port", "key"];
 
+/// Every placeholder, in an order that makes each list above but the numbers a slice.
 const ALL: &[&str] = &[
+    "key",
     "member",
     "cluster",
     "host",
@@ -41,7 +32,6 @@ const ALL: &[&str] = &[
     "survivor",
     "survivor_port",
     "survivor_address",
-    "key",
 ];
 
 /// The statements of awk that can stand alone in braces.
@@ -230,5 +220,13 @@ mod tests {
             let why = Text::parse(text, OF_MEMBER).unwrap_err().why;
             assert!(why.contains(remedy), "{text}: {why}");
         }
+    }
+
+    #[test]
+    fn a_write_and_a_join_add_their_own_placeholders_to_a_members() {
+        assert_eq!(OF_NAMES, ["member", "cluster"]);
+        assert_eq!(OF_WRITE, [&["key"][..], OF_MEMBER].concat());
+        let survivor = ["survivor", "survivor_port", "survivor_address"];
+        assert_eq!(OF_JOIN, [OF_MEMBER, &survivor[..]].concat());
     }
 }
