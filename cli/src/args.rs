@@ -178,6 +178,20 @@ impl Wait {
     }
 }
 
+/// Options of the commands that write a proposal themselves and approve it. The help is that of `system start`.
+#[derive(Debug, Clone, Args)]
+pub(crate) struct Proposing {
+    /// A further parameter of the proposal: KEY=VALUE, or KEY='VALUE MORE'
+    #[arg(long = "param", value_name = "KEY=VALUE")]
+    pub params: Vec<String>,
+    /// The reason, in any language, up to 1,000 characters [default: first start, or cold start]
+    #[arg(long, value_name = "SENTENCE")]
+    pub reason: Option<String>,
+    /// The key to approve with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
+    pub key: Option<PathBuf>,
+}
+
 /// Options of the commands that open a proposal or vote on one.
 #[derive(Debug, Clone, Args)]
 pub(crate) struct Submission {

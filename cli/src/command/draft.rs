@@ -15,7 +15,7 @@ use quorate_proto::pb::v1::{DismissDraftRequest, Draft, DraftState, ListDraftsRe
 
 use super::proposal::{self, CreateArgs};
 use super::vote;
-use crate::args::Submission;
+use crate::args::{Proposing, Submission};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::view::short;
@@ -62,21 +62,21 @@ pub(crate) struct IdArgs {
 
 /// Arguments of `draft approve`.
 #[derive(Debug, Args)]
+#[command(
+    mut_arg("params", |it| it.help("A parameter that the step needs: KEY=VALUE")),
+    mut_arg("reason", |it| it.help(
+        "The reason, in any language, up to 1,000 characters [default: the alert's summary]"
+    )),
+    mut_arg("key", |it| it.help("The key to sign with [default: key.pem of the identity]"))
+)]
 pub(crate) struct ApproveArgs {
     /// The draft's id, or a prefix of it
     id: String,
     /// The pinned playbook [default: a shipped one, or a copy beside the client's configuration]
     #[arg(long, value_name = "FILE")]
     playbook: Option<PathBuf>,
-    /// A parameter that the step needs: KEY=VALUE
-    #[arg(long = "param", value_name = "KEY=VALUE")]
-    params: Vec<String>,
-    /// The reason, in any language, up to 1,000 characters [default: the alert's summary]
-    #[arg(long, value_name = "SENTENCE")]
-    reason: Option<String>,
-    /// The key to sign with [default: key.pem of the identity]
-    #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
+    #[command(flatten)]
+    proposing: Proposing,
     #[command(flatten)]
     submit: Submission,
 }
@@ -126,7 +126,7 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> CommandResu
         // A retry's request id may be that of the opening. A vote needs none: it counts once.
         let mut submit = args.submit;
         submit.mutation.request_id = None;
-        let cast = vote::CastArgs::on(found.proposal_id, args.key, submit);
+        let cast = vote::CastArgs::on(found.proposal_id, args.proposing.key, submit);
         return Box::pin(vote::run(vote::Verb::Approve(cast), env)).await;
     }
     let create = creation(args, &found, playbook, session).await?;
@@ -141,8 +141,10 @@ async fn creation(
     session: &Session,
 ) -> Result<CreateArgs, Failure> {
     let step = draft::due_step(found, &playbook, session).await?;
-    let reason =
-        args.reason.unwrap_or_else(|| format!("draft {}: {}", short(&found.id), found.summary));
+    let reason = args
+        .proposing
+        .reason
+        .unwrap_or_else(|| format!("draft {}: {}", short(&found.id), found.summary));
     let mut words = vec![
         "create".to_owned(),
         format!("--cluster={}", found.cluster),
@@ -155,7 +157,7 @@ async fn creation(
     let mut create = Create::try_parse_from(words)
         .map_err(|error| Failure::unverified(format!("the draft is invalid: {error}")))?
         .args;
-    (create.params, create.approve, create.key) = (args.params, true, args.key);
+    (create.params, create.approve, create.key) = (args.proposing.params, true, args.proposing.key);
     create.submit = args.submit;
     // As with `vote approve`, a script need not confirm what can be undone.
     let can_ask = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();

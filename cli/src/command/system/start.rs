@@ -1,6 +1,5 @@
 //! `quorate system start`: the first start of a cluster, or its cold start after a full stop.
 
-use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::charter::{Charter, WORK_MAX, WORK_PARAM};
@@ -29,7 +28,7 @@ use quorate_proto::pb::v1::{
 use serde::Serialize;
 use tokio::time::Instant;
 
-use crate::args::{Confirmation, Wait};
+use crate::args::{Confirmation, Proposing, Wait};
 use crate::command::proposal::{
     approve, proposer, wait_for, wait_for_outcome, warn_of_attestations,
 };
@@ -69,15 +68,8 @@ pub(crate) struct Args {
     /// proof (an agent's fencing proof) or stop (its agent stops it)
     #[arg(long, value_name = "MEMBER=HOW")]
     dead: Vec<String>,
-    /// A further parameter of the proposal: KEY=VALUE, or KEY='VALUE MORE'
-    #[arg(long = "param", value_name = "KEY=VALUE")]
-    params: Vec<String>,
-    /// The reason, in any language, up to 1,000 characters [default: first start, or cold start]
-    #[arg(long, value_name = "SENTENCE")]
-    reason: Option<String>,
-    /// The key to approve with [default: key.pem of the identity]
-    #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
+    #[command(flatten)]
+    proposing: Proposing,
     /// Show the plan by the last readings, without stopping or proposing anything
     #[arg(long)]
     dry_run: bool,
@@ -375,7 +367,7 @@ impl Start<'_> {
             plan.loss.known = plan.loss.known.max(loss.known);
         }
         let mut params = plan.params()?;
-        for typed in &self.args.params {
+        for typed in &self.args.proposing.params {
             let wrong = || Failure::usage(format!("--param {typed}: write it as KEY=VALUE"));
             let (key, value) = typed.split_once('=').ok_or_else(wrong)?;
             params.push(format!("{key} {value}").parse().map_err(|_| wrong())?);
@@ -393,7 +385,8 @@ impl Start<'_> {
     /// Builds the proposal, and has the coordinators check it.
     async fn validate(&self, plan: &Plan, params: Vec<Param>) -> Result<Proposal, Failure> {
         let Self { session, charter, cluster, .. } = self;
-        let reason = self.args.reason.clone().unwrap_or_else(|| format!("{} start", plan.kind));
+        let reason =
+            self.args.proposing.reason.clone().unwrap_or_else(|| format!("{} start", plan.kind));
         let target = format!("cluster:{cluster}");
         let target = target.parse().map_err(|why| Failure::usage(format!("{target}: {why}")))?;
         let reason = sentence("--reason", &reason, charter)?;
@@ -418,7 +411,7 @@ impl Start<'_> {
         params: Vec<Param>,
         survey: &Survey,
     ) -> Result<(), Failure> {
-        Signer::of(self.args.key.as_deref(), &self.session.context)?;
+        Signer::of(self.args.proposing.key.as_deref(), &self.session.context)?;
         let proposal = self.validate(plan, params).await?;
         self.confirm(plan, &proposal)?;
         let (text, request_id) = (proposal.text().into_bytes(), uuid::Uuid::new_v4().to_string());
@@ -430,7 +423,7 @@ impl Start<'_> {
 
     /// Withdraws the open starts. One that stays open expires, or ends with the start's decision.
     async fn withdraw(&self, survey: &Survey, reason: &str) {
-        let signer = Signer::of(self.args.key.as_deref(), &self.session.context);
+        let signer = Signer::of(self.args.proposing.key.as_deref(), &self.session.context);
         let (Ok(signer), Ok(reason)) = (signer, sentence("", reason, &self.charter)) else {
             return;
         };
@@ -472,7 +465,7 @@ impl Start<'_> {
         shown: &pb::Proposal,
     ) -> CommandResult {
         self.confirm(plan, text)?;
-        let signer = Signer::of(self.args.key.as_deref(), &self.session.context)?;
+        let signer = Signer::of(self.args.proposing.key.as_deref(), &self.session.context)?;
         let mut response = OpenProposalResponse::default();
         approve(text, &signer, &self.session, &mut response, self.env).await?;
         let shown = response.proposal.as_ref().unwrap_or(shown);
