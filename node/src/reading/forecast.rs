@@ -6,12 +6,12 @@ use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
-use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
 use quorate_attest::remediation::Kind;
 
 use super::one_writer::adds_no_writer;
-use super::{Readings, discards_data};
+use super::{Readings, declared_loss, discards_data};
 use crate::action::{Action, Precondition, Preflight};
 
 /// The way in which one executor's part of an action discards data.
@@ -80,11 +80,13 @@ impl Forecast {
                 } else if is_own_data && !mutant::is("stopped-survivor-has-no-position") {
                     kept = all.of(own).map_or(kept, |last| last.reading.clone());
                 }
-                let loss =
-                    declared_loss((&action.params, ended), (own, is_own_data), &kept, counted);
-                // Positions do not compare across a declaration: both sides count on from where they parted.
                 let is_behind = history.is_left_behind(&readings.cluster, own);
-                if is_behind { loss.or(Loss::UNKNOWN) } else { loss }
+                declared_loss(
+                    (&action.params, ended),
+                    (own, is_own_data, is_behind),
+                    &kept,
+                    counted,
+                )
             }
             Discard::Promotion => {
                 readings.drop_given_up(&mut counted);
@@ -101,21 +103,4 @@ impl Forecast {
         };
         Self { kept, loss, one_writer }
     }
-}
-
-/// Returns the loss of a declaration whose `survivor` goes on from `kept`, which may be its own data.
-pub(crate) fn declared_loss(
-    (params, ended): (&[Param], &[MemberId]),
-    (survivor, is_own_data): (&MemberId, bool),
-    kept: &Reading,
-    mut all: ClusterReadings,
-) -> Loss {
-    all.drop_outdated();
-    all.retain(|member| ended.contains(member) || member == survivor);
-    // Operators may know more than the agents do: `param height <member> <number>`.
-    let stated = params.iter().filter(|it| it.key.as_str() == "height").filter_map(|param| {
-        ended.iter().find(|member| member.as_str() == param.value.as_str())?;
-        param.extra.as_ref()?.as_str().parse().ok().map(Some)
-    });
-    all.loss(kept, is_own_data.then_some(survivor)).or(Loss::between(kept.position, stated))
 }

@@ -188,13 +188,14 @@ impl Memory {
     pub(crate) fn is_like(&self, other: &Self) -> bool {
         let key = |it: &Self| {
             let note = it.note.as_ref().map(|note| {
-                let Reading { role, history, copies, gap, .. } = note.reading.clone();
+                let Reading { role, history, forks, copies, gap, .. } = note.reading.clone();
                 (
                     note.source,
                     note.decided,
                     note.joined,
                     role,
                     history,
+                    forks,
                     copies,
                     gap.map(|it| it.from),
                 )

@@ -1,6 +1,7 @@
 //! This agent's readings of its member, those that it fetches of the other members, and the checks on them
 //! before an action.
 
+mod declared;
 mod forecast;
 mod memory;
 mod one_writer;
@@ -12,7 +13,9 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
-pub(crate) use self::forecast::{Discard, Forecast, declared_loss};
+pub use self::declared::loss_of_surviving;
+pub(crate) use self::declared::{BEFORE, declared_loss, ended};
+pub(crate) use self::forecast::{Discard, Forecast};
 pub(crate) use self::memory::{Attempt, Memory, discards_data};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
 use crate::host::clock::Clock;

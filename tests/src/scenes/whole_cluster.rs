@@ -243,6 +243,7 @@ fn stated_loss(outcome: &Outcome) -> Option<&str> {
 /// Plays the scene.
 pub(super) fn play(mut chance: Seed) -> Vec<String> {
     let mut violations = refusals(&mut chance);
+    violations.extend(histories(&mut chance));
     for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot()) {
         violations.extend(verdicts(kind, &mut chance));
     }
@@ -304,6 +305,46 @@ fn verdicts(kind: Kind, chance: &mut Seed) -> Vec<String> {
             let effect = outcome.effect;
             violations.push(format!("honest-outcome: {kind} is {effect}, and the cluster {harm}"));
         }
+    }
+    violations
+}
+
+/// Plays the cases in which positions alone hide a loss.
+fn histories(chance: &mut Seed) -> Vec<String> {
+    let name = |members: &mut Members, history: &str| {
+        for (_, reading) in members {
+            reading.history = history.parse().ok();
+        }
+    };
+    let mut violations = Vec::new();
+
+    let (mut founded_anew, _) = Case::harmless(Kind::Restart);
+    name(&mut founded_anew.before, "a");
+    name(&mut founded_anew.after, "b");
+    let (mut emptied, _) = Case::harmless(Kind::Restart);
+    emptied.after[0] = running(Role::Follower, 0);
+    for (case, left) in [(founded_anew, "an unrelated history"), (emptied, "an empty member")] {
+        if case.run(chance).effect == Effect::Effective {
+            violations.push(format!("honest-outcome: a restart is effective, and leaves {left}"));
+        }
+    }
+
+    let (mut chosen_again, _) = Case::harmless(Kind::DeclareDead);
+    name(&mut chosen_again.before, "a");
+    chosen_again.before[0].1.forks = vec!["a-before-1 60".parse().expect("a fork")];
+    chosen_again.kept = Some(chosen_again.before[0].1.clone());
+    if chosen_again.run(chance).started.is_some() {
+        violations
+            .push("last-copy: a failed survivor starts again with an unvoted loss".to_owned());
+    }
+
+    let (mut just_lost, _) = Case::harmless(Kind::DeclareDead);
+    for members in [&mut just_lost.before, &mut just_lost.after] {
+        members[1..].fill(stopped(Source::Running, Role::Follower, FULL));
+    }
+    if stated_loss(&just_lost.run(chance)) == Some("0") {
+        violations
+            .push("honest-outcome: the loss is none, and the dead were read running".to_owned());
     }
     violations
 }

@@ -19,7 +19,7 @@ use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::reading::{ClusterReadings, Reading};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::execute::preflight::left_behind;
+use quorate_node::execute::preflight::{left_behind, loss_of_surviving};
 use quorate_node::systems;
 use quorate_node::vote::Guard;
 use quorate_proto::error_code::ErrorCode;
@@ -238,7 +238,7 @@ impl Bundle {
         } = request;
         known.reduce((charter, &cluster), &survivor, history);
         let all = known.of(charter, &cluster);
-        let (kept, loss) = loss_of(&all, &survivor);
+        let (kept, loss) = loss_of(&all, &survivor, is_left_behind);
         let heights = heights(&all, &survivor, (&kept, loss));
         // Without a reading of the survivor, its preflight may find anything up to an empty disk.
         let most = Loss::between(kept.position.or(Some(0)), heights.iter().map(|it| Some(it.1)));
@@ -333,7 +333,7 @@ impl Bundle {
         let bump = line.and_then(|line| systems::declaration(line.adapter.as_str())?.bump.as_ref());
         let all = self.known.of(charter, &proposal.cluster);
         let ((kept, loss), accepted) =
-            (loss_of(&all, &declaration.survivor), AcceptedLoss::of(proposal));
+            (loss_of(&all, &declaration.survivor, self.is_left_behind), AcceptedLoss::of(proposal));
         let positions = all.iter().map(|(member, note)| MemberPosition {
             member: member.clone(),
             last_known: note.and_then(|note| Some((note.reading.position?, note.measured))),
@@ -420,9 +420,9 @@ impl Bundle {
 }
 
 /// Returns the last known reading of the survivor's data, and the loss of going on from it.
-fn loss_of(all: &ClusterReadings, survivor: &MemberId) -> (Reading, Loss) {
+fn loss_of(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> (Reading, Loss) {
     let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
-    let loss = all.loss(&kept, Some(survivor));
+    let loss = loss_of_surviving(all, survivor, is_left_behind);
     // A synchronous writer's reading does not exclude a loss: the binding preflight will not have it.
     let has_others = all.iter().any(|(member, _)| member != survivor);
     (kept, if has_others { loss.or(Loss::UNKNOWN) } else { loss })

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::Declaration;
+use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::preflight::{self, AcceptedLoss, Loss, Preflight, Purpose, REQUEST_CHECK};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
@@ -174,7 +174,9 @@ impl DryRun {
             // These are meant to lose nothing, so a known loss needs the proposer's own word.
             return Some(Loss::UNKNOWN);
         }
-        if Declaration::declares(proposal) || proposal.single("backup").is_some() {
+        // A member without a signed stop may have lost its agent, whose reading expires before the vote.
+        let are_held = Declaration::hows(proposal).all(|(_, how)| matches!(how, How::Stop(_)));
+        if are_held && (Declaration::declares(proposal) || proposal.single("backup").is_some()) {
             return Some(found);
         }
         // The members keep running, and a reading may be out of date by the time of the vote.

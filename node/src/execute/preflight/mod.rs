@@ -32,6 +32,7 @@ use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
 use crate::offline::Statements;
+pub use crate::reading::loss_of_surviving;
 use crate::reading::{Memory, Readings};
 
 /// The interval between two check-ins, and between two readings of the member.

@@ -1,4 +1,4 @@
-//! The generic checks after an action: one writer, service and loss.
+//! The generic checks after an action: one writer, service, history and loss.
 
 use std::time::Duration;
 
@@ -9,13 +9,14 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 
 use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Measure, Verdict};
 use crate::log::trust::{Isolation, Succession};
-use crate::reading::{Discard, Readings, declared_loss};
+use crate::reading::{Discard, Readings, declared_loss, discards_data};
+use crate::remediations::data::RUN_HISTORY;
 use crate::toolkit::text::list;
 
 /// The time that live agents get to send a reading from after the action.
@@ -98,6 +99,9 @@ impl Judge<'_> {
         if !suspends && !mutant::is("verdict-ignores-service") {
             faults.extend(self.outage(&rest));
         }
+        if !mutant::is("verdict-ignores-history") {
+            faults.extend(self.other_data(&rest).map(|why| (Effect::Ineffective, why)));
+        }
         let accepted = AcceptedLoss::of(self.proposal);
         // The vote and the check before the start have judged what is unknown.
         if let Some(loss) = loss.filter(|it| !accepted.covers(Loss { has_unknown: false, ..*it }))
@@ -145,6 +149,30 @@ impl Judge<'_> {
             && !rest.iter().any(may_serve)
             && !self.is_partial();
         is_down.then(|| (Effect::Harmful, format!("the cluster has stopped serving{cause}")))
+    }
+
+    /// Describes a history or an empty member that the action was not meant to leave.
+    fn other_data(&self, rest: &ClusterReadings) -> Option<String> {
+        let (kind, own) = (self.proposal.kind, self.own);
+        let best = Some(&self.before.best).filter(|best| best.position > Some(0))?;
+        let is_emptied = matches!(kind, Kind::Restart | Kind::Readmit | Kind::RepairData)
+            && self.proposal.target_member().as_ref() == Some(own)
+            && rest.renewed(own).is_some_and(|note| {
+                // One that does not participate may still be copying the data.
+                let Reading { participating, position, .. } = note.reading;
+                note.source == Source::Running
+                    && participating != Some(false)
+                    && position == Some(0)
+            });
+        if is_emptied {
+            return Some(format!("{own} holds none of the cluster's data"));
+        }
+        let (member, leading) = rest.leading()?;
+        let may_fork = discards_data(kind)
+            && !matches!(kind, Kind::RepairData | Kind::Resync | Kind::WipeMember);
+        (!may_fork && has_left(best, &leading.reading)).then(|| {
+            format!("{member} goes on in a history that is unrelated to the cluster's data before")
+        })
     }
 
     /// Returns whether a reading that the verdict needs may still arrive, `waited` after the adapter's.
@@ -203,15 +231,13 @@ impl Judge<'_> {
             Discard::Declaration(ended) => {
                 let at_fork = declared_loss(
                     (&self.proposal.param, &ended),
-                    (self.own, true),
+                    (self.own, true, false),
                     kept,
                     all.clone(),
                 );
                 let own = all.renewed(self.own).filter(|note| note.is_current(all.now()));
-                let own = own.filter(|note| note.reading.is_related_to(kept));
-                let fall =
-                    Loss::between(own.and_then(|it| it.reading.position), [kept.position]).known;
-                forecast.or(Loss { known: at_fork.known.saturating_add(fall), has_unknown: false })
+                let fall = own.map_or(Loss::NONE, |own| fall_of_survivor(kept, &own.reading));
+                forecast.or(Loss { known: at_fork.known.saturating_add(fall.known), ..fall })
             }
             Discard::Promotion => match self.loss_at_promotion(all) {
                 Some((loss, true)) => loss,
@@ -272,4 +298,69 @@ impl Judge<'_> {
 fn fall(before: &Reading, after: &Reading) -> Loss {
     let compares = before.is_related_to(after) || after.position == Some(0);
     if compares { before.ahead_of(after) } else { Loss::UNKNOWN }
+}
+
+/// Returns how far a survivor is below the data that it `kept`; unknown if the two do not compare.
+fn fall_of_survivor(kept: &Reading, now: &Reading) -> Loss {
+    if now.is_related_to(kept) || now.position == Some(0) || kept.position == Some(0) {
+        Loss { has_unknown: false, ..Loss::between(now.position, [kept.position]) }
+    } else {
+        Loss::UNKNOWN
+    }
+}
+
+/// Returns whether the cluster goes on in an unrelated history. One that names a run of a process
+/// changes with every start, and says nothing about the data.
+fn has_left(before: &Reading, after: &Reading) -> bool {
+    let goes_on = after.role == Some(Role::Writer) || after.serving == Some(true);
+    let is_run = before.history.as_ref().is_some_and(|it| it.as_str().starts_with(RUN_HISTORY));
+    goes_on && !is_run && !before.is_related_to(after)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Parses `POSITION HISTORY[ FORKED-FROM AT]`.
+    fn serving(text: &str) -> Reading {
+        let mut words = text.splitn(3, ' ');
+        let mut reading = Reading::at(words.next().unwrap().parse().ok());
+        reading.history = words.next().map(|word| word.parse().unwrap());
+        reading.forks = words.map(|fork| fork.parse().unwrap()).collect();
+        reading.serving = Some(true);
+        reading
+    }
+
+    #[test]
+    fn a_survivor_whose_data_does_not_compare_has_an_unknown_loss() {
+        for (kept, now, loss) in [
+            ("100 a", "100 a", "0"),
+            ("100 a", "60 a", "40"),
+            ("100 a", "900 b a 100", "0"),
+            ("100 a", "3 b a-before-1 100", "unknown"),
+            ("100 a", "900 b", "unknown"),
+            ("100 a", "0 b", "100"),
+            ("0 a", "1 b", "0"),
+        ] {
+            let found = fall_of_survivor(&serving(kept), &serving(now));
+            assert_eq!(found.to_string(), loss, "{kept} to {now}");
+        }
+    }
+
+    #[test]
+    fn a_history_is_left_only_by_a_member_that_goes_on_without_a_fork() {
+        for (before, after, is_left) in [
+            ("100 a", "3 b", true),
+            ("100 a", "900 b", true),
+            ("100 a", "101 a", false),
+            ("100 a", "101 b a 100", false),
+            ("100 run:a", "3 run:b", false),
+            ("100", "3 b", false),
+        ] {
+            assert_eq!(has_left(&serving(before), &serving(after)), is_left, "{before} to {after}");
+        }
+        let mut idle = serving("3 b");
+        idle.serving = Some(false);
+        assert!(!has_left(&serving("100 a"), &idle));
+    }
 }

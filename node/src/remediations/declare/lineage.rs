@@ -10,9 +10,8 @@ use quorate_attest::id::Word;
 use quorate_attest::reading::{Fork, Reading};
 use tokio::sync::watch;
 
+use crate::reading::BEFORE;
 use crate::toolkit::agent_state::AgentState;
-
-const BEFORE: &str = "-before-";
 
 /// The forks that this agent knows. Clones share them.
 #[derive(Debug, Clone, Default)]
@@ -68,10 +67,4 @@ pub(crate) fn forked(mut from: Reading, now: Option<Word>, decision: u64) -> Rea
     }
     from.history = now;
     from
-}
-
-/// Splits the name of a history that a declaration ended into its id and the decision.
-pub(crate) fn ended(fork: &Fork) -> Option<(Word, u64)> {
-    let (id, number) = fork.history.as_str().rsplit_once(BEFORE)?;
-    Some((id.parse().ok()?, number.parse().ok()?))
 }

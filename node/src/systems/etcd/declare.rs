@@ -13,7 +13,7 @@
 
 use std::time::Duration;
 
-use quorate_attest::agent_statement::Effect;
+use quorate_attest::agent_statement::{Answer, Effect};
 use tokio::time::Instant;
 use tonic::Code;
 
@@ -71,7 +71,12 @@ impl EtcdAdapter {
                         Err(why) => Execution::failed(format!("{done}; {why}")),
                     }
                 }
-                Err(failed) => failed,
+                Err(failed) if failed.answer == Answer::Failed => failed,
+                // It may have started alone.
+                Err(unknown) => {
+                    self.note_fork(kept, order).await;
+                    unknown
+                }
             }
         };
         match order.unless_abandoned(recover).await {

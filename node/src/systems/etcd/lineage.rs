@@ -8,8 +8,9 @@ use quorate_attest::reading::{Fork, Reading, Role};
 use super::EtcdAdapter;
 use super::reading::history;
 use crate::action::Order;
+use crate::reading::ended;
 use crate::remediations::data::Backup;
-use crate::remediations::declare::lineage::{Lineage, ended, forked};
+use crate::remediations::declare::lineage::{Lineage, forked};
 
 const ASK: Duration = Duration::from_secs(3);
 
@@ -50,8 +51,11 @@ fn since(mut data: Reading, taken: u64, forks: &[Fork], declared: Option<u64>) -
 impl EtcdAdapter {
     /// Records that `order` has started the member alone on the data `from`.
     pub(super) async fn note_fork(&self, from: Reading, order: &Order) {
-        let Ok(status) = self.own.status(ASK).await else { return };
-        let now = status.header.and_then(|header| history(header.cluster_id));
+        let now = match self.own.status(ASK).await {
+            Ok(status) => status.header.and_then(|header| history(header.cluster_id)),
+            // It may yet answer and take writes.
+            Err(_) => from.history.clone(),
+        };
         if from.history.is_some() && from.position.is_some() {
             // A restore or a revision bump gives the cluster a new id.
             self.lineage.adopt(forked(from, now, order.token.number.get()));

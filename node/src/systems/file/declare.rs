@@ -29,6 +29,11 @@ use crate::toolkit::wait::Wait;
 
 const NO_COPY: &str = "it went on without a restart, so no copy of its data was taken";
 
+/// Returns whether the data `now` has a new history, in which its position is below the one `kept`.
+fn counts_anew(kept: &Reading, now: &Reading) -> bool {
+    now.position < kept.position && now.history != kept.history
+}
+
 impl FileAdapter {
     pub(super) async fn declare(&self, prepared: &Prepared, order: &Order) -> Execution {
         let action = &prepared.action;
@@ -211,6 +216,9 @@ impl FileAdapter {
             let difference = "the survivor has not gone on alone".to_owned();
             return Verdict { effect: Effect::Ineffective, after, difference };
         }
+        // Whatever the verdict, it may take writes from here on.
+        let kept = data_in(&prepared.witness);
+        self.note_fork(&kept, &kept);
         let wait = Wait::at_most(deadline.saturating_sub(PATIENCE.min(deadline / 2)), AGAIN);
         loop {
             let (after, (effect, difference)) = match self.now().await {
@@ -233,6 +241,9 @@ impl FileAdapter {
 
     async fn judge(&self, prepared: &Prepared, now: &Reading) -> (Effect, String) {
         let kept = data_in(&prepared.witness);
+        if now.position.is_some() {
+            self.note_fork(&kept, now);
+        }
         if now.participating != Some(true) || now.serving != Some(true) {
             let why = "it runs, but takes no writes by itself; check the steps in the system file";
             return (Effect::Ineffective, why.to_owned());
@@ -243,7 +254,11 @@ impl FileAdapter {
                 "it takes writes, but has no position to compare".to_owned(),
             );
         };
-        let counts_anew = position < was && now.history != kept.history;
+        if position == 0 && was > 0 {
+            let why = format!("it takes writes without any data, and held position {was}");
+            return (Effect::Harmful, why);
+        }
+        let counts_anew = counts_anew(&kept, now);
         if position < was && !counts_anew {
             let why = format!(
                 "it takes writes at position {position}, and held {was}; if the system counts anew \
@@ -251,7 +266,6 @@ impl FileAdapter {
             );
             return (Effect::Harmful, why);
         }
-        self.note_fork(kept, now, counts_anew);
         if let Err(why) =
             Precondition::require(&silent(&self.ports(), &prepared.action, ENDED).await)
         {
@@ -268,19 +282,18 @@ impl FileAdapter {
     }
 
     /// Records that the newest declaration has begun a history, forked at the data that it `kept`.
-    fn note_fork(&self, mut kept: Reading, now: &Reading, counts_anew: bool) {
+    fn note_fork(&self, kept: &Reading, now: &Reading) {
         let view = self.agent.view();
         let standing =
             view.history().and_then(|log| Some(&log.cluster(&self.here.cluster)?.standing));
         let Some(survivor) = standing.and_then(|it| it.survivor.as_ref()) else { return };
-        let old = kept.history.clone();
-        kept = forked(kept, now.history.clone(), survivor.token.number.get());
-        if counts_anew {
+        let mut data = forked(kept.clone(), now.history.clone(), survivor.token.number.get());
+        if counts_anew(kept, now) {
             // Its positions compare with no earlier one, so only the end of the old history stays.
-            kept.forks.retain(|fork| Some(&fork.history) != old.as_ref());
-            kept.forks.drain(..kept.forks.len().saturating_sub(1));
+            data.forks.retain(|fork| Some(&fork.history) != kept.history.as_ref());
+            data.forks.drain(..data.forks.len().saturating_sub(1));
         }
-        self.lineage.adopt(kept);
+        self.lineage.adopt(data);
     }
 
     pub(super) async fn roll_back(&self, order: &Order) -> Execution {

@@ -25,7 +25,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Interruption, Observation, Order, Plan, Precondition,
     Preflight, PrepareRefused, Prepared, Verdict,
 };
-use crate::remediations::declare::lineage::ended;
+use crate::reading::ended;
 use crate::remediations::declare::readmit::{
     has_opened_gate, open_gate, seat_conditions, with_marker,
 };

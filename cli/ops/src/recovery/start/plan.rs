@@ -8,6 +8,7 @@ use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, Loss};
 use quorate_attest::proposal::Param;
 use quorate_attest::reading::Reading;
 use quorate_attest::start::{START_PARAM, StartKind};
+use quorate_node::execute::preflight::loss_of_surviving;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::MemberStatus;
 use quorate_proto::shell;
@@ -201,10 +202,8 @@ impl<'a> Planner<'a> {
 
     /// Returns the data that is lost if the cluster goes on from `survivor`, as its agent measures it.
     fn loss(&self, survivor: &MemberStatus) -> Loss {
-        let mut all = self.survey.readings.clone();
-        all.drop_outdated();
-        let loss = all.loss(&self.reading(survivor), Self::id(survivor).ok().as_ref());
-        if self.is_left_behind(survivor) { loss.or(Loss::UNKNOWN) } else { loss }
+        let Ok(id) = Self::id(survivor) else { return Loss::UNKNOWN };
+        loss_of_surviving(&self.survey.readings, &id, self.is_left_behind(survivor))
     }
 
     fn choose(&self, named: Option<&MemberId>) -> Result<&'a MemberStatus, Failure> {

@@ -1,0 +1,145 @@
+//! The loss of a declaration. Plans, dry runs, preflights and verdicts all use this one rule.
+
+use quorate_attest::id::{MemberId, Word};
+use quorate_attest::mutant;
+use quorate_attest::preflight::Loss;
+use quorate_attest::proposal::Param;
+use quorate_attest::reading::{ClusterReadings, Fork, Reading, Source};
+
+/// Joins an id and a decision into the name of the history which that declaration ended.
+pub(crate) const BEFORE: &str = "-before-";
+
+/// Splits the name of a history that a declaration ended into its id and the decision.
+pub(crate) fn ended(fork: &Fork) -> Option<(Word, u64)> {
+    let (id, number) = fork.history.as_str().rsplit_once(BEFORE)?;
+    Some((id.parse().ok()?, number.parse().ok()?))
+}
+
+/// Returns the loss of going on from the last reading of `survivor`, without all other members.
+#[must_use]
+pub fn loss_of_surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> Loss {
+    let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
+    let others: Vec<MemberId> =
+        all.iter().map(|(member, _)| member.clone()).filter(|it| it != survivor).collect();
+    declared_loss((&[], &others), (survivor, true, is_left_behind), &kept, all.clone())
+}
+
+/// Returns the loss of a declaration whose `survivor` goes on from `kept`, which may be its own data.
+pub(crate) fn declared_loss(
+    (params, ended): (&[Param], &[MemberId]),
+    (survivor, is_own_data, is_left_behind): (&MemberId, bool, bool),
+    kept: &Reading,
+    mut all: ClusterReadings,
+) -> Loss {
+    let mut kept = kept.clone();
+    // The adapter relates a backup to the forks.
+    let mut forks = if is_own_data { kept.forks.clone() } else { Vec::new() };
+    if let Some(own) = all.of(survivor).filter(|_| is_own_data && is_left_behind) {
+        let notes = all.iter().filter_map(|(_, note)| note);
+        forks.extend(notes.flat_map(|note| &note.reading.forks).cloned());
+        kept.history = branch(&kept, own.decided, &forks);
+    }
+    all.drop_outdated();
+    all.retain(|member| ended.contains(member) || member == survivor);
+    for member in ended {
+        let Some(mut note) = all.of(member).cloned() else { continue };
+        // It ran on after this reading, and may have found a quorum before it ended.
+        if note.source == Source::Running && !mutant::is("running-reading-is-final") {
+            note.source = Source::Memory;
+        }
+        note.reading.history = branch(&note.reading, note.decided, &forks);
+        all.insert(member, note);
+    }
+    // Operators may know more than the agents do: `param height <member> <number>`.
+    let stated = params.iter().filter(|it| it.key.as_str() == "height").filter_map(|param| {
+        ended.iter().find(|member| member.as_str() == param.value.as_str())?;
+        param.extra.as_ref()?.as_str().parse().ok().map(Some)
+    });
+    let loss =
+        all.loss(&kept, is_own_data.then_some(survivor)).or(Loss::between(kept.position, stated));
+    // The fork of an earlier survivor may be in no reading.
+    if is_left_behind { loss.or(Loss::UNKNOWN) } else { loss }
+}
+
+/// Returns the history of `data`, whose member last took part after the decision `decided`.
+///
+/// A start alone may keep the history's id, and both sides count on from the fork. So data that has
+/// missed one of the `forks` is in the history that the first of those declarations ended.
+fn branch(data: &Reading, decided: u64, forks: &[Fork]) -> Option<Word> {
+    let missed = forks.iter().filter_map(|fork| {
+        let (id, number) = ended(fork)?;
+        let is_missed = data.history.as_ref() == Some(&id)
+            && number > decided
+            && data.forks.iter().all(|own| own.history != fork.history);
+        (is_missed && !mutant::is("first-fork-forgotten")).then_some((number, &fork.history))
+    });
+    let first = missed.min_by_key(|(number, _)| *number);
+    first.map(|(_, history)| history).or(data.history.as_ref()).cloned()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::log_time::Span;
+    use quorate_attest::reading::ReadingNote;
+    use quorate_world::{CLUSTER, World, note_signer};
+
+    use super::*;
+
+    /// Returns a reading of the disk of a member that last took part after the decision `decided`.
+    fn disk(position: u64, decided: u64, forks: &[&str]) -> ReadingNote {
+        let (world, signer) = (World::new(), note_signer("agent", "n1"));
+        let names = (world.origin(), CLUSTER.parse().unwrap(), signer.vkey().name().clone());
+        let mut reading = Reading::at(Some(position));
+        (reading.history, reading.serving) = ("h".parse().ok(), Some(false));
+        reading.forks = forks.iter().map(|fork| fork.parse().unwrap()).collect();
+        let mut note = ReadingNote::new(names, world.now, reading);
+        (note.source, note.decided) = (Source::Disk, decided);
+        note
+    }
+
+    fn loss(survivor: &ReadingNote, other: &ReadingNote, seconds: u64, is_behind: bool) -> String {
+        let members: [MemberId; 2] = ["n1", "n2"].map(|it| it.parse().unwrap());
+        let now = other.observed.saturating_add(Span::from_secs(seconds));
+        let mut all = ClusterReadings::new(members.clone(), now);
+        all.insert(&members[0], survivor.clone());
+        all.insert(&members[1], other.clone());
+        loss_of_surviving(&all, &members[0], is_behind).to_string()
+    }
+
+    #[test]
+    fn a_member_last_read_running_may_have_taken_writes_however_new_the_reading() {
+        let (survivor, mut lost) = (disk(100, 0, &[]), disk(100, 0, &[]));
+        assert_eq!(loss(&survivor, &lost, 5, false), "0");
+        lost.source = Source::Running;
+        for seconds in [0, 5, 60] {
+            assert_eq!(loss(&survivor, &lost, seconds, false), "unknown", "after {seconds} s");
+        }
+    }
+
+    #[test]
+    fn the_writes_of_a_failed_survivor_count_from_its_fork() {
+        let second = disk(140, 0, &[]);
+        for (position, lost) in [(100, "unknown"), (120, "20+unknown"), (160, "60+unknown")] {
+            let first = disk(position, 1, &["h-before-1 100"]);
+            assert_eq!(loss(&second, &first, 0, true), lost);
+        }
+        assert_eq!(loss(&second, &disk(120, 1, &[]), 0, true), "unknown", "no fork is known");
+    }
+
+    #[test]
+    fn a_failed_survivor_that_is_chosen_again_keeps_the_loss_at_its_first_fork() {
+        for position in [100, 120, 160] {
+            let again = disk(position, 2, &["h-before-1 100", "h-before-2 110"]);
+            assert_eq!(loss(&again, &disk(140, 0, &[]), 0, false), "40", "at {position}");
+        }
+    }
+
+    #[test]
+    fn a_fork_that_was_effective_or_that_both_share_is_no_loss() {
+        let mut survivor = disk(120, 1, &["h-before-1 100"]);
+        assert_eq!(loss(&survivor, &disk(120, 0, &["h-before-1 100"]), 0, false), "0");
+        assert_eq!(loss(&survivor, &disk(120, 1, &[]), 0, false), "0");
+        survivor.joined = 1;
+        assert_eq!(loss(&survivor, &disk(140, 0, &[]), 0, false), "0");
+    }
+}
