@@ -193,3 +193,17 @@ fn positions_in_a_gap_are_no_loss() {
     assert_eq!(loss("143 a", "100 a"), "43");
     assert_eq!(loss("142 b a 100", "100 a"), "42");
 }
+
+/// The frozen note was signed with `openssl pkeyutl -sign -rawin`.
+#[test]
+fn the_frozen_reading_with_a_gap_verifies_and_is_written_back_unchanged() {
+    let frozen = include_bytes!("../frozen/reading-gap.note");
+    let mut stopped = note(Source::Disk, Role::Writer, "100 b a 80");
+    stopped.reading.copies = Some(2);
+    stopped.reading.gap = Some(Gap::new("b".parse().unwrap(), 100, 142));
+    stopped.reading.problem = Some("it is stopped".to_owned());
+    let read = Signed::<ReadingNote>::parse(frozen).unwrap();
+    assert_eq!(read.statement, stopped);
+    assert!(read.verified_member(&charter()).is_some());
+    assert_eq!(signed(stopped, &["agent/neo-1"]).to_bytes(), frozen);
+}
