@@ -135,6 +135,11 @@ impl Node {
         }
     }
 
+    /// Returns its [address](Self::address) from before any move.
+    pub(super) fn configured_address(&self) -> &str {
+        self.address.as_deref().unwrap_or_else(|| self.client.configured.authority())
+    }
+
     async fn says(&self, caller: u64, deadline: Duration) -> Result<NodeStatus, String> {
         let mut says = self.tips(caller, deadline).await?;
         for vault in says.tips.keys() {

@@ -69,7 +69,11 @@ impl Declaration {
             .iter()
             .filter(|node| self.dead.contains(&node.member) || self.fenced.contains(&node.member))
         {
-            if let (Method::Reseat(_), Some(id)) = (&self.method, survivor.id_at(&node.address())) {
+            // A host that was replaced after the loss of the quorum is still listed at its old address.
+            let old = node.configured_address();
+            let is_free = nodes.iter().all(|other| other.address() != old);
+            let id = survivor.id_at(&node.address()).or(survivor.id_at(old).filter(|_| is_free));
+            if let (Method::Reseat(_), Some(id)) = (&self.method, id) {
                 self.ids.entry(node.member.clone()).or_insert(id);
             }
         }
