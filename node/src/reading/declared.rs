@@ -32,8 +32,8 @@ pub(crate) fn declared_loss(
     mut all: ClusterReadings,
 ) -> Loss {
     let mut kept = kept.clone();
-    // The adapter relates a backup to the forks.
-    let mut forks = if is_own_data { kept.forks.clone() } else { Vec::new() };
+    // The adapter relates a backup to the forks that came after it.
+    let mut forks = kept.forks.clone();
     if let Some(own) = all.of(survivor).filter(|_| is_own_data && is_left_behind) {
         let notes = all.iter().filter_map(|(_, note)| note);
         forks.extend(notes.flat_map(|note| &note.reading.forks).cloned());
@@ -132,6 +132,18 @@ mod tests {
             let again = disk(position, 2, &["h-before-1 100", "h-before-2 110"]);
             assert_eq!(loss(&again, &disk(140, 0, &[]), 0, false), "40", "at {position}");
         }
+    }
+
+    #[test]
+    fn a_backup_of_a_failed_survivor_keeps_the_loss_at_its_fork() {
+        let members: [MemberId; 2] = ["n1", "n2"].map(|it| it.parse().unwrap());
+        let (own, other) = (disk(120, 1, &["h-before-1 100"]), disk(140, 0, &[]));
+        let backup = own.reading.clone();
+        let mut all = ClusterReadings::new(members.clone(), other.observed);
+        all.insert(&members[0], own);
+        all.insert(&members[1], other);
+        let loss = declared_loss((&[], &members[1..]), (&members[0], false, false), &backup, all);
+        assert_eq!(loss.to_string(), "40");
     }
 
     #[test]
