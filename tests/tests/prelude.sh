@@ -263,10 +263,10 @@ confirmed() {
     fi
 }
 
-# Opens and approves a proposal as ana, and sets ID.
+# Opens and approves a proposal as ana, and sets ID. It fails on a refusal also where `set -e` is off, as in `eventually`.
 propose() {
     says . confirmed quorate proposal create "$@" --reason test --approve \
-        --request-id "$(cat /proc/sys/kernel/random/uuid)"
+        --request-id "$(cat /proc/sys/kernel/random/uuid)" || return
     last_id
 }
 last_id() { ID=$(awk '/^proposal/ { print $2; exit }' said); }

@@ -29,8 +29,7 @@ sleep 6
 kill_daemon prod/agent-n1
 start_agents 1
 rm -r prod/agent-n2/member
-rejoin_is_proposed() { propose rejoin member:n2; [ -n "$ID" ]; }
-eventually rejoin_is_proposed
+eventually propose rejoin member:n2
 says effective decide
 holds_all 2
 NOW=$(revision 2)
