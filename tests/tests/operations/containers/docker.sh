@@ -66,6 +66,8 @@ deploy_as_written() {
 deploy_as_written
 many_actions
 sed -i 's/^\[adapter.service\]/&\nstable_ms = 3000/' prod/agent-n?/etcd.toml
+# While the file `broken` is in an agent's folder, the restore tool passes the preflight and then fails.
+sed -i '/^inside = /a case "$*" in *--data-dir*) [ ! -e broken ] || exit 1 ;; esac' prod/agent-n?/etcd.toml
 for n in 1 2 3; do create "$n"; done
 start_etcd
 write 1 before
@@ -117,10 +119,15 @@ eventually logged 2 'is held'
 eventually state 2 exited
 eventually says 'has signed the stop' quorate agent hold --config "$(config 2)" --reason lost --wait=60s
 
-# The last member loses its data too. The image's etcdutl restores the backup.
+# The last member loses its data too. The image's etcdutl restores the backup at the second attempt.
 docker stop --time 0 "$NAME-n1"
 rm -r n1/member
-eventually propose declare-dead --survivor n1 --dead n2=stop --dead n3=stop --param "backup=$BACKUP" --param bump-revision=1000000
+RESTORE=(declare-dead --survivor n1 --dead n2=stop --dead n3=stop --param "backup=$BACKUP" --param bump-revision=1000000)
+touch prod/agent-n1/broken
+eventually propose "${RESTORE[@]}"
+refused 'the restore failed.*nothing was changed' decide
+rm prod/agent-n1/broken
+eventually propose "${RESTORE[@]}"
 says effective decide
 holds_all 1
 [ "$(etcd_at 1 get before -w json | jq .header.revision)" -gt 1000000 ]

@@ -101,7 +101,7 @@ grep -x '    - --initial-cluster=n1=https://10.0.0.1:2380' n1/etc/kubernetes/man
 ## The page's installation
 
 command=$(typed 'quorate init')
-eval "${command/q1,q2,q3/10.0.0.100}"
+eval "${command/q1,q2,q3/10.0.0.100} --backup-store $PWD/store"
 export QUORATE_CONFIG=prod/config.toml
 many_actions
 sed -i 's/^\[adapter.service\]/&\nstable_ms = 3000/' prod/agent-n?/etcd.toml
@@ -209,4 +209,16 @@ says effective decide
 [ "$(etcd_at 1 member list | grep -c ', started, .*false')" = 3 ]
 eventually create last
 eventually lists kept last new watched
+
+## The image's etcdutl restores a backup
+
+eventually stores 2 last
+eventually says 'verified by a test restore' on 2 quorate data backup
+BACKUP=$(awk '$1 == "backup" { print $2 }' said)
+create late
+for n in 2 3; do says 'has signed the stop' on "$n" quorate agent hold --reason test --wait=90s; done
+eventually propose declare-dead --survivor n1 --dead n2=stop --dead n3=stop --param "backup=$BACKUP" --param bump-revision=1000000000
+says effective decide
+eventually create restored
+eventually lists kept last new restored watched
 echo passed

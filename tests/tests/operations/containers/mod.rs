@@ -18,7 +18,7 @@ fn a_member_in_docker_is_restarted_held_restored_and_rejoined() {
 }
 
 #[test]
-#[ignore = "twelve minutes; needs root, containerd, Kubernetes' programs, and etcd 3.5 with etcdutl"]
+#[ignore = "fifteen minutes; needs root, containerd, Kubernetes' programs, and etcd 3.5 with etcdutl"]
 fn kubernetes_survives_the_loss_of_two_control_plane_nodes() {
     let own_network = r#"[ -n "${UNSHARED:-}" ] || UNSHARED=yes exec unshare --net bash -c "$BASH_EXECUTION_STRING""#;
     run("kubeadm", "guard-etcd-under-kubeadm", own_network);
