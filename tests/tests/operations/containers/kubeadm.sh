@@ -163,6 +163,7 @@ PIDS["old-watch"]=$!
 power_off 2
 power_off 3
 on 1 nft delete table inet cut
+eventually healthy 1
 
 command=$(typed declare-dead)
 eventually eval "refused 'give --accept-loss' confirmed $command --accept-loss 0"
