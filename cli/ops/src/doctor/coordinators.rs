@@ -8,7 +8,6 @@ use quorate_proto::pb::v1::HostStatus;
 
 use super::report::{Findings, Outcome};
 use super::survey::{Answers, Survey, millis};
-use crate::clock::now_ms;
 use crate::recovery::AGE_MAX_SECONDS;
 
 const ALL: &str = "coordinators";
@@ -163,7 +162,8 @@ fn quorum_fix(answered: usize, asked: usize) -> &'static str {
 /// Checks that the newest certified head is young enough for a gate or an executor.
 fn certification(survey: &Survey, charter: &Charter, findings: &mut Findings) {
     let age = |(_, answers): (u64, &Answers)| {
-        let now = i64::try_from(now_ms()).ok()? + answers.clock.map_or(0, |clock| clock.ms);
+        let now =
+            i64::try_from(answers.status_ms).ok()? + answers.clock.map_or(0, |clock| clock.ms);
         let signed = millis(answers.status.head.as_ref()?.time?)?;
         Some(Span::from_secs(u64::try_from(now - signed).unwrap_or(0) / 1_000))
     };

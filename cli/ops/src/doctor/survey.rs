@@ -43,6 +43,8 @@ pub(super) struct Offset {
 /// The answers of one coordinator.
 pub(super) struct Answers {
     pub(super) status: GetStatusResponse,
+    /// This host's time when `status` arrived. The inspections may take minutes after that.
+    pub(super) status_ms: u64,
     /// Its inspection of its host, or the reason for having none.
     pub(super) inspection: Result<Inspection, String>,
     /// The agents' inspections by key name.
@@ -213,6 +215,7 @@ async fn ask(client: &Client, id: u64) -> Result<Answers, String> {
     let inspection = Err("it sent none".to_owned());
     let mut answers = Answers {
         status,
+        status_ms: now_ms(),
         inspection,
         agents: BTreeMap::new(),
         clock: None,
@@ -248,7 +251,7 @@ async fn ask(client: &Client, id: u64) -> Result<Answers, String> {
             && !live.is_subset(&live_agents(&status))
         {
             live = &live & &live_agents(&status);
-            answers.status = status;
+            (answers.status, answers.status_ms) = (status, now_ms());
         }
         // The first round includes the coordinator's own inspection, so it measures the clock badly.
         let is_complete = round > 0 && live.iter().all(|agent| answers.agents.contains_key(agent));

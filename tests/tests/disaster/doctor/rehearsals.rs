@@ -94,6 +94,7 @@ async fn a_slow_preflight_gets_the_limits_of_a_real_one() {
     let mut runs = (0..3).map(|_| manual::transcript(&site.0.quorate("o1", &["doctor", "--all"])));
     let said = runs.find(|said| said.contains(passes)).expect("the preflight passes");
     assert_has(&said, &["waiting up to 300 s"]);
+    assert!(!said.contains("old, so no action starts"), "{said}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
