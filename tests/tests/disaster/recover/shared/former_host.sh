@@ -41,12 +41,12 @@ refused 'another host has replaced this one' gate host3
 says "former-hosts.* n3/$key of kv" bash -c 'quorate doctor || true'
 quorate agent hold --config host2/agent/agent.toml --reason test --wait
 says "former host n3/$key" quorate agent hold --config host4/agent/agent.toml --reason test --wait
+eventually says 'n2 . down .* n3 . down' bash -c 'quorate status || true'
 declare=(declare-dead --survivor n1 --fenced n2=stop)
 refused "former=n3/$key attest:powered-off" \
     quorate proposal create "${declare[@]}" --fenced n3=stop --reason test --dry-run
 
 # An attestation about the member does, by name.
-eventually says 'n2 . down .* n3 . down' bash -c 'quorate status || true'
 id=$(approve "${declare[@]}" --fenced n3=attest:powered-off)
 says "former n3/$key attest:powered-off" quorate proposal show "$id"
 write 1 alone
