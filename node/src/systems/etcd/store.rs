@@ -247,10 +247,16 @@ fn scan_by(
     compacted: i64,
 ) -> io::Result<Scan> {
     // Entries are in the order of their revisions, so a key's last entry is its current value.
-    let (mut newest, mut entries) = (HashMap::new(), 0_usize);
+    let (mut newest, mut entries, mut is_bumped) = (HashMap::new(), 0_usize, false);
     each(&mut |stored, value| {
-        if revision_in(stored)? <= revision {
-            let digest: [u8; 32] = Sha256::digest(key_in(value)?).into();
+        let written = revision_in(stored)?;
+        if written <= revision {
+            // A revision bump writes an empty entry, and marks its revision as compacted. etcd keeps and
+            // hashes it as the value of the empty key, which no client can read.
+            let is_bump = value.is_empty() && written <= compacted;
+            is_bumped |= is_bump;
+            let name = if is_bump { &[] } else { key_in(value)? };
+            let digest: [u8; 32] = Sha256::digest(name).into();
             let key = digest.first_chunk().map_or(0, |half| u128::from_ne_bytes(*half));
             if stored.len() > REVISION_BYTES {
                 newest.remove(&key);
@@ -261,7 +267,7 @@ fn scan_by(
         }
         Ok(())
     })?;
-    let (keys, mut is_live) = (newest.len(), vec![false; entries]);
+    let (keys, mut is_live) = (newest.len() - usize::from(is_bumped), vec![false; entries]);
     for entry in newest.into_values() {
         is_live[entry] = true;
     }
@@ -273,7 +279,7 @@ fn scan_by(
         if is_live || revision_in(stored)? > compacted {
             hash = crc32c(crc32c(hash, stored), value);
         }
-        if is_live {
+        if is_live && !value.is_empty() {
             // With its header and its share of the unused space in its page.
             let size = (stored.len() + value.len() + 16) as u64;
             live_bytes += size + (size / 4).min(2048);
@@ -298,4 +304,38 @@ fn key_in(encoded: &[u8]) -> io::Result<&[u8]> {
     let mut rest = encoded.strip_prefix(&[0x0a]).ok_or_else(missing)?;
     let length = prost::decode_length_delimiter(&mut rest)?;
     rest.get(..length).ok_or_else(missing)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Scans puts of `(revision, key)`. An empty key stands for an empty entry.
+    fn scan_of(puts: &[(i64, &str)], compacted: i64) -> io::Result<Scan> {
+        let each = |visit: Visit<'_>| {
+            puts.iter().try_for_each(|(revision, key)| {
+                let stored = [&revision.to_be_bytes()[..], b"_", &[0; 8]].concat();
+                let entry = StoredKeyValue { key: (*key).into(), ..StoredKeyValue::default() };
+                visit(&stored, &entry.encode_to_vec())
+            })
+        };
+        scan_by(&each, i64::MAX, compacted)
+    }
+
+    #[test]
+    fn the_entry_of_a_revision_bump_is_hashed_but_is_no_key() {
+        let plain = scan_of(&[(2, "a"), (2001, "b")], 2000).unwrap();
+        let once = scan_of(&[(2, "a"), (2000, ""), (2001, "b")], 2000).unwrap();
+        let twice = scan_of(&[(2, "a"), (1000, ""), (2000, ""), (2001, "b")], 2000).unwrap();
+        assert_eq!((once.held.keys, once.samples.len()), (2, 2));
+        assert_ne!(once.held.hash, plain.held.hash);
+        assert_eq!((twice.held.keys, twice.held.hash), (2, once.held.hash));
+        assert_eq!(scan_of(&[(2000, "")], 2000).unwrap().held.keys, 0);
+    }
+
+    #[test]
+    fn an_empty_entry_after_the_compacted_revision_is_damage() {
+        let error = scan_of(&[(2, "a"), (3, "")], 2).err().unwrap();
+        assert!(error.to_string().contains("an entry has no key"), "{error}");
+    }
 }

@@ -32,5 +32,8 @@ fi
 write 1 after
 holds_all 1
 grow_back 4:2 5:3
+# The bump's own entry in the store is no damage.
+quorate doctor > doctor.out || true
+if grep damaged doctor.out; then false; fi
 audit
 echo passed
