@@ -50,6 +50,11 @@ impl Output {
         self.quote(|text| text.lines().next_back())
     }
 
+    /// Returns a colon and the last line of the program's message, if it has one.
+    pub(crate) fn last_line(&self) -> String {
+        quote(&self.message, |text| text.lines().next_back())
+    }
+
     /// Returns the exit status and the line of the program's message that `select` returns.
     pub(crate) fn quote(&self, select: fn(&str) -> Option<&str>) -> String {
         self.status.to_string() + &quote(&self.message, select)

@@ -148,6 +148,11 @@ impl Script {
         format!("{} ended with {}", self.setting, output.summary())
     }
 
+    /// Describes a run that exited with 0, and printed `what` in place of its result.
+    pub(super) fn silence(&self, what: &str, output: &Output) -> String {
+        format!("{} printed {what}{}", self.setting, output.last_line())
+    }
+
     /// Returns the output of a run that exited with 0.
     pub(super) fn success(&self, ended: Result<Output, CallFailed>) -> Result<Output, String> {
         let output = ended.map_err(|why| format!("{}: {why}", self.setting))?;

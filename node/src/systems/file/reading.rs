@@ -85,7 +85,7 @@ impl FileAdapter {
                 let printed = String::from_utf8_lossy(&output.stdout);
                 let found = lines(&printed).map_err(|why| format!("{}: {why}", script.setting))?;
                 if found.is_empty() {
-                    return Err(format!("{}; it printed no reading", script.failure(&output)));
+                    return Err(script.silence("no reading", &output));
                 }
                 return reading_of(&found).map_err(|why| format!("{}: {why}", script.setting));
             }
@@ -114,7 +114,7 @@ impl FileAdapter {
                     let last = printed.trim().lines().next_back().unwrap_or_default().trim();
                     // A pipeline hides the failure of its first command.
                     if last.is_empty() && *key == "position" {
-                        return Err(format!("{}; it printed nothing", script.failure(&output)));
+                        return Err(script.silence("nothing", &output));
                     }
                     last.to_owned()
                 }
@@ -228,6 +228,23 @@ mod tests {
             let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
             assert_eq!(reading.participating, expected, "{id:?}");
         }
+    }
+
+    #[test]
+    fn an_unreadable_consul_disk_is_reported_with_its_cause() {
+        const CONSUL: &str = "consul() { echo 'T [ERROR] agent: Error creating agent: no id'; \
+            echo 'T [INFO]  agent: Exit code: code=1'; }";
+        let file = SystemFile::load("consul").unwrap();
+        let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
+        let data = tempfile::tempdir().unwrap();
+        std::fs::create_dir(data.path().join("raft")).unwrap();
+        std::fs::write(data.path().join("node-id"), "").unwrap();
+        let values = Values::new("dc1", "n2").with_data(&data.path().to_string_lossy());
+        let mut shell = Command::new("/bin/sh");
+        shell.arg("-c").arg(format!("{CONSUL}\n{}", script.text()));
+        let output = shell.envs(script.environment(&values)).output().unwrap();
+        assert!(!output.status.success());
+        assert!(String::from_utf8_lossy(&output.stderr).ends_with("Error creating agent: no id\n"));
     }
 
     #[test]
