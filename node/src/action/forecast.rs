@@ -7,6 +7,10 @@ pub(crate) const NO_DISK_READING: &str = "this system's data cannot be read whil
 /// The start of the error of a [`MemberReader`](super::MemberReader) that reads a disk only once the
 /// member has stopped.
 pub(crate) const DISK_IN_USE: &str = "the running member holds its data";
+/// The start of the problem in the reading of a stopped member whose disk could not be read.
+pub const DISK_UNREADABLE: &str = "it is stopped, and its disk cannot be read";
+/// The problem in the reading of a stopped member whose disk is empty, although it held data.
+pub const DATA_GONE: &str = "its data is gone; check that its volume is mounted";
 
 /// The preconditions that hold only in an outage, by their name up to the first colon.
 const ONLY_IN_AN_OUTAGE: [&str; 7] =

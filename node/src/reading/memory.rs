@@ -12,6 +12,7 @@ use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
 use quorate_proto::file;
 
+use crate::action::DATA_GONE;
 use crate::host::durable;
 
 const FIRST_LINE: &str = "quorate-reading-state/v1";
@@ -105,7 +106,7 @@ impl Memory {
         let is_empty = matches!(&attempt, Attempt::Disk(disk) if disk.position == Some(0));
         // Its volume may only be unmounted, and what it held was acknowledged either way.
         let attempt = if is_empty && held > Some(0) && !may_be_empty {
-            let why = Some("its data is gone; check that its volume is mounted".to_owned());
+            let why = Some(DATA_GONE.to_owned());
             Attempt::Failed { why, is_stopped: true }
         } else {
             attempt

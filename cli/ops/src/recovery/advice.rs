@@ -5,6 +5,7 @@
 mod compare;
 pub(super) mod failover;
 mod second_choice;
+mod stalled;
 mod start;
 
 use quorate_attest::charter::Charter;
@@ -70,6 +71,8 @@ pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
             Some(situation.second_choice())
         } else if situation.has_lost_quorum() {
             Some(situation.lost_quorum())
+        } else if situation.is_stalled() {
+            Some(situation.stalled())
         } else {
             situation.missing_members()
         }
@@ -250,7 +253,7 @@ impl<'a> Situation<'a> {
         }
         let proposals = self.proposals.iter().filter(|proposal| proposal.kind == kind);
         let next: Vec<Step> = proposals.flat_map(|proposal| self.votes(proposal, None)).collect();
-        let is_lost = self.has_lost_quorum();
+        let is_lost = self.has_lost_quorum() || self.is_stalled();
         let state = if is_lost { "has lost quorum" } else { "has not lost quorum" };
         let what = if self.proposals.iter().any(is_start) { "start" } else { "declaration" };
         let summary = format!("{state}; a {what} is proposed");
@@ -342,15 +345,65 @@ impl<'a> Situation<'a> {
         steps
     }
 
-    fn lost_quorum(&self) -> Recovery {
-        let voters = self.voters();
-        let is_usable = |one: &&&MemberStatus| has_agent(one) && !self.has_signed_stop(one);
-        let usable: Vec<&MemberStatus> = voters.iter().filter(is_usable).copied().collect();
+    /// Returns the voters that could be the survivor, and the best of them.
+    fn candidates(&self) -> (Vec<&'a MemberStatus>, Option<&'a MemberStatus>) {
+        let mut usable = self.voters();
+        usable.retain(|one| has_agent(one) && !self.has_signed_stop(one));
         // Of equals, `max_by_key` returns the last: reversed, that is the first of the roster.
         let best = usable.iter().rev().copied().max_by_key(|one| {
             // The survivor of a reseat must be running; any other is read from its disk.
             (self.reseats() && is_up(one), self.merit(one), is_up(one))
         });
+        (usable, best)
+    }
+
+    /// Returns the step that starts a stopped member, after a repair if its disk cannot be read.
+    fn start_stopped(&self, member: &MemberStatus, best: Option<&MemberStatus>) -> Step {
+        let name = &member.member;
+        let Some(problem) = self.unreadable(member) else {
+            return start(
+                member,
+                &format!("If the data of {name} is intact, start it on its host:"),
+            );
+        };
+        let lead = best.filter(|best| self.is_ahead(member, best));
+        let lead =
+            lead.map_or_else(String::new, |best| format!("was ahead of {}, but ", best.member));
+        let why = format!(
+            "{name} {lead}cannot be the survivor now: {problem}\n\
+             First try to repair it, and start it on its host:"
+        );
+        start(member, &why)
+    }
+
+    /// Returns the steps that release the held members which have readable data.
+    fn releases(&self) -> Vec<Step> {
+        let mut held = self.voters();
+        held.retain(|one| {
+            has_agent(one) && self.has_signed_stop(one) && self.has_readable_data(one)
+        });
+        let release = |one: &MemberStatus| {
+            let why = format!(
+                "{}{} is held, and can be read. To continue with it instead, run `quorate agent \
+                 release` on its host, then:",
+                self.loss(one).map_or_else(String::new, |loss| loss + "\n"),
+                one.member
+            );
+            start(one, &why)
+        };
+        held.into_iter().map(release).collect()
+    }
+
+    /// Returns the sentence that names the known loss if `survivor` goes on alone.
+    fn loss(&self, survivor: &MemberStatus) -> Option<String> {
+        let (name, behind) = (&survivor.member, self.behind(survivor));
+        (behind > 0)
+            .then(|| format!("{name} is at least {behind} revisions behind; they will be lost."))
+    }
+
+    fn lost_quorum(&self) -> Recovery {
+        let voters = self.voters();
+        let (usable, best) = self.candidates();
         let up = voters.iter().filter(|member| is_up(member)).count();
         let stopped: Vec<&MemberStatus> =
             usable.iter().copied().filter(|one| !is_up(one)).collect();
@@ -361,17 +414,18 @@ impl<'a> Situation<'a> {
                 !self.reseats() && 2 * (up + stopped.len()) > voters.len(),
             ),
         };
-        let mut next = Vec::new();
-        if can_restart {
-            next.extend(stopped.iter().map(|one| {
-                start(
-                    one,
-                    &format!("If the data of {} is intact, start it on its host:", one.member),
-                )
-            }));
+        let needs_repair = |one: &MemberStatus| {
+            self.unreadable(one).is_some()
+                && best.is_some_and(|best| best.member == one.member || self.is_ahead(one, best))
+        };
+        let starts = stopped.iter().filter(|one| can_restart || needs_repair(one));
+        let mut next: Vec<Step> = starts.map(|one| self.start_stopped(one, best)).collect();
+        if best.is_some_and(needs_repair) {
+            next.extend(self.releases());
         }
+        let is_alternative = can_restart || !next.is_empty();
         match best {
-            Some(best) => next.extend(self.towards_declaration(best, &usable, can_restart)),
+            Some(best) => next.extend(self.towards_declaration(best, &usable, is_alternative)),
             None => next.push(run_agent(
                 None,
                 "No member can be the survivor: each is held or has no agent. On the host with the \
@@ -396,7 +450,8 @@ impl<'a> Situation<'a> {
             agent_live: has_agent(member),
             position: member.position.map(|position| position.to_string()),
             position_observed: member.position_observed,
-            recommended: best.is_some_and(|best| best.member == member.member),
+            recommended: best.is_some_and(|best| best.member == member.member)
+                && self.unreadable(member).is_none(),
         }
     }
 
@@ -410,7 +465,7 @@ impl<'a> Situation<'a> {
         // A new seat has a live agent and no running member, and must not be held.
         let is_seat = |one: &MemberStatus| self.reseats() && !is_up(one);
         let others = usable.iter().filter(|one| one.member != best.member && !is_seat(one));
-        let holds: Vec<Step> = others
+        let mut holds: Vec<Step> = others
             .map(|one| {
                 let why = format!(
                     "{} continue with {} alone, run this on the host of {}, then `quorate status`:",
@@ -421,7 +476,11 @@ impl<'a> Situation<'a> {
                 hold(one, &why)
             })
             .collect();
-        if holds.is_empty() { vec![self.declare(best)] } else { holds }
+        let Some(first) = holds.first_mut() else { return vec![self.declare(best)] };
+        for caution in self.loss(best).into_iter().chain(self.still_being_read(best)) {
+            first.why = format!("{caution}\n{}", first.why);
+        }
+        holds
     }
 
     fn declare(&self, survivor: &MemberStatus) -> Step {
@@ -451,10 +510,8 @@ impl<'a> Situation<'a> {
                  positions do not show all that will be lost."
             ));
         }
-        let behind = self.behind(survivor);
-        if behind > 0 {
-            why.push(format!("{name} is at least {behind} revisions behind; they will be lost."));
-        }
+        why.extend(self.loss(survivor));
+        why.extend(self.still_being_read(survivor));
         if !self.reseats() && !is_up(survivor) {
             why.push(format!(
                 "If no member has its data any more, restore a backup instead: `quorate data list` \
@@ -582,16 +639,29 @@ impl<'a> Situation<'a> {
             steps.push(self.as_caller(Action::Wait, None, why, &["quorate", "status"]));
             return steps;
         }
+        if self.none_participates() {
+            let why = "No member participates right now, so keep every data directory as it is, and \
+                       look again:";
+            steps.push(self.as_caller(Action::Wait, None, why, &["quorate", "status"]));
+            return steps;
+        }
         // Without a joiner, a readmission only opens the gate. The next `status` then starts the member.
         let joins = systems::declaration(&self.cluster.adapter).is_some();
         if !joins && !is_tombstoned(member) {
             return steps;
         }
         let (kind, effect) = if joins { ("rejoin", "join") } else { ("readmit", "start again") };
-        let why = format!(
-            "Once the agent of {name} runs and its data directory is empty (move old data aside), \
-             let it {effect}:"
-        );
+        let why = if self.cluster.adapter == systems::file::NAME {
+            format!(
+                "Once the agent of {name} runs, let it {effect}. The agent keeps any old data in its \
+                 forensic directory:"
+            )
+        } else {
+            format!(
+                "Once the agent of {name} runs and its data directory is empty (move old data \
+                 aside), let it {effect}:"
+            )
+        };
         let target = format!("member:{name}");
         let words = ["quorate", "proposal", "create", kind, &target];
         let words = [&words[..], &["--reason", "back to full size", "--approve"]].concat();

@@ -17,6 +17,10 @@ use crate::lab::Host;
 const START_MAX: Duration = Duration::from_secs(45);
 /// The time that a running member gets to answer, or the agents to restart it.
 const AUTOMATION_MAX: Duration = Duration::from_secs(20);
+/// The word by which `status` asks for patience with members that do not participate.
+const ELECTION: &str = "election";
+/// The time that they then get to form a quorum.
+const ELECTION_MAX: Duration = Duration::from_secs(60);
 /// How long a person watches a start that waits at its gate.
 const GATE_MAX: Duration = Duration::from_secs(10);
 /// The proposals that bring a member back.
@@ -45,6 +49,11 @@ impl Operator<'_, '_> {
         }
         let advice = page.advice();
         let mut is_starting = false;
+        if advice.iter().any(|step| is(&step.command, "status") && step.why.contains(ELECTION)) {
+            is_starting = !self.has_waited(ELECTION, ELECTION_MAX);
+        } else {
+            self.waits.remove(ELECTION);
+        }
         for step in &advice {
             let (command, lab) = (step.command.as_str(), &self.testbed.lab);
             let host = step.member.as_deref().and_then(|member| lab.host_of(member));
@@ -187,8 +196,12 @@ impl Operator<'_, '_> {
 
     /// Proposes that a member comes back, after moving its data aside if the advice says so.
     fn rejoin(&mut self, host: Host, step: &Advice) -> Checked<bool> {
-        if step.why.contains("aside") && !self.testbed.lab.member_runs(host) {
+        let is_stopped = !self.testbed.lab.member_runs(host);
+        if is_stopped && step.why.contains("aside") {
             self.move_data_aside(host)?;
+        } else if is_stopped && is(&step.command, "proposal create rejoin") {
+            // Its agent moves the data, which no longer counts as a copy.
+            self.testbed.disks.insert(host, Disk::Empty);
         }
         self.attempt(Host::WORKSTATION, &step.command, Some(Part::Join))?;
         Ok(true)

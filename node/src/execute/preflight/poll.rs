@@ -19,7 +19,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::INTERVAL;
-use crate::action::{Adapter, NO_DISK_READING};
+use crate::action::{Adapter, DISK_UNREADABLE, NO_DISK_READING};
 use crate::adapters::Adapters;
 use crate::reading::{Attempt, Memory, Readings};
 
@@ -152,7 +152,7 @@ impl Poller {
             Disk::Read(reading, _) => Attempt::Disk(reading.clone()),
             Disk::Reading(_) => Attempt::Failed { why: Some(DISK_PENDING.to_owned()), is_stopped },
             Disk::Failed { why: cause, .. } if !cause.starts_with(NO_DISK_READING) => {
-                let why = format!("it is stopped, and its disk cannot be read: {cause}");
+                let why = format!("{DISK_UNREADABLE}: {cause}");
                 Attempt::Failed { why: Some(why), is_stopped }
             }
             Disk::Unread | Disk::Failed { .. } => Attempt::Failed { why: Some(why), is_stopped },

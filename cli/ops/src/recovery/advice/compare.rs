@@ -2,10 +2,12 @@
 
 use std::cmp::Reverse;
 
-use quorate_attest::reading::Reading;
+use quorate_attest::reading::{Reading, Source};
+use quorate_attest::start::DISK_PENDING;
+use quorate_node::action::{DATA_GONE, DISK_UNREADABLE};
 use quorate_proto::pb::v1::MemberStatus;
 
-use super::Situation;
+use super::{Situation, is_up};
 
 /// Returns whether the history of `later` has left that of `earlier`.
 fn has_left(later: &Reading, earlier: &Reading) -> bool {
@@ -22,6 +24,36 @@ impl Situation<'_> {
     fn readings_beside(&self, member: &MemberStatus) -> impl Iterator<Item = Reading> {
         let others = self.cluster.members.iter().filter(|one| one.member != member.member);
         others.filter(|one| !one.removed).map(|one| self.reading(one))
+    }
+
+    /// Returns the reason why the agent of a stopped member now reports only a remembered position.
+    fn problem(&self, member: &MemberStatus) -> Option<&str> {
+        let note = self.readings.renewed(&member.member.parse().ok()?)?;
+        // The survivor of a reseat is never read from its disk.
+        let is_unread = note.source == Source::Memory && !is_up(member) && !self.reseats();
+        note.reading.problem.as_deref().filter(|_| is_unread)
+    }
+
+    /// Returns the cause if the data of a stopped member cannot be read, which fails its preflight.
+    pub(super) fn unreadable(&self, member: &MemberStatus) -> Option<&str> {
+        self.problem(member).filter(|why| why.starts_with(DISK_UNREADABLE) || *why == DATA_GONE)
+    }
+
+    /// Returns a warning if the disk of `member` may yet prove unreadable.
+    pub(super) fn still_being_read(&self, member: &MemberStatus) -> Option<String> {
+        let name = &member.member;
+        (self.problem(member) == Some(DISK_PENDING)).then(|| {
+            format!("The disk of {name} is still being read, which may change this advice. Look again first.")
+        })
+    }
+
+    pub(super) fn has_readable_data(&self, member: &MemberStatus) -> bool {
+        self.unreadable(member).is_none() && self.reading(member).position > Some(0)
+    }
+
+    pub(super) fn is_ahead(&self, member: &MemberStatus, other: &MemberStatus) -> bool {
+        let (own, other) = (self.reading(member), self.reading(other));
+        !has_left(&other, &own) && own.ahead_of(&other).known > 0
     }
 
     /// Returns how far `member` is known to be behind. An unrelated history does not count, nor
@@ -44,6 +76,7 @@ impl Situation<'_> {
     pub(super) fn merit(&self, member: &MemberStatus) -> impl Ord + use<> {
         let position = self.reading(member).position;
         (
+            self.has_readable_data(member),
             position > Some(0),
             Reverse(self.strangers(member)),
             Reverse(self.behind(member)),

@@ -1,6 +1,8 @@
 use MemberState::{Dead, Down, Unreachable, Up};
 use quorate_attest::log_time::LogTime;
-use quorate_attest::reading::{Reading, ReadingNote};
+use quorate_attest::reading::{IDLE_FACT, Reading, ReadingNote, Source};
+use quorate_attest::start::DISK_PENDING;
+use quorate_node::action::{DATA_GONE, DISK_UNREADABLE};
 use quorate_proto::pb::v1::{self as pb, Tally, Voter};
 
 use super::*;
@@ -332,6 +334,97 @@ fn advice_skips_every_survivor_that_already_failed() {
         .push(pb::Execution { agent: "q.org/agent/n2".to_owned(), ..Default::default() });
     let situation = Situation { declaration, earlier: vec![first], ..situation(&failed) };
     assert_eq!(recommended(&situation).as_deref(), Some("n3"));
+}
+
+/// Returns a cluster whose members read as `participating`, and whose agents report `idle` ones.
+fn taking_part<'a>(
+    cluster: &'a ClusterStatus,
+    participating: [bool; 3],
+    idle: &[&str],
+) -> Situation<'a> {
+    let all = cluster.members.iter().zip(participating).map(|(one, is)| {
+        let mut reading = Reading::at(one.position);
+        (reading.participating, reading.serving) = (Some(is), Some(is));
+        reading
+    });
+    let fact = |member: &&str| Fact {
+        key: IDLE_FACT.to_owned(),
+        values: vec![(*member).to_owned()],
+        ..stop(member)
+    };
+    let facts = idle.iter().map(fact).collect();
+    Situation { readings: readings(cluster, all), facts, ..situation(cluster) }
+}
+
+#[test]
+fn members_that_answer_without_participating_have_lost_their_quorum() {
+    for (second, expected) in [
+        ((Unreachable, false, 9), "RunAgent n2, Wait -, Hold n3"),
+        ((Down, true, 9), "StartMember n2, Wait -, Hold n2, Hold n3"),
+        ((Up, true, 9), "Wait -, Hold n2, Hold n3"),
+    ] {
+        let cluster = cluster(&[(Up, true, 9), second, (Up, true, 7)]);
+        let stalled = taking_part(&cluster, [false; 3], &["n1", "n3"]);
+        assert_eq!(outline(&stalled), (true, expected.to_owned()));
+        assert!(advise(&stalled).expect("advice").summary.contains("none participates"));
+    }
+    let held = cluster(&[(Up, true, 9), (Unreachable, false, 9), (Down, true, 7)]);
+    let mut held = taking_part(&held, [false; 3], &["n1"]);
+    held.facts.push(stop("n3"));
+    assert!(
+        first_command(&held).contains("--survivor n1 --dead n2=attest:powered-off --dead n3=stop")
+    );
+}
+
+#[test]
+fn an_election_leads_neither_to_a_declaration_nor_to_a_rejoin() {
+    let down = cluster(&[(Up, true, 9), (Down, true, 9), (Up, true, 9)]);
+    let electing = taking_part(&down, [false; 3], &[]);
+    assert_eq!(outline(&electing), (false, "StartMember n2, Restart n2, Wait -".to_owned()));
+    let one_idle = taking_part(&down, [true, false, false], &["n3"]);
+    assert_eq!(outline(&one_idle), (false, "StartMember n2, Restart n2, Rejoin n2".to_owned()));
+}
+
+/// Returns a cluster in which the agent of n2 only remembers its position, because of `problem`.
+fn unread<'a>(cluster: &'a ClusterStatus, problem: &str) -> Situation<'a> {
+    let mut all = readings(cluster, cluster.members.iter().map(|one| Reading::at(one.position)));
+    let id = "n2".parse().unwrap();
+    let mut note = all.of(&id).unwrap().clone();
+    (note.source, note.reading.problem) = (Source::Memory, Some(problem.to_owned()));
+    all.insert(&id, note);
+    Situation { readings: all, ..situation(cluster) }
+}
+
+#[test]
+fn an_unreadable_member_is_repaired_first_and_the_readable_one_is_offered_with_its_loss() {
+    const LOSS: &str = "n1 is at least 33 revisions behind";
+    let lost = cluster(&[(Up, true, 20), (Down, true, 53), (Unreachable, false, 53)]);
+    for problem in [format!("{DISK_UNREADABLE}: no node id"), DATA_GONE.to_owned()] {
+        let mut situation = unread(&lost, &problem);
+        assert_eq!(outline(&situation).1, "StartMember n2, Hold n2");
+        assert_eq!(recommended(&situation).as_deref(), Some("n1"));
+        let next = advise(&situation).expect("advice").next;
+        assert!(next[0].why.contains("n2 was ahead of n1") && next[0].why.contains(&problem));
+        assert!(next[1].why.contains(LOSS));
+        situation.facts = vec![stop("n2")];
+        assert!(first_command(&situation).contains("--survivor n1 --dead n2=stop"));
+        situation.facts = vec![stop("n1")];
+        assert_eq!(outline(&situation).1, "StartMember n2, StartMember n1, Declare n2");
+        assert!(advise(&situation).expect("advice").next[1].why.contains(LOSS));
+        assert_eq!(recommended(&situation), None);
+    }
+    let pending = advise(&unread(&lost, DISK_PENDING)).expect("advice");
+    assert!(pending.next[1].why.contains("n2 is still being read"));
+}
+
+#[test]
+fn the_operator_moves_old_data_aside_only_if_the_agent_does_not() {
+    let members = [(Up, true, 7), (Dead, true, 7), (Dead, true, 7)];
+    for (adapter, is_asked) in [("etcd", true), (systems::file::NAME, false)] {
+        let alone = ClusterStatus { adapter: adapter.to_owned(), ..cluster(&members) };
+        let step = advise(&situation(&alone)).expect("advice").next.remove(0);
+        assert_eq!((step.action, step.why.contains("aside")), (Action::Rejoin, is_asked));
+    }
 }
 
 #[test]
