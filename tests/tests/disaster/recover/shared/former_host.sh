@@ -53,7 +53,7 @@ write 1 alone
 holds_all 1
 
 # That is asked once. A member that leaves a coordinator's host no longer confirms for it.
-eventually says ' effective declare-dead' quorate decision list
+eventually says ' effective, accepted data loss: unknown declare-dead' quorate decision list
 quorate doctor > doctor.out || true
 [ "$(grep -c former-hosts doctor.out)" = 0 ]
 quorate join request host5 --network "$NETWORK" --agent "n1=$(at 28)" --agent-port $((PORT + 15))
