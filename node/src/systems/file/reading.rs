@@ -247,6 +247,35 @@ mod tests {
         assert!(String::from_utf8_lossy(&output.stderr).ends_with("Error creating agent: no id\n"));
     }
 
+    /// The joiner's script removes `sst_in_progress` when it is stopped.
+    #[test]
+    fn a_galera_disk_without_a_uuid_or_in_a_transfer_has_no_position() {
+        const RECOVERY: &str = "galera_recovery() { echo --wsrep_start_position=7fec:49; }";
+        let file = SystemFile::load("galera").unwrap();
+        let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
+        for (state, is_copying, position) in [
+            (Some("uuid: 7fec\nseqno: -1\n"), false, Some(49)),
+            (Some("uuid: 7fec\nseqno: -1\n"), true, None),
+            (Some("uuid: 0000-0000\nseqno: -1\n"), false, None),
+            (Some(""), false, None),
+            (None, false, None),
+        ] {
+            let data = tempfile::tempdir().unwrap();
+            if let Some(state) = state {
+                std::fs::write(data.path().join("grastate.dat"), state).unwrap();
+            }
+            if is_copying {
+                std::fs::write(data.path().join("sst_in_progress"), "").unwrap();
+            }
+            let values = Values::new("shop", "n1").with_data(&data.path().to_string_lossy());
+            let mut shell = Command::new("/bin/sh");
+            shell.arg("-c").arg(format!("{RECOVERY}\n{}", script.text()));
+            let output = shell.envs(script.environment(&values)).output().unwrap();
+            let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
+            assert_eq!(reading.position, position, "{state:?}, copying: {is_copying}");
+        }
+    }
+
     #[test]
     fn a_value_that_means_nothing_is_an_error() {
         for (printed, remedy) in [
