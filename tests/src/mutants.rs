@@ -392,6 +392,8 @@ pub const ALL: &[Mutant] = &[
         "the loss is none although the dead were last read while they ran"),
     mutant("first-fork-forgotten", "last-copy", "whole-cluster",
         "a failed survivor's own writes hide the data that it lacks"),
+    mutant("start-on-other-data", "last-copy", "whole-cluster",
+        "the others may join a survivor whose data does not compare with the reading of its disk"),
     mutant("loss-unchecked-at-start", "last-copy", "whole-cluster",
         "an action starts although it loses more than was voted"),
     mutant("followers-not-counted", "last-copy", "whole-cluster",

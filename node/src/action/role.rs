@@ -112,6 +112,12 @@ pub trait Starts: Send + Sync + fmt::Debug {
     /// their data, so they must then join the survivor and never form a cluster of their own.
     fn needs(&self, start: StartKind) -> bool;
 
+    /// Returns whether every start alone gives the data a history with a new id. Otherwise an unrelated
+    /// history after a start shows that the survivor's disk did not hold what was read from it.
+    fn begins_history(&self) -> bool {
+        false
+    }
+
     /// Starts this agent's member with its data, after `survivor` has started alone and serves.
     ///
     /// It may be repeated, also for a member that its service manager has started already.

@@ -4,7 +4,7 @@ use quorate_attest::id::{MemberId, Word};
 use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Param;
-use quorate_attest::reading::{ClusterReadings, Fork, Reading, Source};
+use quorate_attest::reading::{ClusterReadings, Fork, Reading, ReadingNote, Source};
 
 /// Joins an id and a decision into the name of the history which that declaration ended.
 pub(crate) const BEFORE: &str = "-before-";
@@ -13,6 +13,29 @@ pub(crate) const BEFORE: &str = "-before-";
 pub(crate) fn ended(fork: &Fork) -> Option<(Word, u64)> {
     let (id, number) = fork.history.as_str().rsplit_once(BEFORE)?;
     Some((id.parse().ok()?, number.parse().ok()?))
+}
+
+/// Returns the history that `data` has left to count anew, with the decision and its last position
+/// there. Such data has the end of that history as its first fork, and no fork from the history itself.
+fn recounted(data: &Reading) -> Option<(Word, u64, u64)> {
+    let fork = data.forks.first()?;
+    let (id, number) = ended(fork)?;
+    let is_linked =
+        *data.history.as_ref()? == id || data.forks.iter().any(|other| other.history == id);
+    (!is_linked).then_some((id, number, fork.position))
+}
+
+/// Returns whether another member has gone on from a start, declaration or readmission that `member`
+/// has not joined, and has not fallen behind it since. `effective` is the number of the newest
+/// effective declaration in the log, or 0: a power cut may keep it out of the readings.
+#[must_use]
+pub fn is_superseded(all: &ClusterReadings, member: &MemberId, effective: u64) -> bool {
+    let notes = || all.iter().filter_map(|(_, note)| note);
+    let newest = notes().map(|note| note.joined).fold(effective, u64::max);
+    let Some(own) = all.of(member).filter(|note| note.decided < newest) else { return false };
+    notes().filter(|note| note.decided >= newest).any(|ReadingNote { reading, .. }| {
+        !own.reading.is_related_to(reading) || own.reading.ahead_of(reading) == Loss::NONE
+    })
 }
 
 /// Returns the loss of going on from the last reading of `survivor`, without all other members.
@@ -31,6 +54,10 @@ pub(crate) fn declared_loss(
     kept: &Reading,
     mut all: ClusterReadings,
 ) -> Loss {
+    let (history, own_end) = (kept.history.clone(), recounted(kept).filter(|_| is_own_data));
+    let joined = all.of(survivor).map_or(0, |own| own.joined);
+    // The fork of an earlier survivor may be in no reading.
+    let mut is_unsure = is_left_behind;
     let mut kept = kept.clone();
     // The adapter relates a backup to the forks that came after it.
     let mut forks = kept.forks.clone();
@@ -47,7 +74,22 @@ pub(crate) fn declared_loss(
         if note.source == Source::Running && !mutant::is("running-reading-is-final") {
             note.source = Source::Memory;
         }
-        note.reading.history = branch(&note.reading, note.decided, &forks);
+        let data = &mut note.reading;
+        let is_old = |(id, ..): &&(Word, u64, u64)| data.history.as_ref() == Some(id);
+        if let Some((_, number, end)) = own_end.as_ref().filter(is_old) {
+            // The survivor counts anew, so only the data beyond its fork is known to be lost.
+            let beyond = data.position.map(|at| at.saturating_sub(*end));
+            data.position = kept.position.zip(beyond).map(|(at, more)| at.saturating_add(more));
+            data.history.clone_from(&kept.history);
+            // Its data was never compared, which only an effective outcome has accepted.
+            is_unsure |= joined < *number;
+        } else {
+            // A member that counts anew from the survivor's history holds its positions on top.
+            if let Some((.., end)) = recounted(data).filter(|it| history.as_ref() == Some(&it.0)) {
+                data.position = data.position.map(|at| at.saturating_add(end));
+            }
+            data.history = branch(data, note.decided, &forks);
+        }
         all.insert(member, note);
     }
     // Operators may know more than the agents do: `param height <member> <number>`.
@@ -57,8 +99,7 @@ pub(crate) fn declared_loss(
     });
     let loss =
         all.loss(&kept, is_own_data.then_some(survivor)).or(Loss::between(kept.position, stated));
-    // The fork of an earlier survivor may be in no reading.
-    if is_left_behind { loss.or(Loss::UNKNOWN) } else { loss }
+    if is_unsure { loss.or(Loss::UNKNOWN) } else { loss }
 }
 
 /// Returns the history of `data`, whose member last took part after the decision `decided`.
@@ -80,7 +121,6 @@ fn branch(data: &Reading, decided: u64, forks: &[Fork]) -> Option<Word> {
 #[cfg(test)]
 mod tests {
     use quorate_attest::log_time::Span;
-    use quorate_attest::reading::ReadingNote;
     use quorate_world::{CLUSTER, World, note_signer};
 
     use super::*;
@@ -144,6 +184,48 @@ mod tests {
         all.insert(&members[1], other);
         let loss = declared_loss((&[], &members[1..]), (&members[0], false, false), &backup, all);
         assert_eq!(loss.to_string(), "40");
+    }
+
+    /// Returns a reading of a member that decision 1 has started alone at 36, and that counts anew.
+    fn anew(position: u64) -> ReadingNote {
+        let mut note = disk(position, 1, &["h-before-1 36"]);
+        note.reading.history = "new".parse().ok();
+        note
+    }
+
+    #[test]
+    fn data_that_counts_anew_is_compared_at_its_fork() {
+        let old = disk(36, 0, &[]);
+        for position in [6, 50] {
+            let mut new = anew(position);
+            assert_eq!(loss(&new, &old, 0, false), "unknown");
+            assert_eq!(loss(&new, &disk(40, 0, &[]), 0, false), "4+unknown");
+            for is_behind in [false, true] {
+                assert_eq!(loss(&old, &new, 0, is_behind), format!("{position}+unknown"));
+            }
+            new.joined = 1;
+            assert_eq!(loss(&new, &old, 0, false), "0");
+        }
+    }
+
+    #[test]
+    fn a_member_that_has_not_joined_the_last_effective_start_is_superseded() {
+        let members: [MemberId; 2] = ["n1", "n2"].map(|it| it.parse().unwrap());
+        for (survivor, joined, effective, expected) in [
+            (anew(6), 0, 1, true),
+            (anew(6), 1, 0, true),
+            (anew(6), 0, 0, false),
+            (disk(36, 1, &["h-before-1 36"]), 1, 1, true),
+            (disk(30, 1, &["h-before-1 36"]), 1, 1, false),
+        ] {
+            let (mut survivor, other) = (survivor, disk(36, 0, &[]));
+            survivor.joined = joined;
+            let mut all = ClusterReadings::new(members.clone(), other.observed);
+            all.insert(&members[0], survivor);
+            all.insert(&members[1], other);
+            assert!(!is_superseded(&all, &members[0], effective));
+            assert_eq!(is_superseded(&all, &members[1], effective), expected, "{all:?}");
+        }
     }
 
     #[test]

@@ -13,8 +13,8 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
-pub use self::declared::loss_of_surviving;
 pub(crate) use self::declared::{BEFORE, declared_loss, ended};
+pub use self::declared::{is_superseded, loss_of_surviving};
 pub(crate) use self::forecast::{Discard, Forecast};
 pub(crate) use self::memory::{Attempt, Memory, discards_data};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};

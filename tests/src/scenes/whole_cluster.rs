@@ -338,6 +338,22 @@ fn histories(chance: &mut Seed) -> Vec<String> {
             .push("last-copy: a failed survivor starts again with an unvoted loss".to_owned());
     }
 
+    for (accepted, is_effective) in [("accept-loss 0", false), ("accept-loss unknown", true)] {
+        let (mut half_copied, _) = Case::harmless(Kind::DeclareDead);
+        half_copied.params = super::starts::params("n1", &["start cold", accepted], None);
+        half_copied.has_start = Some(true);
+        name(&mut half_copied.before, "a");
+        name(&mut half_copied.after, "a");
+        half_copied.kept = Some(half_copied.before[0].1.clone());
+        half_copied.after[0] = running(Role::Writer, 1);
+        half_copied.after[0].1.history = "b".parse().ok();
+        let effect = half_copied.run(chance).effect;
+        if effect != if is_effective { Effect::Effective } else { Effect::Ineffective } {
+            let rule = if is_effective { "progress" } else { "last-copy" };
+            violations.push(format!("{rule}: a start on other data is {effect} with {accepted}"));
+        }
+    }
+
     let (mut just_lost, _) = Case::harmless(Kind::DeclareDead);
     for members in [&mut just_lost.before, &mut just_lost.after] {
         members[1..].fill(stopped(Source::Running, Role::Follower, FULL));

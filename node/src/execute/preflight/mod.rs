@@ -32,8 +32,8 @@ use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
 use crate::offline::Statements;
-pub use crate::reading::loss_of_surviving;
 use crate::reading::{Memory, Readings};
+pub use crate::reading::{is_superseded, loss_of_surviving};
 
 /// The interval between two check-ins, and between two readings of the member.
 const INTERVAL: Duration = Duration::from_secs(1);

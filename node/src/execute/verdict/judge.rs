@@ -11,6 +11,7 @@ use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::StartKind;
 
 use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Measure, Verdict};
@@ -76,6 +77,8 @@ pub(super) struct Judge<'a> {
     pub(super) ended: Vec<MemberId>,
     /// Whether the adapter found its step effective, so that the data which it was to keep is in place.
     pub(super) has_worked: bool,
+    /// Whether the system takes a new history at every start alone.
+    pub(super) begins_history: bool,
 }
 
 impl Judge<'_> {
@@ -103,7 +106,10 @@ impl Judge<'_> {
             faults.extend(self.other_data(&rest).map(|why| (Effect::Ineffective, why)));
         }
         let accepted = AcceptedLoss::of(self.proposal);
-        // The vote and the check before the start have judged what is unknown.
+        if !accepted.covers(Loss::UNKNOWN) && !mutant::is("start-on-other-data") {
+            faults.extend(self.other_data_at_start(all).map(|why| (Effect::Ineffective, why)));
+        }
+        // The vote and the check before the start have judged every other unknown amount.
         if let Some(loss) = loss.filter(|it| !accepted.covers(Loss { has_unknown: false, ..*it }))
             && self.charter.is_v2()
             && !mutant::is("verdict-ignores-loss")
@@ -172,6 +178,22 @@ impl Judge<'_> {
             && !matches!(kind, Kind::RepairData | Kind::Resync | Kind::WipeMember);
         (!may_fork && has_left(best, &leading.reading)).then(|| {
             format!("{member} goes on in a history that is unrelated to the cluster's data before")
+        })
+    }
+
+    /// Describes a survivor of a start whose data does not compare with the reading of its disk. The
+    /// others would overwrite their copies with it (*last-copy*).
+    fn other_data_at_start(&self, all: &ClusterReadings) -> Option<String> {
+        StartKind::of(self.charter, self.proposal)
+            .filter(|_| self.has_worked && !self.begins_history)?;
+        let ((kept, _), own) = (self.before.forecast.as_ref()?, self.own);
+        let now = all.renewed(own).filter(|note| note.is_current(all.now()))?;
+        fall_of_survivor(kept, &now.reading).has_unknown.then(|| {
+            format!(
+                "{own} came up in another history than was read before, so its data may be damaged. \
+                 Stop it. Then `quorate system start` takes another member; with `--member {own}` it \
+                 accepts an unknown loss"
+            )
         })
     }
 

@@ -21,6 +21,7 @@ pub(super) use self::baseline::Baseline;
 use self::baseline::LIVE;
 use self::judge::{Findings, Judge};
 use super::{Executor, VerifiedDecision};
+use crate::action::role::Starts;
 use crate::action::{Action, Verdict, Witness, fencing};
 
 /// The time that a cluster gets to settle: to elect a leader, or for a follower to connect.
@@ -50,8 +51,19 @@ impl Executor {
         let (charter, proposal) = (history.charter(), &order.decision().proposal);
         let ended = ended_by(charter, proposal, &order.action);
         let has_worked = verdict.effect == Effect::Effective;
-        let judge =
-            Judge { readings: &readings, charter, proposal, own, before, ended, has_worked };
+        let adapter = self.adapters.of(proposal.kind);
+        let begins_history =
+            adapter.is_ok_and(|it| it.roles().starts.is_some_and(Starts::begins_history));
+        let judge = Judge {
+            readings: &readings,
+            charter,
+            proposal,
+            own,
+            before,
+            ended,
+            has_worked,
+            begins_history,
+        };
         let since = if judge.needs_new_readings() { since } else { LogTime::MIN };
         // An action that may still take effect has no final verdict to make worse.
         let goes_on = self.adapters.of(proposal.kind).is_ok_and(|it| it.goes_on(proposal.kind));

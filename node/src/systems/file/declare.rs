@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::ProposalId;
+use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::reading::Reading;
 use quorate_attest::start::StartKind;
 use tokio::time::Instant;
@@ -19,7 +20,7 @@ use super::disk::LastReading;
 use super::examine::{MEMORY, SOURCE, start_of};
 use super::pending::Pending;
 use super::script::SHELL;
-use crate::action::{Execution, Order, Precondition, Prepared, Verdict, Witness};
+use crate::action::{Action, Execution, Order, Precondition, Prepared, Verdict, Witness};
 use crate::host::program::Program;
 use crate::remediations::declare::lineage::forked;
 use crate::remediations::declare::survivor::{
@@ -29,9 +30,14 @@ use crate::toolkit::wait::Wait;
 
 const NO_COPY: &str = "it went on without a restart, so no copy of its data was taken";
 
-/// Returns whether the data `now` has a new history, in which its position is below the one `kept`.
-fn counts_anew(kept: &Reading, now: &Reading) -> bool {
-    now.position < kept.position && now.history != kept.history
+/// Returns whether the data `now` has a new history whose positions do not go on from the data `kept`.
+///
+/// A count from 1 soon passes the old position. So a higher one counts only if a new id `is_expected`.
+fn counts_anew(kept: &Reading, now: &Reading, is_expected: bool) -> bool {
+    now.history != kept.history
+        && kept.position > Some(0)
+        && now.position.is_some()
+        && (now.position < kept.position || !is_expected)
 }
 
 impl FileAdapter {
@@ -222,6 +228,9 @@ impl FileAdapter {
         let wait = Wait::at_most(deadline.saturating_sub(PATIENCE.min(deadline / 2)), AGAIN);
         loop {
             let (after, (effect, difference)) = match self.now().await {
+                Ok(now) if self.is_other_data(&prepared.action, &kept, &now) => {
+                    return self.stop_other_data(&prepared.action, &kept, &now).await;
+                }
                 Ok(now) => (witness_of(&now), self.judge(prepared, &now).await),
                 Err(why) => (Witness::default(), (Effect::Inconclusive, why)),
             };
@@ -237,6 +246,45 @@ impl FileAdapter {
                 return Verdict { effect, after, difference };
             }
         }
+    }
+
+    fn has_counted_anew(&self, kept: &Reading, now: &Reading) -> bool {
+        // A disk that gives no history has the cluster's name, which the running member replaces.
+        let is_unnamed =
+            kept.history.as_ref().is_none_or(|it| it.as_str() == self.here.cluster.as_str());
+        counts_anew(kept, now, self.here.file.alone.new_history || is_unnamed)
+    }
+
+    /// Returns whether the survivor holds data that does not compare with the data `kept`, and neither
+    /// the file nor the voted text allows for that. One without any data is rolled back instead.
+    fn is_other_data(&self, action: &Action, kept: &Reading, now: &Reading) -> bool {
+        now.position > Some(0)
+            && self.has_counted_anew(kept, now)
+            && !self.here.file.alone.new_history
+            && !AcceptedLoss::among(&action.params).covers(Loss::UNKNOWN)
+    }
+
+    /// Stops a survivor with other data: no other one can be chosen while it serves (*last-copy*).
+    async fn stop_other_data(&self, action: &Action, kept: &Reading, now: &Reading) -> Verdict {
+        self.note_fork(kept, now);
+        let member = &self.here.member;
+        let state = match self.service.stop().await {
+            Ok(()) => "is stopped again".to_owned(),
+            Err(why) => format!("must be stopped ({why})"),
+        };
+        let next = if start_of(action).is_some() {
+            format!(
+                "`quorate system start` takes another member; with `--member {member}` it accepts an \
+                 unknown loss"
+            )
+        } else {
+            "Declare again with another survivor, or with `--accept-loss unknown`".to_owned()
+        };
+        let difference = format!(
+            "{member} came up in another history than was read before, so its data may be damaged, \
+             and it {state}. {next}. If the system always does that, set [alone] new_history"
+        );
+        Verdict { effect: Effect::Ineffective, after: witness_of(now), difference }
     }
 
     async fn judge(&self, prepared: &Prepared, now: &Reading) -> (Effect, String) {
@@ -258,11 +306,11 @@ impl FileAdapter {
             let why = format!("it takes writes without any data, and held position {was}");
             return (Effect::Harmful, why);
         }
-        let counts_anew = counts_anew(&kept, now);
+        let counts_anew = self.has_counted_anew(&kept, now);
         if position < was && !counts_anew {
             let why = format!(
                 "it takes writes at position {position}, and held {was}; if the system counts anew \
-                 after a start alone, give its new id in [read] history"
+                 after a start alone, give its new id in [read] history, and set [alone] new_history"
             );
             return (Effect::Harmful, why);
         }
@@ -288,7 +336,7 @@ impl FileAdapter {
             view.history().and_then(|log| Some(&log.cluster(&self.here.cluster)?.standing));
         let Some(survivor) = standing.and_then(|it| it.survivor.as_ref()) else { return };
         let mut data = forked(kept.clone(), now.history.clone(), survivor.token.number.get());
-        if counts_anew(kept, now) {
+        if self.has_counted_anew(kept, now) {
             // Its positions compare with no earlier one, so only the end of the old history stays.
             data.forks.retain(|fork| Some(&fork.history) != kept.history.as_ref());
             data.forks.drain(..data.forks.len().saturating_sub(1));
@@ -316,6 +364,31 @@ impl FileAdapter {
             effect: Effect::Ineffective,
             difference: format!("stopped; {NO_COPY}"),
             ..verdict
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_history_goes_on_from_the_old_one_only_if_it_is_expected_and_not_lower() {
+        let data = |(position, history): (u64, &str)| {
+            let mut reading = Reading::at(Some(position));
+            reading.history = history.parse().ok();
+            reading
+        };
+        for (kept, now, is_expected, is_anew) in [
+            ((49, "a"), (1, "b"), false, true),
+            ((49, "a"), (1, "b"), true, true),
+            ((49, "a"), (60, "b"), false, true),
+            ((49, "a"), (60, "b"), true, false),
+            ((49, "a"), (1, "a"), false, false),
+            ((0, "a"), (1, "b"), false, false),
+        ] {
+            let found = counts_anew(&data(kept), &data(now), is_expected);
+            assert_eq!(found, is_anew, "{kept:?} to {now:?}, expected: {is_expected}");
         }
     }
 }

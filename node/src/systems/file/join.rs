@@ -115,6 +115,10 @@ impl Starts for FileAdapter {
             || start == StartKind::Cold && file.alone.cold_start
     }
 
+    fn begins_history(&self) -> bool {
+        self.here.file.alone.new_history
+    }
+
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {
         let donor = self.donor(Some(survivor)).await?;
         self.lineage.adopt(donor.reading);

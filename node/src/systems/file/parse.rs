@@ -30,7 +30,7 @@ const KEYS: &[(&str, &str)] = &[
         "participating serving role history position stopped_position stopped_history running \
          stopped interval",
     ),
-    ("alone", "before arguments after restart cold_start before_return detect"),
+    ("alone", "before arguments after restart new_history cold_start before_return detect"),
     ("first", "before arguments after"),
     ("join", "before arguments on_survivor after keeps_data"),
     ("test", "create command setup write read"),
@@ -409,10 +409,11 @@ fn start_alone(alone: &Section<'_>) -> Parsed<Alone> {
         let why = "only a start takes arguments; remove them, or remove restart = false";
         return Err(alone.refuse("arguments", why));
     }
+    let new_history = alone.flag("new_history")?.unwrap_or(false);
     let cold_start = alone.flag("cold_start")?.unwrap_or(false);
     let before_return = alone.script("before_return", OF_MEMBER)?;
     let detect = alone.script("detect", OF_MEMBER)?;
-    Ok(Alone { steps, restart, cold_start, before_return, detect })
+    Ok(Alone { steps, restart, new_history, cold_start, before_return, detect })
 }
 
 fn first_start(first: &Section<'_>) -> Parsed<Steps> {

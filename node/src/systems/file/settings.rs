@@ -115,6 +115,8 @@ impl Steps {
 pub(super) struct Alone {
     pub(super) steps: Steps,
     pub(super) restart: bool,
+    /// Whether every start alone gives the data a history with a new id.
+    pub(super) new_history: bool,
     pub(super) cold_start: bool,
     /// Runs on each other member before it starts with its data after a cold start.
     pub(super) before_return: Option<Script>,

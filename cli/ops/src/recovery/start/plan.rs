@@ -8,7 +8,7 @@ use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, Loss};
 use quorate_attest::proposal::Param;
 use quorate_attest::reading::Reading;
 use quorate_attest::start::{START_PARAM, StartKind};
-use quorate_node::execute::preflight::loss_of_surviving;
+use quorate_node::execute::preflight::{is_superseded, loss_of_surviving};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::MemberStatus;
 use quorate_proto::shell;
@@ -193,6 +193,14 @@ impl<'a> Planner<'a> {
         Self::id(member).is_ok_and(|id| self.past.history.is_left_behind(&self.past.cluster, &id))
     }
 
+    /// Returns whether the cluster has gone on from a start or declaration that `member` has not joined.
+    fn is_superseded(&self, member: &MemberStatus) -> bool {
+        let known = self.past.history.cluster(&self.past.cluster);
+        let survivor = known.and_then(|known| known.standing.survivor.as_ref());
+        let effective = survivor.filter(|it| it.runs).map_or(0, |it| it.token.number.get());
+        Self::id(member).is_ok_and(|id| is_superseded(&self.survey.readings, &id, effective))
+    }
+
     /// Returns whether `member` is the survivor of a declaration that has not been effective.
     fn is_unconfirmed_survivor(&self, member: &MemberStatus) -> bool {
         let known = self.past.history.cluster(&self.past.cluster);
@@ -218,6 +226,7 @@ impl<'a> Planner<'a> {
             (
                 !self.past.failed.contains(&one.agent),
                 !self.is_left_behind(one),
+                !self.is_superseded(one),
                 Reverse(self.loss(one).known),
                 Reverse(ahead.count()),
                 self.is_unconfirmed_survivor(one),
@@ -279,6 +288,8 @@ impl<'a> Planner<'a> {
             "it was chosen before, and may have taken writes alone".to_owned()
         } else if are_read && !self.survey.has_disk(other) {
             theirs.problem.unwrap_or_else(|| "its disk cannot be read".to_owned())
+        } else if are_read && ahead != Loss::NONE && !theirs.is_related_to(&own) {
+            format!("its data has another history than that of {}", survivor.member)
         } else if are_read && ahead != Loss::NONE {
             format!("it is ahead of {} by {ahead}", survivor.member)
         } else {

@@ -43,11 +43,15 @@ pub(super) struct StartAloneTable {
     /// Whether one member must start alone after a full stop, and the others then join it with their data.
     #[serde(default)]
     cold_start: bool,
+    /// Whether every start alone gives the data a history with a new id.
+    #[serde(default)]
+    new_history: bool,
 }
 
 /// An `exec` adapter whose declarations the agent executes.
 #[derive(Debug)]
 struct StartAlone {
+    new_history: bool,
     program: ExecAdapter,
     member: MemberId,
     own: Probe,
@@ -93,6 +97,7 @@ pub(super) fn build(
     }
     Ok(Arc::new(StartAlone {
         starts,
+        new_history: config.new_history,
         program,
         member: site.member.clone(),
         own,
@@ -190,6 +195,10 @@ impl StartAlone {
 impl Starts for StartAlone {
     fn needs(&self, start: StartKind) -> bool {
         self.starts.contains(&start)
+    }
+
+    fn begins_history(&self) -> bool {
+        self.new_history
     }
 
     async fn follow(&self, _start: StartKind, _survivor: &MemberId) -> Result<(), String> {
