@@ -48,6 +48,16 @@ impl Sources {
         inquiry.keep.clone_from(&self.keep);
         inquiry
     }
+
+    /// Returns the `recover settle` that finds the same differences again.
+    fn command(&self) -> shell::Command {
+        let agents = self.agents.iter().map(|it| ("--agent", it.clone()));
+        let states = self.agent_state.iter().map(|it| ("--agent-state", it.display().to_string()));
+        let ignored = self.ignore_agent.iter().map(|it| ("--ignore-agent", it.clone()));
+        let kept = self.keep.iter().map(|it| ("--keep", it.to_string()));
+        let options = agents.chain(states).chain(ignored).chain(kept);
+        options.fold(shell::quorate("recover settle"), |all, (flag, value)| all.option(flag, value))
+    }
 }
 
 /// The options of `recover plan` for the settlement.
@@ -155,10 +165,30 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
             vec![sign, amend.option("--note", "SECOND.note").into()]
         }
         None => vec![
-            format!("{} --key FIRST_KEY --key SECOND_KEY", settle::COMMAND),
-            format!("{} --out settlement.charter  # if the keys are apart", settle::COMMAND),
+            format!("{} --key FIRST_KEY --key SECOND_KEY", args.sources.command()),
+            format!("{} --out settlement.charter  # if the keys are apart", args.sources.command()),
         ],
     };
     env.printer.print(&Step { result: listing, next_steps })?;
     Ok(Exit::Ok)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_command_that_signs_repeats_the_sources() {
+        let sources = Sources {
+            agents: vec!["n1=10.0.0.7:7702".to_owned()],
+            agent_state: vec!["n2.state".into()],
+            ignore_agent: vec!["n3".to_owned()],
+            keep: vec!["gate:kv/n1".parse().unwrap()],
+        };
+        assert_eq!(
+            sources.command().arguments().join(" "),
+            "quorate recover settle --agent n1=10.0.0.7:7702 --agent-state n2.state \
+             --ignore-agent n3 --keep gate:kv/n1"
+        );
+    }
 }

@@ -14,7 +14,7 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 use crate::output::{self, View};
-use crate::view::settlement::OpenSettlement;
+use crate::view::settlement::{OpenSettlement, Unheard};
 use crate::view::status::StatusPage;
 
 /// Arguments of `status`.
@@ -146,7 +146,8 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         }
     }
     let readings = readings(session, env).await;
-    StatusPage { status, recovery, readings, restrictions, settlement }
+    let unheard = Unheard::of(&status);
+    StatusPage { status, recovery, readings, restrictions, settlement, unheard }
 }
 
 async fn readings(session: &Session, env: &Env) -> Vec<ClusterReading> {

@@ -51,6 +51,14 @@ impl Site {
         file::decode(file::read_open(&opened, file::TEXT_BYTES_MAX)?)
     }
 
+    /// Returns the port on which the agent of `host` gives peer statements.
+    pub(crate) fn agent_port(&self, host: Host) -> Option<u16> {
+        let config: toml::Table =
+            self.read_file(host, &Daemon::Agent.config()).ok()?.parse().ok()?;
+        let listen = config.get("peer_statements")?.get("listen")?.as_str()?;
+        listen.rsplit_once(':')?.1.parse().ok()
+    }
+
     /// Writes a file as the host's user.
     pub(super) fn write_file(&self, host: Host, path: &str, text: &str) -> Result<()> {
         let script = format!("printf %s \"$TEXT\" >{}", shell::command([path]));

@@ -19,6 +19,7 @@ use super::testbed::{COMMAND_MAX, Fate, POLL, Testbed};
 use super::violation::{Checked, Part, Requirement, Violation};
 use crate::lab::{DEPLOYMENT, Host, OPERATORS, Output, Write, WriteResult};
 use crate::output::time::{ms_of, now_ms, span};
+use crate::view::settlement::NONE_HEARD;
 
 /// The time for which a refused command is repeated.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
@@ -222,6 +223,15 @@ impl<'a, 'b> Operator<'a, 'b> {
             command = command.replacen("--key KEY", &key_of(operator), 1);
         }
         let mut output = self.testbed.lab.run(host, &command, limit);
+        // A plan is shown before its confirmation is asked for, so nobody has signed it yet.
+        if printed::is(printed, "recover plan")
+            && !output.is_success()
+            && output.stderr.contains(NONE_HEARD)
+            && let Some(agents) = self.agent_options()
+        {
+            command = format!("{} {agents}", command.replace("--out ", "--out second-"));
+            output = self.testbed.lab.run(host, &command, limit);
+        }
         for _ in 0..AMENDMENTS_MAX {
             let mut flags = printed::requested_flags(&output.stderr).into_iter();
             let is_true =

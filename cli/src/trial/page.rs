@@ -15,6 +15,8 @@ pub(super) struct Page {
     recovery: Vec<Recovery>,
     pub restrictions: Vec<Restriction>,
     pub settlement: Option<Settlement>,
+    /// The settlement that is due if the log lacks every agent's key.
+    pub unheard: Option<Settlement>,
 }
 
 #[derive(Debug, Default, Deserialize)]

@@ -1,9 +1,16 @@
 //! The differences between a restored log and what agents have verified.
 
+use quorate_attest::id::Origin;
 use quorate_ops::settle::{self, Listing};
+use quorate_proto::pb::v1::{AgentState, ClusterStatus, GetStatusResponse};
 use serde::Serialize;
 
 use crate::output::{Paper, Tone, View};
+
+/// The option that names an agent whose address the log lacks.
+pub(crate) const AGENT_OPTION: &str = "--agent ID=HOST:PORT";
+/// The start of the advice for a survey without an answer.
+pub(crate) const NONE_HEARD: &str = "No agent was heard.";
 
 /// The attestation for a settlement, which stops no member by itself.
 pub(crate) const ATTEST_ONE_WRITER: &str = "Signers attest that with these changes only one member \
@@ -36,6 +43,13 @@ impl View for Listing {
         for unknown in &self.unknown {
             let text = format!("unknown: agent {}: {}", unknown.agent, unknown.why);
             paper.line(paper.tone(Tone::Warn, text));
+        }
+        if self.heard.is_empty() && !self.unknown.is_empty() {
+            paper.line(format_args!(
+                "{NONE_HEARD} If their hosts were replaced, name a current one at its \
+                 peer_statements.listen: repeat `recover plan` with `{AGENT_OPTION}` and another \
+                 --out. If anybody has signed, go on, and give that option to `recover settle`."
+            ));
         }
         for one in &self.differences {
             let result = if one.kept { "stays as in the log" } else { "takes the later value" };
@@ -83,5 +97,92 @@ impl View for OpenSettlement {
         paper.line(paper.tone(Tone::Warn, text));
         paper.line("Automation is paused, and a stopped member starts only by a permit. Next:");
         paper.line(format_args!("  {}", self.command));
+    }
+}
+
+/// The clusters of a recovered log whose agents are all silent. An agent whose key the log lacks
+/// cannot check in, so it cannot report that difference either.
+#[derive(Serialize)]
+pub(crate) struct Unheard {
+    clusters: Vec<String>,
+    command: String,
+}
+
+impl Unheard {
+    /// Returns those clusters in `status`, if there are any.
+    pub(crate) fn of(status: &GetStatusResponse) -> Option<Self> {
+        status.origin.parse::<Origin>().ok().filter(|origin| origin.incarnation.get() > 1)?;
+        let is_silent = |cluster: &&ClusterStatus| {
+            let mut members = cluster.members.iter().filter(|it| !it.agent.is_empty()).peekable();
+            members.peek().is_some() && members.all(|it| it.agent_state() == AgentState::Silent)
+        };
+        let clusters: Vec<_> =
+            status.clusters.iter().filter(is_silent).map(|it| it.name.clone()).collect();
+        let command = format!("{} {AGENT_OPTION}", settle::COMMAND);
+        (!clusters.is_empty()).then_some(Self { clusters, command })
+    }
+}
+
+impl View for Unheard {
+    fn draw(&self, paper: &mut Paper) {
+        let text = format!("● Every agent of {} is silent", self.clusters.join(", "));
+        let text = paper.tone(Tone::Warn, text);
+        paper.heading(text);
+        paper.line("If they run on hosts that joined after the backup, the log lacks their keys.");
+        paper.line("Then name one agent of each cluster, at its peer_statements.listen:");
+        paper.line(format_args!("  {}", self.command));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::pb::v1::MemberStatus;
+
+    use super::*;
+    use crate::output::{ColorChoice, Format, Printer, TimeFormat};
+
+    fn unheard(incarnation: u64, states: &[AgentState]) -> Option<String> {
+        let member = |state: &AgentState| MemberStatus {
+            agent: "lab.test/trial/agent/n1".to_owned(),
+            agent_state: (*state).into(),
+            ..MemberStatus::default()
+        };
+        let members = states.iter().map(member).collect();
+        let status = GetStatusResponse {
+            origin: format!("lab.test/trial/{incarnation}-28007e788ed69d8ee034fd751ea4d263"),
+            clusters: vec![ClusterStatus { members, ..ClusterStatus::default() }],
+            ..GetStatusResponse::default()
+        };
+        Unheard::of(&status).map(|it| it.command)
+    }
+
+    #[test]
+    fn only_a_recovered_log_without_any_agent_asks_for_an_address() {
+        use AgentState::{Live, Silent, Unspecified};
+        let command = "quorate recover settle --agent ID=HOST:PORT";
+        assert_eq!(unheard(2, &[Silent, Silent]).as_deref(), Some(command));
+        assert_eq!(unheard(1, &[Silent, Silent]), None);
+        assert_eq!(unheard(2, &[Silent, Live]), None);
+        assert_eq!(unheard(2, &[Unspecified, Unspecified]), None);
+        assert_eq!(unheard(2, &[]), None);
+    }
+
+    #[test]
+    fn a_listing_asks_for_an_address_only_if_no_agent_was_heard() {
+        let asks = |heard: &[&str]| {
+            let listing = serde_json::json!({
+                "heard": heard,
+                "unknown": [{ "agent": "n1", "why": "connection timed out" }],
+                "differences": [],
+                "postponed": 0,
+            });
+            let mut paper =
+                Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Iso8601).paper();
+            serde_json::from_value::<Listing>(listing).unwrap().draw(&mut paper);
+            let text = paper.into_text();
+            text.contains(NONE_HEARD) && text.contains(AGENT_OPTION)
+        };
+        assert!(asks(&[]));
+        assert!(!asks(&["n2"]));
     }
 }

@@ -8,7 +8,7 @@ use quorate_proto::pb::v1::{
 use serde::Serialize;
 
 use super::leaf::head_facts;
-use super::settlement::OpenSettlement;
+use super::settlement::{OpenSettlement, Unheard};
 use super::{automation, decision, last, read_line, readings, short, word};
 use crate::output::{Paper, Tone, View};
 
@@ -174,6 +174,9 @@ pub(crate) struct StatusPage {
     /// The settlement of a restore, while it is open.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub settlement: Option<OpenSettlement>,
+    /// The clusters of a recovered log whose agents are all silent.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unheard: Option<Unheard>,
 }
 
 impl View for StatusPage {
@@ -183,6 +186,7 @@ impl View for StatusPage {
         for recovery in &self.recovery {
             draw_recovery(recovery, paper);
         }
+        self.unheard.iter().for_each(|unheard| unheard.draw(paper));
         self.settlement.iter().for_each(|open| open.draw(paper));
     }
 }

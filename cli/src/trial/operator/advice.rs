@@ -12,6 +12,7 @@ use super::super::testbed::{COMMAND_MAX, Disk, Fate};
 use super::super::violation::{Checked, Part};
 use super::{Goal, Operator, by_another};
 use crate::lab::Host;
+use crate::view::settlement::AGENT_OPTION;
 
 /// The time that a member with intact data gets to come back, before its data is given up.
 const START_MAX: Duration = Duration::from_secs(45);
@@ -46,6 +47,12 @@ impl Operator<'_, '_> {
         }
         if let Some(settlement) = &page.settlement {
             return self.settle(&settlement.command);
+        }
+        if let Some(unheard) = &page.unheard
+            && let Some(agents) = self.agent_options()
+            && self.settle(&unheard.command.replace(AGENT_OPTION, &agents))?
+        {
+            return Ok(true);
         }
         let advice = page.advice();
         let mut is_starting = false;

@@ -67,6 +67,16 @@ impl Operator<'_, '_> {
         Ok(true)
     }
 
+    /// Returns the options that name the agents on the members' current hosts, unless all are off.
+    pub(super) fn agent_options(&self) -> Option<String> {
+        let lab = &self.testbed.lab;
+        let on = self.testbed.members().into_iter().filter(|(_, host)| lab.is_on(*host));
+        let options = Vec::from_iter(on.filter_map(|(member, host)| {
+            Some(format!("--agent {member}={}:{}", lab.address(host), lab.agent_port(host)?))
+        }));
+        (!options.is_empty()).then(|| options.join(" "))
+    }
+
     /// Lists what a restored log lacks, and signs it.
     pub(super) fn settle(&mut self, command: &str) -> Checked<bool> {
         let Some(listed) = self.attempt(Host::WORKSTATION, command, None)? else { return Ok(true) };
