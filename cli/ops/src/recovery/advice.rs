@@ -606,8 +606,8 @@ impl<'a> Situation<'a> {
             return vec![self.follow(decision, Some(member))];
         }
         let mut proposals = self.proposals.iter();
-        if let Some(open) = proposals.find(|one| is_readmission_of(&one.kind, &one.target, member))
-        {
+        let open = proposals.find(|one| is_readmission_of(&one.kind, &one.target, member));
+        if let Some(open) = open.filter(|_| has_agent(member)) {
             return self.votes(open, Some(member));
         }
         if let Some(step) = self.follow_start(member) {
@@ -629,6 +629,18 @@ impl<'a> Situation<'a> {
         } else if !is_tombstoned(member) && !self.reseats() {
             let why = format!("If the data of {name} is intact, start it on its host:");
             steps.extend([start(member, &why), self.restart(member)]);
+        }
+        if let Some(open) = open {
+            steps.extend(self.votes(open, Some(member)));
+            return steps;
+        }
+        // The probes lag behind a start or a rejoin.
+        if has_agent(member) && !is_tombstoned(member) && self.is_read_participating(member) {
+            let why = format!(
+                "The agent of {name} reports that it participates, so keep its data, and look again:"
+            );
+            steps.push(self.as_caller(Action::Wait, None, &why, &["quorate", "status"]));
+            return steps;
         }
         // A rejoin begins with an empty directory, and this one may hold the only good copy.
         let voters = self.voters();

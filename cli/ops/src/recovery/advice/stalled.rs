@@ -1,6 +1,6 @@
 //! The advice for a cluster in which a majority answers its probes, but no member participates.
 
-use quorate_attest::reading::IDLE_FACT;
+use quorate_attest::reading::{IDLE_FACT, Source};
 use quorate_proto::pb::v1::MemberStatus;
 
 use super::{Situation, has_agent, is_failing, is_up, names, run_agent, start};
@@ -11,6 +11,14 @@ impl Situation<'_> {
     fn participates(&self, member: &MemberStatus) -> Option<bool> {
         let reading = &self.readings.renewed(&member.member.parse().ok()?)?.reading;
         reading.participating.filter(|_| is_up(member))
+    }
+
+    /// Returns whether a fresh reading of the running `member` says that it participates.
+    pub(super) fn is_read_participating(&self, member: &MemberStatus) -> bool {
+        let note = member.member.parse().ok().and_then(|id| self.readings.renewed(&id));
+        note.is_some_and(|it| {
+            it.source == Source::Running && it.reading.participating == Some(true)
+        })
     }
 
     /// Returns whether a member says that it does not participate, and none says that it does.

@@ -385,6 +385,26 @@ fn an_election_leads_neither_to_a_declaration_nor_to_a_rejoin() {
     assert_eq!(outline(&one_idle), (false, "StartMember n2, Restart n2, Rejoin n2".to_owned()));
 }
 
+#[test]
+fn a_member_that_participates_before_the_probes_see_it_keeps_its_data() {
+    let down = cluster(&[(Up, true, 9), (Down, true, 9), (Up, true, 9)]);
+    let rejoined = taking_part(&down, [true; 3], &[]);
+    assert_eq!(outline(&rejoined), (false, "StartMember n2, Restart n2, Wait -".to_owned()));
+}
+
+#[test]
+fn an_open_rejoin_does_not_hide_the_replacement_of_a_lost_host() {
+    let (kind, target) = ("readmit".to_owned(), "member:n2".to_owned());
+    let open = Proposal { kind, target, ..Default::default() };
+    for (is_live, expected) in
+        [(true, "Wait n2"), (false, "Enrol n2, RunAgent n2, Join n2, Wait n2")]
+    {
+        let lost = cluster(&[(Up, true, 9), (Unreachable, is_live, 9), (Up, true, 9)]);
+        let waiting = Situation { proposals: vec![open.clone()], ..situation(&lost) };
+        assert_eq!(outline(&waiting), (false, expected.to_owned()));
+    }
+}
+
 /// Returns a cluster in which the agent of n2 only remembers its position, because of `problem`.
 fn unread<'a>(cluster: &'a ClusterStatus, problem: &str) -> Situation<'a> {
     let mut all = readings(cluster, cluster.members.iter().map(|one| Reading::at(one.position)));
