@@ -94,7 +94,10 @@ impl Memory {
         // A restore of the coordinators may take the numbers back.
         let number = known.and_then(|known| known.number).map_or(0, |number| number.get());
         self.data_decision = self.data_decision.min(number);
-        let newest = tokens.map(|token| token.number.get()).fold(self.data_decision, u64::max);
+        // A settlement brings back the tokens of lost decisions, whose numbers this log has not reached.
+        let is_reached = |of_token: &u64| *of_token <= number;
+        let numbers = tokens.map(|token| token.number.get()).filter(is_reached);
+        let newest = numbers.fold(self.data_decision, u64::max);
         self.may_fall |= on_data.is_some() || newest > self.data_decision;
         self.data_decision = newest;
 
@@ -125,7 +128,8 @@ impl Memory {
             let as_survivor = survivor.filter(|it| Some(&it.member) == member).map(|it| it.token);
             let rejoined = readmitted.map(|it| it.token).filter(|_| on_data.is_none());
             let tokens = as_survivor.into_iter().chain(rejoined);
-            note.joined = tokens.map(|token| token.number.get()).fold(note.joined, u64::max);
+            let numbers = tokens.map(|token| token.number.get()).filter(is_reached);
+            note.joined = numbers.fold(note.joined, u64::max);
             self.follow_peak(&mut note);
             self.may_fall = on_data.is_some();
         }

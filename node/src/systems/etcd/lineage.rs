@@ -26,6 +26,16 @@ impl Lineage {
         kept.role = Some(Role::Writer);
         kept
     }
+
+    /// Gives a member that has joined the forks of the members that participate.
+    pub(super) async fn follow_cluster(&self) {
+        let Ok(cluster) = self.agent.cluster_readings().await else { return };
+        let readings = cluster.current().map(|(_, note)| &note.reading);
+        let participants = readings.filter(|it| it.participating == Some(true));
+        if let Some(data) = participants.max_by_key(|it| it.forks.len()) {
+            self.adopt(data.clone());
+        }
+    }
 }
 
 /// Relates `data`, which was copied after the decision `taken`, to the declarations since. Its revisions

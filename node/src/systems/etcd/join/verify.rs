@@ -32,7 +32,10 @@ impl Joiner {
                 (Effect::Ineffective, format!("{} has not joined", self.etcd.member))
             }
             Ok(_) | Err(_) => match self.serves_by(prepared, end).await {
-                Ok(found) => (Effect::Effective, found),
+                Ok(found) => {
+                    self.etcd.lineage.follow_cluster().await;
+                    (Effect::Effective, found)
+                }
                 Err(why) => (Effect::Inconclusive, why),
             },
         };
