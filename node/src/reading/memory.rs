@@ -256,6 +256,8 @@ impl Memory {
 
 #[cfg(test)]
 mod tests {
+    use quorate_attest::charter::Settlement;
+    use quorate_attest::memory::{Entry, Stamp, Subject, Topic};
     use quorate_world::{CLUSTER, World, note_signer};
 
     use super::*;
@@ -316,6 +318,26 @@ mod tests {
         let repair = world.proposal(Kind::RepairData, "member:n1", &["n1"], &[]);
         world.decide(&repair, None);
         assert_eq!(highest(&mut world, 2), None);
+    }
+
+    #[test]
+    fn a_settled_token_that_the_log_has_not_reached_outdates_no_reading() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        let cluster: ClusterId = CLUSTER.parse().unwrap();
+        let value = "readmitted 1.5 host1 /var/lib/n1".to_owned();
+        let entry = Entry::new(Stamp::new(1, 31), Some(value));
+        let mut settlement = Settlement::default();
+        settlement.decided.insert(cluster.clone(), 0);
+        settlement.entries.insert(Subject::of(Topic::Life, &cluster, "n1"), entry);
+        world.restore(2);
+        world.settle(&settlement);
+        assert_eq!(world.history.cluster(&cluster).unwrap().standing.readmitted.len(), 1);
+
+        let note = record(&mut memory, &mut world, at(194));
+        assert_eq!((note.decided, note.joined, memory.data_decision()), (0, 0, 0));
+        // The lost readmission does not explain a later fall either.
+        let fallen = record(&mut memory, &mut world, at(188));
+        assert_eq!(fallen.highest.map(|(position, _)| position), Some(194));
     }
 
     #[test]
