@@ -118,6 +118,7 @@ impl Memory {
         else {
             return;
         };
+        note.decided = note.decided.min(number);
         if note.joined > number {
             note.joined = 0;
         }
@@ -338,6 +339,18 @@ mod tests {
         // The lost readmission does not explain a later fall either.
         let fallen = record(&mut memory, &mut world, at(188));
         assert_eq!(fallen.highest.map(|(position, _)| position), Some(194));
+    }
+
+    #[test]
+    fn a_stopped_member_keeps_no_decision_number_of_a_lost_log() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        let repair = world.proposal(Kind::RepairData, "member:n1", &["n1"], &[]);
+        world.decide(&repair, None);
+        assert_eq!(record(&mut memory, &mut world, at(40)).decided, 1);
+        let mut restored = World::new();
+        restored.now = world.now;
+        let disk = Attempt::Disk(Reading::at(Some(40)));
+        assert_eq!(record(&mut memory, &mut restored, disk).decided, 0);
     }
 
     #[test]
