@@ -118,7 +118,10 @@ impl Memory {
         else {
             return;
         };
-        note.decided = note.decided.min(number);
+        // Within one incarnation, a lower number only means that this view of the log lags.
+        if self.note.as_ref().is_some_and(|last| last.origin != note.origin) {
+            note.decided = note.decided.min(number);
+        }
         if note.joined > number {
             note.joined = 0;
         }
@@ -347,10 +350,11 @@ mod tests {
         let repair = world.proposal(Kind::RepairData, "member:n1", &["n1"], &[]);
         world.decide(&repair, None);
         assert_eq!(record(&mut memory, &mut world, at(40)).decided, 1);
-        let mut restored = World::new();
-        restored.now = world.now;
-        let disk = Attempt::Disk(Reading::at(Some(40)));
-        assert_eq!(record(&mut memory, &mut restored, disk).decided, 0);
+        let (mut shorter, disk) = (World::new(), || Attempt::Disk(Reading::at(Some(40))));
+        shorter.now = world.now;
+        assert_eq!(record(&mut memory, &mut shorter, disk()).decided, 1, "the view only lags");
+        shorter.restore(2);
+        assert_eq!(record(&mut memory, &mut shorter, disk()).decided, 0);
     }
 
     #[test]
