@@ -429,6 +429,20 @@ fn files_are_read_only_through_the_bounded_helper() {
     }
 }
 
+/// Adapters read the view too. A second read lock under the first deadlocks if a new view arrives between them.
+#[test]
+fn an_agent_keeps_no_lock_on_its_view_in_a_variable() {
+    let mut found = Vec::new();
+    sources(&root().join("node/src"), &mut found);
+    let locks = ["view.borrow();", "view.borrow_and_update();"];
+    for path in &found {
+        let text = std::fs::read_to_string(path).expect("source");
+        let keeps =
+            |line: &&str| line.contains("let ") && locks.iter().any(|it| line.ends_with(it));
+        assert_eq!(text.lines().find(keeps), None, "{}: clone the view", path.display());
+    }
+}
+
 #[test]
 fn one_agent_or_core_never_reads_another_crates_private_folder() {
     // `#[path]` or `include!` would go round the crate edges.

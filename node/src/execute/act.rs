@@ -142,7 +142,7 @@ impl Executor {
     /// Lets an adapter offer the gate the permission for a single-node start, only while this agent executes a
     /// declaration that names its member as the survivor (*one-survivor*).
     fn arm(&self, order: &VerifiedDecision) -> Option<Armed> {
-        let view = self.view.borrow();
+        let view = self.view.borrow().clone();
         let charter = view.history()?.charter();
         let member = &charter.agent(&self.name)?.member;
         let decision = order.decision();

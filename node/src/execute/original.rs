@@ -54,7 +54,7 @@ impl Executor {
         if is_over || mutant::is("clone-reports-at-once") {
             return None;
         }
-        let view = self.view.borrow();
+        let view = self.view.borrow().clone();
         let skew = view.history().map_or(Span::ZERO, |history| history.charter().skew);
         let end = self.latest_end(order, entry).saturating_add(skew);
         // A clock that is ahead must not shorten the wait.

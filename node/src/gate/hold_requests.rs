@@ -111,7 +111,7 @@ impl HoldRequests<'_> {
             return Ok(self.cannot());
         }
         let dead = {
-            let view = self.view.borrow();
+            let view = self.view.borrow().clone();
             let history = view.history();
             history.is_some_and(|log| log.tombstoned(&self.who.cluster).contains(&self.who.member))
         };

@@ -41,7 +41,7 @@ impl Monitor {
     ) -> Result<(), MonitorHalt> {
         // A first start needs every agent's approval, also once it has enough others.
         let is_first_start = |proposal: &Proposal| {
-            let view = self.view.borrow();
+            let view = self.view.borrow().clone();
             let kind = view.history().and_then(|it| StartKind::of(it.charter(), proposal));
             kind == Some(StartKind::First)
         };

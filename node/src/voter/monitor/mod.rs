@@ -353,7 +353,7 @@ impl Monitor {
 
     /// Whether an incident of this cluster follows a playbook and is not over.
     fn has_incident(&self, now: LogTime) -> bool {
-        let view = self.view.borrow();
+        let view = self.view.borrow().clone();
         view.history().is_some_and(|history| {
             let mut incidents = history.incidents();
             incidents.any(|(of, _, incident)| *of == self.cluster && !incident.is_over(now))
@@ -362,7 +362,7 @@ impl Monitor {
 
     /// Returns whether a decision awaits this agent and is cancelled if the agent seems silent.
     fn may_be_cancelled(&self) -> bool {
-        let view = self.view.borrow();
+        let view = self.view.borrow().clone();
         view.order_for(&self.cluster, &self.name).is_some()
             && view.history().is_some_and(|history| history.may_cancel(&self.cluster))
     }

@@ -45,11 +45,11 @@ impl Monitor {
         let mut readings = state.liveness.readings(now);
         let runs = readings.any(|(of, seen)| *of == self.member && seen == Reading::Up);
         let said = own.unless_seen(runs);
-        let fenced = self.fenced.borrow();
+        let fenced = self.fenced.borrow().clone();
         let mut facts = facts(state.liveness.readings(now), (&self.member, said), &fenced);
         facts.extend(state.guard.fact());
         facts.extend(state.voters.facts());
-        let view = self.view.borrow();
+        let view = self.view.borrow().clone();
         if let Some(history) = view.history() {
             if let Some(place) = self.adapters.place().filter(|_| history.charter().is_v2()) {
                 add_place(&mut facts, place);
@@ -90,7 +90,7 @@ impl Monitor {
         let (by, wanted) = match said {
             Standstill::Free | Standstill::Stopped(_) => (taken.held, 1),
             Standstill::Releasing(_) => {
-                let view = self.view.borrow();
+                let view = self.view.borrow().clone();
                 let wanted = view.history().map_or(1, |history| enough(history.charter()));
                 (taken.replicated, wanted)
             }

@@ -56,7 +56,7 @@ impl Monitor {
             return;
         }
         let Ok(adapter) = self.adapters.of(Kind::RemoveMember) else { return };
-        let view = self.view.borrow();
+        let view = self.view.borrow().clone();
         let charter = view.history().map(|history| history.charter());
         let Some(charter) = charter.filter(|charter| charter.is_v2()) else { return };
         let members: BTreeSet<MemberId> =
