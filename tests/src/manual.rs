@@ -1,7 +1,7 @@
 //! Runs the commands of a manual page as a reader pastes them: every block, in order, in one shell.
 
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::{Command, Output, Stdio};
 
 use crate::{binary, ports};
 
@@ -67,13 +67,20 @@ fn run_within(commands: &[String], limit: &str) -> Output {
     std::fs::create_dir(&programs).expect("a directory");
     std::os::unix::fs::symlink(binary::quorate(), programs.join("quorate")).expect("a link");
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("PATH"));
-    let output = Command::new("timeout")
-        .args([limit, "bash", "-c", &script])
+    // With pipes, a daemon that outlives the shell would block the test for ever.
+    let [stdout, stderr] = [(); 2].map(|()| tempfile::NamedTempFile::new().expect("a file"));
+    let status = Command::new("timeout")
+        .args(["--kill-after=1m", limit, "bash", "-c", &script])
         .current_dir(place.path())
         .env("PATH", path)
         .env_remove("QUORATE_CONFIG")
-        .output()
+        .stdin(Stdio::null())
+        .stdout(stdout.reopen().expect("a file"))
+        .stderr(stderr.reopen().expect("a file"))
+        .status()
         .expect("bash runs");
+    let [stdout, stderr] = [stdout, stderr].map(|it| std::fs::read(it).expect("the output"));
+    let output = Output { status, stdout, stderr };
     assert!(output.status.success(), "{}\n{}", output.status, transcript(&output));
     output
 }
