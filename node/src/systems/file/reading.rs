@@ -185,13 +185,22 @@ fn reading_of(found: &BTreeMap<&str, String>) -> Result<Reading, String> {
 
 #[cfg(test)]
 mod tests {
-    use std::process::Command;
+    use std::path::Path;
+    use std::process::{Command, Output};
 
     use super::*;
     use crate::systems::file::{SystemFile, Values};
 
     fn read(printed: &str) -> Result<Reading, String> {
         reading_of(&lines(printed)?)
+    }
+
+    /// Runs `script` on `data`, with the shell function `stub` in place of the system's program.
+    fn run(script: &Script, stub: &str, values: Values, data: &Path) -> Output {
+        let values = values.with_data(&data.to_string_lossy());
+        let mut shell = Command::new("/bin/sh");
+        shell.arg("-c").arg(format!("{stub}\n{}", script.text()));
+        shell.envs(script.environment(&values)).output().unwrap()
     }
 
     #[test]
@@ -221,10 +230,7 @@ mod tests {
             if let Some(id) = id {
                 std::fs::write(data.path().join("node-id"), id).unwrap();
             }
-            let values = Values::new("dc1", "n2").with_data(&data.path().to_string_lossy());
-            let mut shell = Command::new("/bin/sh");
-            shell.arg("-c").arg(format!("{CONSUL}\n{}", script.text()));
-            let output = shell.envs(script.environment(&values)).output().unwrap();
+            let output = run(script, CONSUL, Values::new("dc1", "n2"), data.path());
             let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
             assert_eq!(reading.participating, expected, "{id:?}");
         }
@@ -239,10 +245,7 @@ mod tests {
         let data = tempfile::tempdir().unwrap();
         std::fs::create_dir(data.path().join("raft")).unwrap();
         std::fs::write(data.path().join("node-id"), "").unwrap();
-        let values = Values::new("dc1", "n2").with_data(&data.path().to_string_lossy());
-        let mut shell = Command::new("/bin/sh");
-        shell.arg("-c").arg(format!("{CONSUL}\n{}", script.text()));
-        let output = shell.envs(script.environment(&values)).output().unwrap();
+        let output = run(script, CONSUL, Values::new("dc1", "n2"), data.path());
         assert!(!output.status.success());
         assert!(String::from_utf8_lossy(&output.stderr).ends_with("Error creating agent: no id\n"));
     }
@@ -267,10 +270,7 @@ mod tests {
             if is_copying {
                 std::fs::write(data.path().join("sst_in_progress"), "").unwrap();
             }
-            let values = Values::new("shop", "n1").with_data(&data.path().to_string_lossy());
-            let mut shell = Command::new("/bin/sh");
-            shell.arg("-c").arg(format!("{RECOVERY}\n{}", script.text()));
-            let output = shell.envs(script.environment(&values)).output().unwrap();
+            let output = run(script, RECOVERY, Values::new("shop", "n1"), data.path());
             let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
             assert_eq!(reading.position, position, "{state:?}, copying: {is_copying}");
         }
