@@ -100,6 +100,8 @@ pub const ALL: &[Mutant] = &[
         "a backup that is restored twice forgets that its survivor has started"),
     mutant("kept-survivor-stays-different", "progress", "settlements",
         "a settlement that keeps the log's survivor never ends the difference"),
+    mutant("lost-number-counts", "honest-outcome", "settlements",
+        "a lost declaration outdates a member that stopped after the restore"),
     mutant("absence-not-settled", "no-forgetting", "settlements",
         "a settlement restores a tombstone without the disks that it covers"),
     mutant("settled-lift-stays-out", "progress", "settlements",

@@ -210,15 +210,12 @@ impl Starter {
         // An agent with a new data directory does not remember that its member has participated.
         let standing = history.cluster(cluster).map(|known| &known.standing);
         let readmitted = standing.and_then(|it| it.readmitted.get(&self.member));
-        // A settlement brings back readmissions whose numbers this log has not reached.
-        let newest = history.cluster(cluster).and_then(|known| known.number);
-        let readmitted = readmitted.filter(|it| Some(it.token.number) <= newest);
-        let readmitted = readmitted.map_or(0, |it| it.token.number.get());
+        let readmitted = readmitted.and_then(|it| history.number_of(cluster, it.token));
         let Some(start) = history.newest_start(cluster).filter(|start| {
             start.is_effective
                 && start.returning.contains(&self.member)
                 && decided < start.number.get()
-                && readmitted <= start.number.get()
+                && readmitted <= Some(start.number.get())
         }) else {
             return;
         };

@@ -87,16 +87,22 @@ impl Memory {
         // An agent that was down has seen no slot, but the log keeps declarations and readmissions.
         let member = history.charter().agent(agent).map(|line| &line.member);
         let standing = known.map(|known| &known.standing);
-        let survivor = standing.and_then(|it| it.survivor.as_ref()).filter(|it| it.runs);
+        let named = standing.and_then(|it| it.survivor.as_ref());
+        let survivor = named.filter(|it| it.runs);
         let readmitted = standing.zip(member).and_then(|(it, member)| it.readmitted.get(member));
         let tokens = [survivor.map(|it| it.token), readmitted.map(|it| it.token)];
-        let tokens = tokens.into_iter().chain([on_data.map(|slot| slot.token)]).flatten();
-        // A restore of the coordinators may take the numbers back.
-        let number = known.and_then(|known| known.number).map_or(0, |number| number.get());
+        let number_of = |token| history.number_of(cluster, token);
+        let number = history.newest_decision(cluster);
+        if let Some(last) = self.note.as_mut().filter(|last| last.origin != *history.origin()) {
+            // What it remembers precedes this incarnation, which may have used those numbers again.
+            let before = named.and_then(|it| number_of(it.token)).map_or(number, |it| it - 1);
+            (last.decided, last.joined) = (last.decided.min(before), 0);
+            self.data_decision = self.data_decision.min(before);
+        }
         self.data_decision = self.data_decision.min(number);
-        // A settlement brings back the tokens of lost decisions, whose numbers this log has not reached.
-        let is_reached = |of_token: &u64| *of_token <= number;
-        let numbers = tokens.map(|token| token.number.get()).filter(is_reached);
+        let numbers = tokens.into_iter().flatten().filter_map(number_of);
+        // No settlement sets a slot, so its number is always this log's.
+        let numbers = numbers.chain(on_data.map(|slot| slot.token.number.get()));
         let newest = numbers.fold(self.data_decision, u64::max);
         self.may_fall |= on_data.is_some() || newest > self.data_decision;
         self.data_decision = newest;
@@ -118,10 +124,7 @@ impl Memory {
         else {
             return;
         };
-        // Within one incarnation, a lower number only means that this view of the log lags.
-        if self.note.as_ref().is_some_and(|last| last.origin != note.origin) {
-            note.decided = note.decided.min(number);
-        }
+        // This view of the log lags, and the member must not outdate itself.
         if note.joined > number {
             note.joined = 0;
         }
@@ -132,8 +135,7 @@ impl Memory {
             let as_survivor = survivor.filter(|it| Some(&it.member) == member).map(|it| it.token);
             let rejoined = readmitted.map(|it| it.token).filter(|_| on_data.is_none());
             let tokens = as_survivor.into_iter().chain(rejoined);
-            let numbers = tokens.map(|token| token.number.get()).filter(is_reached);
-            note.joined = numbers.fold(note.joined, u64::max);
+            note.joined = tokens.filter_map(number_of).fold(note.joined, u64::max);
             self.follow_peak(&mut note);
             self.may_fall = on_data.is_some();
         }
@@ -260,7 +262,8 @@ impl Memory {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::charter::Settlement;
+    use quorate_attest::agent_statement::Effect;
+    use quorate_attest::charter::{Settlement, Version};
     use quorate_attest::memory::{Entry, Stamp, Subject, Topic};
     use quorate_world::{CLUSTER, World, note_signer};
 
@@ -325,10 +328,10 @@ mod tests {
     }
 
     #[test]
-    fn a_settled_token_that_the_log_has_not_reached_outdates_no_reading() {
+    fn a_settled_token_outdates_no_reading_before_or_after_the_log_reaches_its_number() {
         let (mut memory, mut world) = (Memory::default(), World::new());
         let cluster: ClusterId = CLUSTER.parse().unwrap();
-        let value = "readmitted 1.5 host1 /var/lib/n1".to_owned();
+        let value = "readmitted 1.1 host1 /var/lib/n1".to_owned();
         let entry = Entry::new(Stamp::new(1, 31), Some(value));
         let mut settlement = Settlement::default();
         settlement.decided.insert(cluster.clone(), 0);
@@ -342,6 +345,44 @@ mod tests {
         // The lost readmission does not explain a later fall either.
         let fallen = record(&mut memory, &mut world, at(188));
         assert_eq!(fallen.highest.map(|(position, _)| position), Some(194));
+
+        isolate_n3(&mut world);
+        let reached = record(&mut memory, &mut world, at(188));
+        assert_eq!((reached.decided, reached.joined, memory.data_decision()), (1, 0, 0));
+        assert_eq!(reached.highest, fallen.highest);
+    }
+
+    /// Takes a decision number, and changes no data.
+    fn isolate_n3(world: &mut World) {
+        world.carry_out(Kind::IsolateMember, "member:n3", "n1", &["gate closed"]);
+    }
+
+    fn declare_n1(world: &mut World) {
+        world.declare_dead("n1");
+        world.finish("n1", Effect::Effective);
+    }
+
+    #[test]
+    fn an_agent_that_was_down_during_a_restore_takes_no_new_decision_for_a_lost_one() {
+        let [mut lost, mut isolated, mut declared] = [(); 3].map(|()| {
+            let mut world = World::new();
+            world.amend_to(Version::V3);
+            world
+        });
+        let mut memory = Memory::default();
+        declare_n1(&mut lost);
+        assert_eq!(record(&mut memory, &mut lost, at(40)).joined, 1);
+        isolated.restore(2);
+        isolate_n3(&mut isolated);
+        declared.restore(2);
+        declare_n1(&mut declared);
+
+        let disk = || Attempt::Disk(Reading::at(Some(40)));
+        assert_eq!(record(&mut memory.clone(), &mut isolated, disk()).joined, 0);
+        let missed = record(&mut memory, &mut declared, disk());
+        assert_eq!((missed.decided, missed.joined, memory.may_fall), (0, 0, true));
+        let running = record(&mut memory, &mut declared, at(40));
+        assert_eq!((running.decided, running.joined), (1, 1));
     }
 
     #[test]

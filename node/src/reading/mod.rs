@@ -62,7 +62,9 @@ impl Readings {
         let (notes, positions) = self.quorum.readings(&self.cluster).await?;
         let (charter, now) = (history.charter(), self.clock.now());
         let mut all = ClusterReadings::verified((charter, &self.cluster), &notes, &positions, now);
-        if let Some((own, line)) = self.own().zip(charter.agent(&self.name))
+        // The decision numbers in a note of another incarnation do not compare with the others.
+        let own = self.own().filter(|own| own.origin == charter.origin);
+        if let Some((own, line)) = own.zip(charter.agent(&self.name))
             && all.of(&line.member).is_none_or(|known| known.measured <= own.measured)
         {
             all.insert(&line.member, own);

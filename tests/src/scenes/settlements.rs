@@ -20,6 +20,7 @@ pub(super) fn play(_: Seed) -> Vec<String> {
         lost_lift,
         repeated_tombstone,
         lost_absence,
+        lost_number,
         abandoned_join,
         abandoned_last_join,
         late_join_report,
@@ -104,6 +105,20 @@ fn lost_absence() -> Option<&'static str> {
     restore(&mut restored, &lost.trust());
     (restored.history.registers(&cluster()) != lost.history.registers(&cluster()))
         .then_some("no-forgetting: the settlement restores only a part of the declaration")
+}
+
+/// The new log reaches the number of a lost declaration. Readings take their numbers from the history,
+/// and one below the survivor's is left out of the loss.
+fn lost_number() -> Option<&'static str> {
+    let (mut lost, mut restored) = (backup(), backup());
+    declare_n1(&mut lost);
+    restore(&mut restored, &lost.trust());
+    let stopped_at = restored.history.newest_decision(&cluster());
+    let params = ["member n2", "host h2", "directory /new"];
+    restored.carry_out(Kind::Readmit, "member:n2", "n2", &params);
+    let survivor = restored.history.cluster(&cluster())?.standing.survivor.as_ref()?;
+    (restored.history.number_of(&cluster(), survivor.token) > Some(stopped_at))
+        .then_some("honest-outcome: a lost declaration outdates a member that stopped after it")
 }
 
 /// Decides that `member` joins on a new directory.

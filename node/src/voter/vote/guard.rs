@@ -440,8 +440,14 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 fn is_unharmed(request: &StartRequest, proposal: &Proposal, log: &History) -> bool {
     let StartRequest { cluster, member, .. } = request;
     let is_touched = log.cluster(cluster).is_some_and(|known| {
-        let readmitted = known.standing.readmitted.get(member).map(|it| it.token.number);
-        known.is_dead(member, None) || readmitted > request.decision
+        let is_missed = known.standing.readmitted.get(member).is_some_and(|it| {
+            match log.number_of(cluster, it.token) {
+                Some(_) => Some(it.token.number) > request.decision,
+                // Any charter that the gate has missed may have settled it.
+                None => request.epoch < log.epoch(),
+            }
+        });
+        known.is_dead(member, None) || is_missed
     });
     *log.origin() == request.origin
         && StartRequest::new(log, cluster, member, request.nonce).knows_end_of(proposal)

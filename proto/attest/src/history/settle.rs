@@ -10,6 +10,7 @@ use crate::declaration::Readmission;
 use crate::id::{ClusterId, MemberId};
 use crate::memory::{Entry, Stamp, Subject, Topic};
 use crate::mutant;
+use crate::number::FencingToken;
 
 impl History {
     /// Returns the stamp of the newest leaf.
@@ -41,6 +42,16 @@ impl History {
     /// Returns the number of a cluster's newest decision, or 0.
     pub fn newest_decision(&self, cluster: &ClusterId) -> u64 {
         self.cluster(cluster).and_then(|known| known.number).map_or(0, |number| number.get())
+    }
+
+    /// Returns the number of `token` if this incarnation has issued it for `cluster`.
+    ///
+    /// Any other token precedes all decisions of this incarnation, whatever its number: a settlement
+    /// may have brought it back from a lost log, whose numbers this one uses again.
+    pub fn number_of(&self, cluster: &ClusterId, token: FencingToken) -> Option<u64> {
+        let is_own =
+            token.incarnation == self.origin().incarnation || mutant::is("lost-number-counts");
+        Some(token.number.get()).filter(|it| is_own && *it <= self.newest_decision(cluster))
     }
 
     /// Lists the entries of `settlement` that take effect on this history.

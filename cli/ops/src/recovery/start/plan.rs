@@ -197,7 +197,9 @@ impl<'a> Planner<'a> {
     fn is_superseded(&self, member: &MemberStatus) -> bool {
         let known = self.past.history.cluster(&self.past.cluster);
         let survivor = known.and_then(|known| known.standing.survivor.as_ref());
-        let effective = survivor.filter(|it| it.runs).map_or(0, |it| it.token.number.get());
+        let token = survivor.filter(|it| it.runs).map(|it| it.token);
+        let number = token.and_then(|it| self.past.history.number_of(&self.past.cluster, it));
+        let effective = number.unwrap_or(0);
         Self::id(member).is_ok_and(|id| is_superseded(&self.survey.readings, &id, effective))
     }
 
