@@ -234,11 +234,8 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
         for _ in 0..AMENDMENTS_MAX {
             let mut flags = printed::requested_flags(&output.stderr).into_iter();
-            let is_true =
-                |flag: &String| flag != SURVIVOR_DESTROYED || self.testbed.is_survivor_gone();
-            let Some(flag) = flags.find(|flag| !command.contains(flag) && is_true(flag)) else {
-                break;
-            };
+            let is_due = |flag: &String| !command.contains(flag) && self.testbed.is_true(flag);
+            let Some(flag) = flags.find(is_due) else { break };
             let lost = self.testbed.recovered_on.filter(|it| self.testbed.fate(*it) == Fate::Lost);
             if let Some(survivor) = lost.filter(|_| flag == SURVIVOR_DESTROYED) {
                 self.testbed.set_fate(survivor, Fate::Destroyed);
@@ -329,6 +326,15 @@ fn by_another(command: &str) -> String {
 impl Testbed<'_> {
     fn has_all_coordinators(&self) -> bool {
         self.coordinators.keys().filter(|host| self.lab.is_on(**host)).count() == 3
+    }
+
+    /// Returns whether `flag` attests nothing false. A former host must be one that is off.
+    fn is_true(&self, flag: &str) -> bool {
+        let Some(member) = printed::former_member(flag) else {
+            return flag != SURVIVOR_DESTROYED || self.is_survivor_gone();
+        };
+        let mut hosts = self.lab.hosts().into_iter();
+        hosts.any(|host| self.lab.member(host) == Some(member) && !self.lab.is_on(host))
     }
 
     fn is_survivor_gone(&self) -> bool {

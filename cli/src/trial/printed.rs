@@ -5,10 +5,13 @@ const FLAGS: [(&str, usize); 6] = [
     ("--replace ", 2),
     ("--accept-loss ", 2),
     ("--incarnation ", 2),
-    ("--param 'former=", 3),
+    (FORMER, 3),
     ("--move-aside", 1),
     (SURVIVOR_DESTROYED, 1),
 ];
+
+/// The start of the flag that attests that a member's former host is off.
+const FORMER: &str = "--param 'former=";
 
 /// The flag that attests that the survivor of an earlier recovery is gone.
 pub(super) const SURVIVOR_DESTROYED: &str = "--survivor-destroyed";
@@ -59,6 +62,11 @@ pub(super) fn requested_flags(text: &str) -> Vec<String> {
 /// Lists the members that `command` attests to be stopped, each with the attestation's word.
 pub(super) fn attestations(command: &str) -> impl Iterator<Item = (&str, &str)> {
     command.split(' ').filter_map(|word| word.split_once("=attest:"))
+}
+
+/// Returns the member whose former host `flag` attests to be off.
+pub(super) fn former_member(flag: &str) -> Option<&str> {
+    Some(flag.strip_prefix(FORMER)?.split_once('/')?.0)
 }
 
 /// Returns the refusal in `text`, or else all of it, on one line.
