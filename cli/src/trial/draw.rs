@@ -106,7 +106,7 @@ fn disasters(traits: Traits, is_shared: bool) -> Vec<&'static str> {
         "lag C, lose A B, serve",
         "cut C, lose A B, serve",
         "off A B, serve, damage C, on A, serve",
-        "off n1 n2 n3, on, serve",
+        "lag C, off n1 n2 n3, on, serve",
         "off n1 n2 n3, on A B, serve",
         "off n1 n2 n3, on C, serve",
     ];
