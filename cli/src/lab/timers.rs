@@ -5,7 +5,7 @@ use toml::{Table, Value};
 const SKEW_MS: u64 = 500;
 const MAX_AGE_MS: u64 = 8_000;
 /// The grace period, the veto window, and the quiet time after a storm.
-const WAIT_MS: u64 = 4_000;
+const WAIT_MS: u64 = 2_000;
 const FRESHNESS_MS: u32 = 8_000;
 /// How much sooner budgets recover. That of irreversible actions stays, because a second disaster on one
 /// day must be able to override it.
@@ -56,13 +56,13 @@ pub(super) fn coordinator(config: &mut Table) {
 
 /// Changes `agent.toml`.
 pub(super) fn agent(config: &mut Table) {
-    set(config, "probe", &[("timeout_ms", 2_500), ("freshness_ms", FRESHNESS_MS)]);
+    set(config, "probe", &[("timeout_ms", 1_500), ("freshness_ms", FRESHNESS_MS)]);
     member(config);
 }
 
 /// Changes the file that describes an agent's member.
 pub(super) fn member(config: &mut Table) {
-    set(config, "member_process", &[("stable_ms", 3_000)]);
+    set(config, "member_process", &[("stable_ms", 2_000)]);
 }
 
 #[cfg(test)]
@@ -73,7 +73,7 @@ mod tests {
             ("skew 2000", "skew 500"),
             (
                 "class * irreversible 1/2 2 2 60000 600000",
-                "class * irreversible 1/2 2 2 4000 600000",
+                "class * irreversible 1/2 2 2 2000 600000",
             ),
             ("class * local 1/3 2 0 0 60000", "class * local 1/3 2 0 0 60000"),
             (
@@ -82,7 +82,7 @@ mod tests {
             ),
             ("budget db target 4 1800000 0", "budget db target 4 60000 0"),
             ("rule * min-healthy 2", "rule * min-healthy 2"),
-            ("rule * storm 50/60000", "rule * storm 50/4000"),
+            ("rule * storm 50/60000", "rule * storm 50/2000"),
             ("rule * retry-cap 3/5/3600000", "rule * retry-cap 3/5/120000"),
         ];
         for (before, after) in lines {
