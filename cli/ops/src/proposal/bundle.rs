@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How};
-use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
@@ -215,15 +214,14 @@ impl Bundle {
         positions: &[Signed<Position>],
     ) -> Result<Self, Failure> {
         let known = LastKnown { positions: positions.to_vec(), readings: Vec::new() };
-        Self::with_readings(request, charter, known, None)
+        Self::with_readings(request, charter, known)
     }
 
-    /// Like [`Self::new`]. The data of members that `history` has given up is no loss.
+    /// Like [`Self::new`], with readings too.
     pub(crate) fn with_readings(
         request: Request,
         charter: &Charter,
         mut known: LastKnown,
-        history: Option<&History>,
     ) -> Result<Self, Failure> {
         let Request {
             cluster,
@@ -236,7 +234,7 @@ impl Bundle {
             stopped,
             is_left_behind,
         } = request;
-        known.reduce((charter, &cluster), &survivor, history);
+        known.reduce(charter, &cluster);
         let all = known.of(charter, &cluster);
         let (kept, loss) = loss_of(&all, &survivor, is_left_behind);
         let heights = heights(&all, &survivor, (&kept, loss));

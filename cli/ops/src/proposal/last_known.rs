@@ -1,7 +1,6 @@
 //! The members' last known readings, on which a declaration without coordinators rests.
 
 use quorate_attest::charter::Charter;
-use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::position::Position;
@@ -52,20 +51,11 @@ impl LastKnown {
         all
     }
 
-    /// Keeps the newest note of `survivor`, and of each member whose data `history` has not given up.
-    pub(super) fn reduce(
-        &mut self,
-        (charter, cluster): (&Charter, &ClusterId),
-        survivor: &MemberId,
-        history: Option<&History>,
-    ) {
-        let mut all = self.of(charter, cluster);
-        let own = all.of(survivor).cloned();
-        if let Some(history) = history {
-            all.drop_given_up(history, cluster);
-        }
-        let kept = all.iter().filter(|(member, _)| *member != survivor).filter_map(|(_, it)| it);
-        let kept: Vec<&ReadingNote> = kept.chain(&own).collect();
+    /// Keeps the newest note of each member. Data that an earlier vote gave up counts too, as it does for
+    /// the binding preflight in the new incarnation.
+    pub(super) fn reduce(&mut self, charter: &Charter, cluster: &ClusterId) {
+        let all = self.of(charter, cluster);
+        let kept: Vec<&ReadingNote> = all.iter().filter_map(|(_, note)| note).collect();
         let stays = |found: Option<(_, ReadingNote)>| found.is_some_and(|it| kept.contains(&&it.1));
         self.positions.retain(|it| stays(genuine(it, (&it.statement).into(), charter, cluster)));
         self.readings.retain(|it| stays(genuine(it, it.statement.clone(), charter, cluster)));
@@ -73,10 +63,10 @@ impl LastKnown {
 }
 
 /// Returns `note`, the content of `signed`, with the member whose agent signed it. Its origin is that
-/// of a lost incarnation.
+/// of a lost incarnation, whose joins outdate no reading.
 fn genuine<'c, S: Statement>(
     signed: &Signed<S>,
-    note: ReadingNote,
+    mut note: ReadingNote,
     charter: &'c Charter,
     cluster: &ClusterId,
 ) -> Option<(&'c MemberId, ReadingNote)> {
@@ -85,5 +75,6 @@ fn genuine<'c, S: Statement>(
     let is_genuine = note.cluster == *cluster
         && note.origin.network == charter.origin.network
         && signed.verify_strict(Signatures::Verify, own).is_ok();
+    note.joined = 0;
     is_genuine.then_some((&line.member, note))
 }

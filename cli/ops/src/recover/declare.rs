@@ -133,7 +133,7 @@ fn build(mut request: Request, plan: &Plan, kept: &DeclarationInputs) -> Result<
             request.params.push(param.clone());
         }
     }
-    Bundle::with_readings(request, plan.charter(), kept.known.clone(), Some(kept.ledger.history()))
+    Bundle::with_readings(request, plan.charter(), kept.known.clone())
 }
 
 /// Frees every slot in the forecast by an abandon, which grants less than an executor's report would.
