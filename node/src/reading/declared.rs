@@ -109,9 +109,8 @@ pub(crate) fn declared_loss(
 fn branch(data: &Reading, decided: u64, forks: &[Fork]) -> Option<Word> {
     let missed = forks.iter().filter_map(|fork| {
         let (id, number) = ended(fork)?;
-        let is_missed = data.history.as_ref() == Some(&id)
-            && number > decided
-            && data.forks.iter().all(|own| own.history != fork.history);
+        let is_missed =
+            data.history.as_ref() == Some(&id) && number > decided && !data.forks.contains(fork);
         (is_missed && !mutant::is("first-fork-forgotten")).then_some((number, &fork.history))
     });
     let first = missed.min_by_key(|(number, _)| *number);
@@ -172,6 +171,12 @@ mod tests {
             let again = disk(position, 2, &["h-before-1 100", "h-before-2 110"]);
             assert_eq!(loss(&again, &disk(140, 0, &[]), 0, false), "40", "at {position}");
         }
+    }
+
+    #[test]
+    fn a_fork_that_reuses_the_number_of_a_lost_declaration_is_another_fork() {
+        let again = disk(360, 1, &["h-before-1 100", "h-before-1 300"]);
+        assert_eq!(loss(&again, &disk(340, 0, &["h-before-1 100"]), 0, false), "40");
     }
 
     #[test]
