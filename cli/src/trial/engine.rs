@@ -40,6 +40,8 @@ pub(super) struct Trial<'a> {
     /// The operator's time for one step.
     limit: Duration,
     log: Log,
+    /// When the log was last read. It may lack the decisions that explain later writes.
+    logged: u64,
     periods: Vec<Period>,
     condition: Condition,
     /// The doubts of `doctor`, if it has run and nothing but a loss has happened since.
@@ -74,6 +76,7 @@ impl<'a> Trial<'a> {
             testbed,
             limit,
             log: Log::pin(&charter)?,
+            logged: 0,
             periods: Vec::new(),
             condition: Condition::Whole,
             forecast: None,
@@ -201,7 +204,10 @@ impl<'a> Trial<'a> {
             obstacle.cause += &format!("; doctor had warned of {doubt}");
         }
         if end.is_ok() {
-            self.read_log()?;
+            self.read_log(EXPORT_MAX)?;
+        } else {
+            // The obstacle says more than a log that cannot be exported.
+            let _unread = self.read_log(Duration::ZERO);
         }
         let (reported, was_promised) =
             (self.testbed.reported.take(), forecast.is_some_and(|it| it.is_empty()));
@@ -258,9 +264,9 @@ impl<'a> Trial<'a> {
         self.testbed.read(&hosts);
     }
 
-    fn read_log(&mut self) -> Checked {
+    fn read_log(&mut self, limit: Duration) -> Checked {
         let mut refusal = String::new();
-        let export = until(EXPORT_MAX, || {
+        let export = until(limit, || {
             let output = self.testbed.lab.run(Host::WORKSTATION, "quorate log export", COMMAND_MAX);
             refusal = gist(&output.stderr);
             output.is_success().then_some(output.stdout)
@@ -268,11 +274,13 @@ impl<'a> Trial<'a> {
         let failed = || {
             Violation::new(Requirement::SignedLog, format!("the log is not exported: {refusal}"))
         };
-        self.log.add(&export.ok_or_else(failed)?)
+        self.log.add(&export.ok_or_else(failed)?)?;
+        self.logged = now_ms();
+        Ok(())
     }
 
     fn check(&mut self) -> Checked {
-        let writes = self.testbed.lab.writes().into_iter();
+        let writes = self.testbed.lab.writes().into_iter().filter(|it| it.ended_ms <= self.logged);
         let writes = writes.filter(|it| it.result == WriteResult::Acknowledged).map(|it| Write {
             key: it.key,
             member: it.member.to_owned(),
