@@ -439,12 +439,14 @@ fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
 /// nor readmitted by a decision that its gate has missed.
 fn is_unharmed(request: &StartRequest, proposal: &Proposal, log: &History) -> bool {
     let StartRequest { cluster, member, .. } = request;
+    // Of the charters that the gate has missed, `log` shows only the last.
+    let may_have_missed_a_settlement = request.epoch < log.epoch()
+        && (request.epoch.next() != Some(log.epoch()) || log.charter().settlement().is_some());
     let is_touched = log.cluster(cluster).is_some_and(|known| {
         let is_missed = known.standing.readmitted.get(member).is_some_and(|it| {
             match log.number_of(cluster, it.token) {
                 Some(_) => Some(it.token.number) > request.decision,
-                // Any charter that the gate has missed may have settled it.
-                None => request.epoch < log.epoch(),
+                None => may_have_missed_a_settlement && !mutant::is("permit-ignores-a-settlement"),
             }
         });
         known.is_dead(member, None) || is_missed
