@@ -102,6 +102,8 @@ pub const ALL: &[Mutant] = &[
         "a settlement that keeps the log's survivor never ends the difference"),
     mutant("lost-number-counts", "honest-outcome", "settlements",
         "a lost declaration outdates a member that stopped after the restore"),
+    mutant("permit-ignores-a-settlement", "no-forgetting", "settlements",
+        "an operator signs a permit for a gate that missed a settled readmission"),
     mutant("absence-not-settled", "no-forgetting", "settlements",
         "a settlement restores a tombstone without the disks that it covers"),
     mutant("settled-lift-stays-out", "progress", "settlements",

@@ -1,15 +1,19 @@
 //! A settlement restores what a member's return depends on, and revives nothing that was lifted
-//! (*no-forgetting*, *progress*). Verifiers, drafts and the ledger are the product's.
+//! (*no-forgetting*, *progress*). Verifiers, drafts, guards and the ledger are the product's.
 
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::charter::Settlement;
 use quorate_attest::id::{ClusterId, Digest, JournalInstance, Nonce};
 use quorate_attest::leaf::{CanonicalLeaf, Leaf};
 use quorate_attest::log_time::Span;
+use quorate_attest::offline_start::StartRequest;
 use quorate_attest::operator_statement::{Act, ActKind};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
+use quorate_attest::vote::Verdict;
 use quorate_core::Ledger;
 use quorate_node::trust::{Accounts, Trust};
+use quorate_node::vote::Guard;
 use quorate_world::{CLUSTER, World, note_signer};
 
 use super::restored::{CLOSED, backup};
@@ -29,6 +33,8 @@ pub(super) fn play(_: Seed) -> Vec<String> {
         kept_survivor,
         lifted_isolation,
         lost_enrolment,
+        missed_settlement,
+        missed_amendment,
     ];
     checks.iter().filter_map(|check| check()).map(str::to_owned).collect()
 }
@@ -251,4 +257,63 @@ fn lost_enrolment() -> Option<&'static str> {
     world.append(&Leaf::Act(note_signer("operator", "ana").signed(act)));
     world.restore(2);
     ledger(&world).enrolled(&agent).map(|_| "progress: only the backup's journal may claim")
+}
+
+/// Restores a backup that lacks n2's move to a new directory. Returns it with the pending settlement.
+fn lost_readmission() -> (World, Settlement) {
+    let (mut lost, mut restored) = (backup(), backup());
+    declare_n1(&mut lost);
+    lost.carry_out(Kind::Readmit, "member:n2", "n2", &["member n2", "host h2", "directory /new"]);
+    restored.restore(2);
+    let draft = restored.draft(&[("n1", &lost.trust())], Accounts::default());
+    (restored, draft.settlement)
+}
+
+/// Enacts a charter that is no settlement.
+fn amend(world: &mut World) {
+    let mut next = world.next_charter();
+    next.drop_settlement();
+    world.enact(next, &["ana", "ben"].map(|id| note_signer("operator", id)));
+}
+
+/// An operator approves a declaration that lists n2, and the `missed` amendments end it undecided.
+/// Returns whether that operator, shown the whole log, signs a permit for a gate that saw none of them.
+fn signs_permit(mut world: World, missed: impl FnOnce(&mut World)) -> bool {
+    let (member, nonce) = ("n2".parse().expect("a member"), Nonce::from_bytes([1; 16]));
+    let request = StartRequest::new(&world.history, &cluster(), &member, nonce);
+    let mut params = vec!["survivor n1".to_owned()];
+    for id in ["n2", "n3", "n4"] {
+        params.extend([format!("fenced {id} attest:power-off"), format!("identity {id} -")]);
+    }
+    let params: Vec<&str> = params.iter().map(String::as_str).collect();
+    let target = format!("cluster:{CLUSTER}");
+    let declaration = world.proposal(Kind::DeclareDead, &target, &["n1"], &params);
+    let folder = tempfile::tempdir().expect("a folder");
+    let (guard, ana) = (Guard::beside(&folder.path().join("ana")), note_signer("operator", "ana"));
+    guard.sign_vote_on(&ana, &declaration, Verdict::Approve).expect("a vote");
+    missed(&mut world);
+    guard.sign_permit(&ana, &request, Some(&world.history)).is_ok()
+}
+
+/// A gate misses the settlement of its member's readmission, which a later amendment may hide.
+fn missed_settlement() -> Option<&'static str> {
+    let signs = |is_hidden: bool| {
+        let (world, settlement) = lost_readmission();
+        signs_permit(world, |world| {
+            world.settle(&settlement);
+            if is_hidden {
+                amend(world);
+            }
+        })
+    };
+    (signs(false) || signs(true))
+        .then_some("no-forgetting: a gate that missed a settled readmission gets a permit")
+}
+
+/// A gate knows the settlement, and misses only an ordinary amendment.
+fn missed_amendment() -> Option<&'static str> {
+    let (mut world, settlement) = lost_readmission();
+    world.settle(&settlement);
+    (!signs_permit(world, amend))
+        .then_some("progress: a gate that missed an ordinary amendment gets no permit")
 }
