@@ -67,6 +67,14 @@ fn galera_passes_the_checks_and_random_histories() {
     passes("galera");
 }
 
+/// Galera would restore the view of n1 and n2, and then go on from the older data of n3.
+#[test]
+#[ignore = "needs MariaDB and Galera"]
+fn galera_loses_no_write_when_two_members_return_to_one_that_lags() {
+    let (code, report) = test(&["galera", "--steps", "dedicated, lag n3, off n1 n2, recover"]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
+}
+
 #[test]
 #[ignore = "needs consul"]
 fn consul_passes_the_checks_and_random_histories() {
