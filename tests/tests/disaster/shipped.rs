@@ -87,6 +87,15 @@ fn mongodb_passes_the_checks_and_random_histories() {
     passes("mongodb");
 }
 
+/// With the old host as a fourth voter, two members would be no majority.
+#[test]
+#[ignore = "needs mongod, and mongosh or mongo"]
+fn mongodb_drops_a_host_that_is_replaced_at_once() {
+    let (code, report) =
+        test(&["mongodb", "--steps", "dedicated, lose n2, recover, cut n2, serve"]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
+}
+
 #[test]
 #[ignore = "needs consul"]
 fn a_position_that_does_not_count_writes_is_caught() {
