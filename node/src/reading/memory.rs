@@ -94,7 +94,7 @@ impl Memory {
         let number_of = |token| history.number_of(cluster, token);
         let number = history.newest_decision(cluster);
         if let Some(last) = self.note.as_mut().filter(|last| last.origin != *history.origin()) {
-            // What it remembers precedes this incarnation, which may have used those numbers again.
+            // The last note precedes this incarnation, which may reuse its decision numbers.
             let before = named.and_then(|it| number_of(it.token)).map_or(number, |it| it - 1);
             (last.decided, last.joined) = (last.decided.min(before), 0);
             self.data_decision = self.data_decision.min(before);
