@@ -187,3 +187,76 @@ fn abandon(
     draft.expires = Some(valid_for);
     open_draft(draft, plan.charter(), proposer.clone())
 }
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::agent_statement::Effect;
+    use quorate_attest::charter::Version;
+    use quorate_attest::leaf::{CanonicalLeaf, Leaf};
+    use quorate_attest::number::Incarnation;
+    use quorate_attest::reading::{Reading, ReadingNote, Source};
+    use quorate_attest::signed::Signatures;
+    use quorate_world::{CLUSTER, World, note_signer};
+
+    use super::*;
+    use crate::proposal::last_known::LastKnown;
+    use crate::recover::roster::Reports;
+
+    /// Returns the plan that continues the log of `world`, which has no declaration yet.
+    fn plan(world: &World) -> Plan {
+        let [Leaf::Incarnation(incarnation), Leaf::Charter(charter)] =
+            world.incarnation(Incarnation::new(2).unwrap(), world.next_charter())
+        else {
+            panic!("an incarnation and its charter")
+        };
+        let report = r#"{"source": "collection", "certifiedMs": 0, "lostEntries": 0, "lost": [],
+            "openProposals": 0, "tombstones": [], "openSlots": [], "warnings": []}"#;
+        let (previous, report) = (world.history.charter(), serde_json::from_str(report).unwrap());
+        Plan::new(incarnation.statement, charter.statement, previous.clone(), report)
+    }
+
+    /// Returns the log of `world` with readings: the member, its position, and the last decision that it joined.
+    fn kept(world: &World, disks: &[(&str, u64, u64)]) -> DeclarationInputs {
+        let mut leaves = world.leaves.iter().map(|it| CanonicalLeaf::parse(it).unwrap());
+        let mut ledger = Ledger::found(&leaves.next().unwrap(), Signatures::Trust).unwrap();
+        for leaf in leaves {
+            ledger.append(&leaf, Signatures::Trust).unwrap();
+        }
+        let read = |&(member, position, joined): &(&str, u64, u64)| {
+            let signer = note_signer("agent", member);
+            let names = (world.origin(), CLUSTER.parse().unwrap(), signer.vkey().name().clone());
+            let mut note = ReadingNote::new(names, world.now, Reading::at(Some(position)));
+            (note.source, note.decided, note.joined) = (Source::Disk, joined, joined);
+            signer.signed(note)
+        };
+        let known = LastKnown { positions: Vec::new(), readings: disks.iter().map(read).collect() };
+        let incarnation = world.origin().incarnation;
+        DeclarationInputs { ledger, known, reports: Reports::default(), incarnation }
+    }
+
+    #[test]
+    fn a_plan_counts_the_data_that_an_earlier_vote_gave_up_as_its_preflight_will() {
+        let mut world = World::new();
+        world.amend_to(Version::V3);
+        world.declare_dead("n1");
+        world.finish("n1", Effect::Effective);
+        // The declaration gave up what n3 held beyond n1. Now n1 is lost, and n2 is the second choice.
+        let (plan, kept) =
+            (plan(&world), kept(&world, &[("n1", 120, 1), ("n2", 100, 0), ("n3", 140, 0)]));
+        let ana = note_signer("operator", "ana").vkey().name().clone();
+        let (cluster, survivor) = (CLUSTER.parse().unwrap(), "n2".parse().unwrap());
+        let mut request = Request::new(cluster, survivor, ana, "quorum lost".parse().unwrap());
+        request.is_left_behind = true;
+
+        let bundle = build(request.clone(), &plan, &kept).unwrap();
+        let review = bundle.review(plan.charter()).unwrap();
+        assert_eq!(review.loss.to_string(), "40+unknown");
+        assert_eq!(review.accepted.to_string(), "40+unknown");
+        let heights = Vec::from_iter(bundle.proposal().params("height").map(ToString::to_string));
+        assert_eq!(heights, ["height n1 120", "height n3 140"]);
+
+        request.accept_loss = Some(AcceptedLoss::UpTo("20+unknown".parse().unwrap()));
+        let help = build(request, &plan, &kept).unwrap_err().help.clone().unwrap();
+        assert!(help.contains("--accept-loss 40+unknown"), "{help}");
+    }
+}
