@@ -6,10 +6,13 @@ mod plan;
 
 use std::collections::BTreeSet;
 
+use quorate_attest::declaration::Declaration;
 use quorate_attest::export::{ExportVerifier, Root};
 use quorate_attest::history::History;
-use quorate_attest::id::{ClusterId, Digest, MemberId};
+use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
+use quorate_attest::leaf::{CanonicalLeaf, Leaf};
 use quorate_attest::log_time::{CosignTime, LogTime};
+use quorate_attest::number::LeafIndex;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
@@ -43,6 +46,8 @@ pub struct Survey {
 pub struct Past {
     cluster: ClusterId,
     history: History,
+    /// The leaf of the newest start or declaration; 0 without one.
+    declared: LeafIndex,
     /// The agents whose members have failed as survivors since the cluster last served.
     failed: BTreeSet<String>,
 }
@@ -64,7 +69,16 @@ impl Past {
     pub async fn read(session: &Session, cluster: &ClusterId) -> Result<Self, Failure> {
         let invalid = |error: &dyn std::error::Error| Failure::unverified(chain(error));
         let mut verifier = ExportVerifier::new(Root::OwnCharter);
-        let mut push = |bytes: &[u8]| verifier.push(bytes, |_, _| {}).map_err(|it| invalid(&it));
+        let mut declared = LeafIndex::MIN;
+        let mut note = |index: LeafIndex, leaf: &CanonicalLeaf| {
+            if let Leaf::Decision(decision) = &**leaf
+                && decision.cluster == *cluster
+                && Declaration::declares(&decision.proposal)
+            {
+                declared = index;
+            }
+        };
+        let mut push = |bytes: &[u8]| verifier.push(bytes, &mut note).map_err(|it| invalid(&it));
         export_to(session, &mut push).await?;
         let history = verifier.finish(CosignTime::MAX).map_err(|it| invalid(&it))?.history;
         let request = ListDecisionsRequest {
@@ -80,7 +94,7 @@ impl Past {
             .take_while(|it| it.state() != DecisionState::Effective || it.rollback);
         let failed = since.filter(|it| advice::has_failed(it)).flat_map(|it| &it.executions);
         let failed = failed.map(|execution| execution.agent.clone()).collect();
-        Ok(Self { cluster: cluster.clone(), history, failed })
+        Ok(Self { cluster: cluster.clone(), history, declared, failed })
     }
 }
 
@@ -151,7 +165,10 @@ impl Survey {
         let Some(start) = past.history.newest_start(&past.cluster) else { return Vec::new() };
         let waits = |one: &&MemberStatus| {
             let has_joined = self.note(one).is_some_and(|it| it.decided >= start.number.get());
-            start.returning.contains(one.member.as_str()) && !has_joined
+            // A host that has replaced another since then comes back by a rejoin.
+            let agent = one.agent.parse::<KeyName>();
+            let is_new = agent.is_ok_and(|it| past.history.joined_at(&it) > past.declared);
+            start.returning.contains(one.member.as_str()) && !has_joined && !is_new
         };
         let describe =
             |one: &MemberStatus| match self.note(one).and_then(|it| it.reading.problem.as_ref()) {
@@ -237,3 +254,6 @@ impl Survey {
             .is_some_and(|it| it.source == Source::Disk && it.reading.problem.is_none())
     }
 }
+
+#[cfg(test)]
+mod tests;

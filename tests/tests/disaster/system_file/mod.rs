@@ -22,3 +22,9 @@ fn a_survivor_starts_alone_by_a_flag_and_only_data_that_was_not_given_up_is_kept
 fn a_survivor_goes_on_alone_by_a_call_that_uses_the_gates_permission() {
     run("by_call");
 }
+
+#[test]
+#[ignore = "watches an agent that must start nothing; needs jq"]
+fn a_new_host_does_not_follow_the_first_start_and_joins_by_the_advised_rejoin() {
+    run("new_host");
+}
