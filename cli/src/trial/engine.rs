@@ -1,5 +1,6 @@
 //! Runs one history in a lab of its own, and has it checked after each recovery.
 
+mod export;
 mod faults;
 mod positions;
 
@@ -16,13 +17,10 @@ use super::operator::{Goal, Operator};
 use super::printed::gist;
 use super::report::Gaps;
 use super::step::{History, Step, Verb};
-use super::testbed::{COMMAND_MAX, Disk, Testbed, until};
+use super::testbed::{COMMAND_MAX, Disk, Testbed};
 use super::violation::{Checked, Requirement, Violation};
 use crate::lab::{DEPLOYMENT, Host, Layout, Subject, WriteResult};
 use crate::output::time::{ms_of, now_ms};
-
-/// The time in which working coordinators export their log.
-const EXPORT_MAX: Duration = Duration::from_secs(60);
 
 /// How far the deployment is from its normal state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -40,7 +38,7 @@ pub(super) struct Trial<'a> {
     /// The operator's time for one step.
     limit: Duration,
     log: Log,
-    /// When the log was last read. It may lack the decisions that explain later writes.
+    /// When the last export of the log began. It may lack the decisions that explain later writes.
     logged: u64,
     periods: Vec<Period>,
     condition: Condition,
@@ -203,12 +201,7 @@ impl<'a> Trial<'a> {
         if let (Err(obstacle), Some([doubt, ..])) = (&mut end, forecast.as_deref()) {
             obstacle.cause += &format!("; doctor had warned of {doubt}");
         }
-        if end.is_ok() {
-            self.read_log(EXPORT_MAX)?;
-        } else {
-            // The obstacle says more than a log that cannot be exported.
-            let _unread = self.read_log(Duration::ZERO);
-        }
+        self.read_log(end.is_ok())?;
         let (reported, was_promised) =
             (self.testbed.reported.take(), forecast.is_some_and(|it| it.is_empty()));
         self.periods.push(Period { began, copies, reported, was_promised, end });
@@ -264,18 +257,12 @@ impl<'a> Trial<'a> {
         self.testbed.read(&hosts);
     }
 
-    fn read_log(&mut self, limit: Duration) -> Checked {
-        let mut refusal = String::new();
-        let export = until(limit, || {
+    fn read_log(&mut self, has_recovered: bool) -> Checked {
+        let began = export::read(&mut self.log, has_recovered, || {
             let output = self.testbed.lab.run(Host::WORKSTATION, "quorate log export", COMMAND_MAX);
-            refusal = gist(&output.stderr);
-            output.is_success().then_some(output.stdout)
-        });
-        let failed = || {
-            Violation::new(Requirement::SignedLog, format!("the log is not exported: {refusal}"))
-        };
-        self.log.add(&export.ok_or_else(failed)?)?;
-        self.logged = now_ms();
+            if output.is_success() { Ok(output.stdout) } else { Err(gist(&output.stderr)) }
+        })?;
+        self.logged = began.unwrap_or(self.logged);
         Ok(())
     }
 
