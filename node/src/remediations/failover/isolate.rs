@@ -99,10 +99,14 @@ impl Isolate {
         }
         if is_own {
             self.service()?;
-            return Ok(match self.way_back().await? {
+            let how = match self.way_back().await? {
                 Return::Unchanged => format!("this agent starts {member}"),
                 Return::Demoted(..) => format!("this agent starts {member} as a standby"),
-            });
+            };
+            if let Some(group) = &self.group {
+                group.driver.can_start().await?;
+            }
+            return Ok(how);
         }
         let advice = "power its host on, which leaves its gate closed, and propose this again \
                       when its agent runs";

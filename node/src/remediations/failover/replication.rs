@@ -120,6 +120,11 @@ pub(crate) trait Replication: MemberReader {
         Ok(())
     }
 
+    /// Checks that this agent's stopped member has data to start on, if it needs any.
+    async fn can_start(&self) -> Result<(), String> {
+        Ok(())
+    }
+
     /// Checks that [`Self::demote`] can work, given the member that answers as the primary.
     fn can_demote(&self, primary: Option<&MemberId>) -> Result<(), String>;
 

@@ -11,6 +11,7 @@ use quorate_attest::reading::{Reading, Role};
 use super::wal::{self, WalFiles};
 use crate::action::MemberReader;
 use crate::probe::{Presence, Probe};
+use crate::profile::SETUP_FILE;
 
 pub(super) const STANDBY_SIGNAL: &str = "standby.signal";
 
@@ -56,11 +57,27 @@ impl WalFiles for Folder {
     }
 }
 
+/// Returns whether a folder with these entries holds no data.
+fn is_empty(entries: &[std::ffi::OsString]) -> bool {
+    entries.iter().all(|name| name == "lost+found" || name.as_encoded_bytes().starts_with(b"."))
+}
+
+/// Refuses a data directory that is missing or empty. One that this agent cannot list may hold data.
+pub(super) async fn require_data(data_dir: &Path) -> Result<(), String> {
+    if at(data_dir, names).await.is_ok_and(|entries| is_empty(&entries)) {
+        return Err(format!(
+            "{} holds no data; mount its volume, or copy the primary's data with `pg_basebackup -R` \
+             or with `sh {SETUP_FILE} standby` as `quorate status` prints it, and propose this again",
+            data_dir.display()
+        ));
+    }
+    Ok(())
+}
+
 /// Reads the role, history and position with which a data directory or a base backup would start.
 pub(super) async fn read(data_dir: &Path) -> Result<Reading, String> {
     let entries = at(data_dir, names).await?;
-    if entries.iter().all(|name| name == "lost+found" || name.as_encoded_bytes().starts_with(b"."))
-    {
+    if is_empty(&entries) {
         return Ok(Reading::at(Some(0)));
     }
     let mut reading = Reading::default();
@@ -108,5 +125,23 @@ impl MemberReader for DirectoryReader {
 
     async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
         read(folder).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_missing_or_empty_data_directory_is_refused_with_the_way_to_fill_it() {
+        let folder = tempfile::tempdir().unwrap();
+        fs::create_dir(folder.path().join("lost+found")).unwrap();
+        fs::write(folder.path().join(".quorate-identity"), "").unwrap();
+        for empty in [folder.path().to_owned(), folder.path().join("missing")] {
+            let why = require_data(&empty).await.unwrap_err();
+            assert!(why.contains("sh setup-member.sh standby"), "{why}");
+        }
+        fs::write(folder.path().join("PG_VERSION"), "15").unwrap();
+        assert_eq!(require_data(folder.path()).await, Ok(()));
     }
 }

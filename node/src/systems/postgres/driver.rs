@@ -173,6 +173,10 @@ impl Replication for Postgres {
             .map_err(|why| format!("a test commit failed ({why}); check synchronous_standby_names"))
     }
 
+    async fn can_start(&self) -> Result<(), String> {
+        disk::require_data(&self.data_dir).await
+    }
+
     fn can_demote(&self, primary: Option<&MemberId>) -> Result<(), String> {
         let none = "no member answers as the primary; complete the failover first";
         primary.map(drop).ok_or_else(|| none.to_owned())

@@ -227,6 +227,26 @@ fn a_member_that_its_agent_cannot_stop_is_powered_off_and_on_by_its_device() {
 }
 
 #[test]
+#[ignore = "needs root, PostgreSQL and fence-agents"]
+fn a_member_without_data_returns_only_after_the_copy_that_its_preflight_names() {
+    let site = Site::start();
+    insert(&site, &[0], 10);
+    let playbook = "--playbook quorate/agent-n1/playbooks/s2-isolate-member.toml";
+    site.decide(&format!("isolate-member member:n3 {playbook}"), &[]);
+    std::fs::remove_dir_all(site.path("quorate/agent-n3/member")).expect("the data directory");
+    let dry_run = "proposal create unisolate-member member:n3 --reason test --dry-run";
+    site.wait("the return is refused", || site.quorate(dry_run).1.contains("pg_basebackup"));
+    site.wait("status names the copy", || site.quorate("status").1.contains("setup-member.sh"));
+
+    let copy = ["sh", "quorate/agent-n3/setup-member.sh", "standby"];
+    let output = site.hosts().command(2, &copy).output().expect("sh runs");
+    assert!(output.status.success(), "{}", transcript(&output));
+    end_cooldowns(&site);
+    site.decide("unisolate-member member:n3", &[]);
+    assert_eq!(rows(&site, 2), Some(10));
+}
+
+#[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
 fn a_stolen_login_is_revoked_and_a_mistyped_one_is_refused() {
     let site = Site::start();
