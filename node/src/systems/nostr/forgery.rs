@@ -10,14 +10,14 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use k256::schnorr::{Signature, VerifyingKey};
 use quorate_attest::id::Digest;
 use quorate_proto::file::read_optional;
 use serde::Deserialize;
-use serde_json::{Value, json};
+use serde_json::Value;
 use sha2::{Digest as _, Sha256};
 
-use super::{fetch, hex, is_pubkey, relay, unhex};
+use super::signature::{id_of, is_signed, key, signature};
+use super::{fetch, hex, relay, unhex};
 use crate::action::ConditionResult;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::transport::{Access, HttpAddress};
@@ -132,15 +132,7 @@ fn forged_by(event: &Value, id: &str, pubkey: &str) -> Result<String, String> {
     if event["pubkey"] != pubkey {
         return Err("it is another key's".into());
     }
-    let text = json!([
-        0,
-        event["pubkey"],
-        event["created_at"],
-        event["kind"],
-        event["tags"],
-        event["content"]
-    ]);
-    let hash: [u8; 32] = Sha256::digest(text.to_string().as_bytes()).into();
+    let hash = id_of(event);
     if hex(&hash) != id {
         return Err("its text does not have that id".into());
     }
@@ -166,21 +158,4 @@ fn forged_delegation(tag: &Value, pubkey: &str) -> Option<String> {
     let said = format!("nostr:delegation:{pubkey}:{conditions}");
     let hash: [u8; 32] = Sha256::digest(said.as_bytes()).into();
     (!is_signed(delegator, &hash, token)).then(|| delegator.to_owned())
-}
-
-fn is_signed(pubkey: &str, hash: &[u8; 32], sig: &str) -> bool {
-    match (key(pubkey), signature(sig)) {
-        (Some(key), Some(signature)) => key.verify_raw(hash, &signature).is_ok(),
-        _ => false,
-    }
-}
-
-fn key(text: &str) -> Option<VerifyingKey> {
-    let bytes = unhex(text).filter(|_| is_pubkey(text))?;
-    VerifyingKey::from_slice(&bytes).ok()
-}
-
-fn signature(text: &str) -> Option<Signature> {
-    let bytes = unhex(text).filter(|bytes| bytes.len() == 64)?;
-    Signature::try_from(bytes.as_slice()).ok()
 }

@@ -4,10 +4,12 @@
 //! operator's key must be stored and returned on another connection. The agent lacks the banned
 //! key, so it cannot check that its events are refused.
 
+mod flood;
 mod forgery;
 pub(crate) mod nip86;
 pub(crate) mod nostream;
 pub(super) mod profile;
+mod signature;
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -34,6 +36,9 @@ pub(crate) use quorate_attest::hex;
 const KIND_HTTP_AUTH: u16 = 27_235;
 /// NIP-78: data of an application; replaced by the next one, so that controls do not pile up.
 const KIND_CONTROL: u16 = 30_078;
+
+/// The limitation of an adapter that has neither an `evidence` nor a `flood` table.
+const NO_EVIDENCE: &str = "no evidence is configured: observers abstain, operators ban";
 
 /// A public key as relays write it: 64 lower-case hexadecimal digits.
 pub(crate) fn is_pubkey(text: &str) -> bool {

@@ -15,8 +15,9 @@ use quorate_attest::id::{Digest, Word};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::flood::{self, FloodConfig};
 use super::forgery::{Evidence, EvidenceConfig};
-use super::{Control, ControlConfig, NostrKey, pubkey_of};
+use super::{Control, ControlConfig, NO_EVIDENCE, NostrKey, pubkey_of};
 use crate::action::{Adapter, ConditionResult};
 use crate::remediations::ban::{BanAdapter, BanList, EntryState, Lists, Publication, WriteFailed};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -43,6 +44,7 @@ struct Nip86Config {
     control: Option<ControlConfig>,
     /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
+    flood: Option<FloodConfig>,
 }
 
 fn patience_ms() -> u64 {
@@ -65,7 +67,7 @@ pub(crate) fn build(
     NostrKey::load(&file).map_err(|why| table.refuse("key_file", file.to_string_lossy(), why))?;
     let context = (site, &table, &access);
     let control = config.control.map(|control| Control::new(context, control));
-    Ok(Arc::new(BanAdapter::new(Nip86 {
+    let bans = BanAdapter::new(Nip86 {
         address,
         url: config.public_url.unwrap_or(config.url),
         key_file: file,
@@ -73,7 +75,8 @@ pub(crate) fn build(
         lift_by_allowing: config.lift_by_allowing,
         control: control.transpose()?,
         evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
-    })))
+    });
+    flood::detect(context, config.flood, Arc::new(bans))
 }
 
 #[derive(Debug)]
@@ -159,7 +162,7 @@ impl BanList for Nip86 {
             gaps.push("no control publication is configured: a ban that blocks other keys is not detected".into());
         }
         if self.evidence.is_none() {
-            gaps.push("no evidence is configured: observers abstain, operators ban".into());
+            gaps.push(NO_EVIDENCE.into());
         }
         ("NIP-86 relay".into(), gaps)
     }

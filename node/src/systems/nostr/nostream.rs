@@ -1,4 +1,7 @@
-//! `nostream`: `ban-peer` and `unban-peer` through the settings API of a nostream v3 relay.
+//! `nostream`: `ban-peer` and `unban-peer` through the settings API of a nostream relay.
+//!
+//! That API came with commit f70adf2 of `main`, after the release 3.0.0. The adapter follows the
+//! source at fd7f56a.
 //!
 //! The list is `limits.event.pubkey.blacklist`. The API replaces it whole and has no
 //! compare-and-set: it is read, changed, written and read again. Without Redis every call of
@@ -19,8 +22,9 @@ use tokio::sync::Mutex;
 use tokio::time::Instant;
 use zeroize::Zeroizing;
 
+use super::flood::{self, FloodConfig};
 use super::forgery::{Evidence, EvidenceConfig};
-use super::{Control, ControlConfig, pubkey_of};
+use super::{Control, ControlConfig, NO_EVIDENCE, pubkey_of};
 use crate::action::{Adapter, ConditionResult, Measure};
 use crate::remediations::ban::{BanAdapter, BanList, EntryState, Lists, Publication, WriteFailed};
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -29,6 +33,7 @@ use crate::transport::{Failure, HttpAddress, HttpAnswer, secret};
 /// How often a new session is asked for at most: the relay rations logins to ten in a quarter of an
 /// hour, and one that refuses every session must not use them up.
 const LOGIN_EVERY: Duration = Duration::from_secs(100);
+const SETTINGS: &str = "/admin/settings";
 const BLACKLIST: &str = "limits.event.pubkey.blacklist";
 
 /// The relay: the table `[adapter.nostream]`.
@@ -45,6 +50,7 @@ struct NostreamConfig {
     control: Option<ControlConfig>,
     /// The sources of the events that proposals name as evidence.
     evidence: Option<EvidenceConfig>,
+    flood: Option<FloodConfig>,
 }
 
 fn patience_ms() -> u64 {
@@ -63,14 +69,15 @@ pub(crate) fn build(
         .map_err(|why| table.refuse("password_file", file.to_string_lossy(), why))?;
     let context = (site, &table, &access);
     let control = config.control.map(|control| Control::new(context, control));
-    Ok(Arc::new(BanAdapter::new(Nostream {
+    let bans = BanAdapter::new(Nostream {
         url,
         password_file: file,
         patience: Duration::from_millis(config.patience_ms),
         control: control.transpose()?,
         evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
         session: Mutex::default(),
-    })))
+    });
+    flood::detect(context, config.flood, Arc::new(bans))
 }
 
 /// The session with the admin API, and when it was asked for.
@@ -137,10 +144,36 @@ impl Nostream {
     async fn json(&self, path: &str) -> Result<Value, String> {
         let answer = self.ask("GET", path, &Value::Null).await.map_err(|e| e.to_string())?;
         if !answer.is_ok() {
-            return Err(format!("{path} answers {}", answer.status));
+            return Err(explain(path, &answer));
         }
         serde_json::from_slice(&answer.body).map_err(|e| format!("{path}: {e}"))
     }
+}
+
+/// Names the cause of an answer that is not a success, and the next step.
+fn explain(path: &str, answer: &HttpAnswer) -> String {
+    let advice = match answer.status {
+        400 => {
+            let body: Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+            format!(
+                "nostream validates all its settings at each change; correct its settings.yaml, \
+                 whose first problem is {}",
+                body["issues"][0]
+            )
+        }
+        401 => format!(
+            "the agent has no valid session, and logs in at most every {} s; check that \
+             password_file matches the relay's ADMIN_PASSWORD or admin.passwordHash, that the \
+             relay has a SECRET, and that no proxy passes it a bearer token",
+            LOGIN_EVERY.as_secs()
+        ),
+        404 => "the relay has no settings API; it needs admin.enabled: true and a build from \
+                commit f70adf2 or later, which the release 3.0.0 is not"
+            .to_owned(),
+        429 => "add this host's address to the relay's limits.admin.ipWhitelist".to_owned(),
+        _ => "see the log of the relay, or of a proxy in front of it".to_owned(),
+    };
+    format!("{path} answers {}: {advice}", answer.status)
 }
 
 /// The entries of the list; one that was never written is empty, one of another shape is refused.
@@ -173,9 +206,9 @@ impl BanList for Nostream {
             gaps.push("no control publication is configured: a ban that blocks other keys is not detected".into());
         }
         if self.evidence.is_none() {
-            gaps.push("no evidence is configured: observers abstain, operators ban".into());
+            gaps.push(NO_EVIDENCE.into());
         }
-        ("nostream v3".into(), gaps)
+        ("nostream".into(), gaps)
     }
 
     fn entry(&self, target: &Word) -> Result<String, String> {
@@ -193,7 +226,7 @@ impl BanList for Nostream {
     }
 
     async fn read(&self) -> Result<Lists, String> {
-        let banned = blacklist(&self.json("/admin/settings").await?)?;
+        let banned = blacklist(&self.json(SETTINGS).await?)?;
         Ok(Lists { banned, allowed: None })
     }
 
@@ -210,15 +243,13 @@ impl BanList for Nostream {
             EntryState::Free => list.remove(entry),
         };
         let change = json!({ "path": BLACKLIST, "value": list });
-        let answer = self.ask("PATCH", "/admin/settings", &change).await;
+        let answer = self.ask("PATCH", SETTINGS, &change).await;
         match answer {
             Ok(answer) if answer.is_ok() => Ok(()),
             Ok(answer) if answer.status < 500 => {
-                Err(WriteFailed::Refused(format!("the settings answer {}", answer.status)))
+                Err(WriteFailed::Refused(explain(SETTINGS, &answer)))
             }
-            Ok(answer) => {
-                Err(WriteFailed::Unknown(format!("the settings answer {}", answer.status)))
-            }
+            Ok(answer) => Err(WriteFailed::Unknown(explain(SETTINGS, &answer))),
             Err(failure) => Err(WriteFailed::Unknown(failure.to_string())),
         }
     }

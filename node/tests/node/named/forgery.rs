@@ -135,6 +135,22 @@ async fn a_forgery_in_the_name_of_an_honest_key_is_not_evidence_against_it() {
 }
 
 #[tokio::test]
+async fn a_forgery_is_still_found_and_verified_beside_flood_detection() {
+    let directory = tempfile::tempdir().expect("directory");
+    let socket = nostr::serve(SharedRelay::default()).await;
+    let tables = format!("evidence.directory = {:?}\nflood.relay = {socket:?}", directory.path());
+    let (adapter, _list, _keys) = super::nostream::nip86(ADMIN, &tables).await;
+    let forged = forged();
+    let file = directory.path().join(format!("{}.json", forged["id"].as_str().expect("an id")));
+    std::fs::write(file, forged.to_string()).expect("write");
+
+    let found = adapter.find(Kind::BanPeer, SOON).await;
+    assert_eq!(Vec::from_iter(found.iter().map(|it| it.signal.as_str())), ["forged-event"]);
+    let ban = action(Kind::BanPeer, found[0].target.as_str());
+    assert_eq!(adapter.evidence(&ban, &found[0].evidence, SOON).await.held, ConditionResult::Yes);
+}
+
+#[tokio::test]
 async fn without_configured_evidence_observers_leave_bans_to_operators() {
     let directory = tempfile::tempdir().expect("directory");
     let (file, _) = key(directory.path(), ADMIN);

@@ -4,6 +4,7 @@
 mod address_ban;
 pub(crate) mod evidence;
 mod flag_adapter;
+mod flood;
 mod forgery;
 mod guide;
 mod ledger;

@@ -1,6 +1,8 @@
 //! Fake relay over WebSocket: it stores events of keys that are not on its list, and gives them
-//! back. Its list takes effect some time after it was written, as measured on nostream v3.
+//! back. Its list takes effect some time after it was written, as measured on nostream at commit
+//! fd7f56a, whose source its queries, notices and challenge follow.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -24,6 +26,13 @@ pub(crate) struct Relay {
     pub(crate) blocks_all: bool,
     /// Refuses every event with this message.
     pub(crate) refusal: Option<&'static str>,
+    /// Cuts each answer to this many events without saying so, as some relays do.
+    pub(crate) answer_max: Option<usize>,
+    /// Answers every query with these events, as a relay that lies would.
+    pub(crate) fixed_answer: Option<Vec<Value>>,
+    /// Refuses every query with this notice, and does not end the answer.
+    pub(crate) notice: Option<&'static str>,
+    pub(crate) connections: u32,
     events: BTreeMap<String, Value>,
 }
 
@@ -34,6 +43,29 @@ impl Relay {
     pub(crate) fn keep(&mut self, event: &Value) {
         let id = event["id"].as_str().expect("an id").to_owned();
         self.events.insert(id, event.clone());
+    }
+
+    /// Returns the newest matches up to the filter's limit; without one, the oldest 500.
+    fn query(&self, filter: &Value) -> Vec<Value> {
+        if let Some(events) = &self.fixed_answer {
+            return events.clone();
+        }
+        let date = |event: &Value| event["created_at"].as_u64();
+        let has = |list: &Value, value: &Value| list.as_array().is_none_or(|it| it.contains(value));
+        let matches = |event: &&Value| {
+            has(&filter["ids"], &event["id"])
+                && has(&filter["authors"], &event["pubkey"])
+                && filter["since"].as_u64().is_none_or(|since| date(event) >= Some(since))
+                && filter["until"].as_u64().is_none_or(|until| date(event) <= Some(until))
+        };
+        let mut found: Vec<Value> = self.events.values().filter(matches).cloned().collect();
+        let limit = filter["limit"].as_u64().and_then(|limit| usize::try_from(limit).ok());
+        match limit {
+            Some(_) => found.sort_by_key(|event| Reverse(date(event))),
+            None => found.sort_by_key(date),
+        }
+        found.truncate(limit.unwrap_or(500).min(self.answer_max.unwrap_or(usize::MAX)));
+        found
     }
 }
 
@@ -51,6 +83,8 @@ pub(crate) async fn serve(relay: SharedRelay) -> String {
 
 async fn talk(stream: TcpStream, relay: SharedRelay) -> Option<()> {
     let mut socket = accept_async(stream).await.ok()?;
+    relay.lock().await.connections += 1;
+    socket.send(Message::text(json!(["AUTH", "challenge"]).to_string())).await.ok()?;
     while let Some(Ok(message)) = socket.next().await {
         let Message::Text(text) = message else { continue };
         let asked: Value = serde_json::from_str(&text).ok()?;
@@ -63,10 +97,16 @@ async fn talk(stream: TcpStream, relay: SharedRelay) -> Option<()> {
 }
 
 fn hear(asked: &Value, relay: &mut Relay) -> Vec<Value> {
+    if asked[0] == "CLOSE" {
+        return Vec::new();
+    }
     if asked[0] == "REQ" {
-        let id = asked[2]["ids"][0].as_str().unwrap_or("");
-        let found = relay.events.get(id).map(|event| json!(["EVENT", asked[1], event]));
-        return found.into_iter().chain([json!(["EOSE", asked[1]])]).collect();
+        if let Some(notice) = relay.notice {
+            return vec![json!(["NOTICE", notice])];
+        }
+        let found = relay.query(&asked[2]).into_iter();
+        let found = found.map(|event| json!(["EVENT", asked[1], event]));
+        return found.chain([json!(["EOSE", asked[1]])]).collect();
     }
     let event = &asked[1];
     let id = event["id"].as_str().unwrap_or("").to_owned();
@@ -138,9 +178,14 @@ pub(crate) fn sign(seed: u8, text: &str) -> (String, String) {
 
 /// An event of the key `public`, signed by the key of `seed`: its own, unless it is forged.
 pub(crate) fn event(public: &str, seed: u8, tags: &Value, content: &str) -> Value {
-    let (id, sig) = sign(seed, &json!([0, public, 1, 1, tags, content]).to_string());
+    dated_event(public, seed, 1, tags, content)
+}
+
+/// Returns an [`event`] whose `created_at` is `date`.
+pub(crate) fn dated_event(public: &str, seed: u8, date: u64, tags: &Value, content: &str) -> Value {
+    let (id, sig) = sign(seed, &json!([0, public, date, 1, tags, content]).to_string());
     json!({
-        "id": id, "pubkey": public, "created_at": 1, "kind": 1, "tags": tags,
+        "id": id, "pubkey": public, "created_at": date, "kind": 1, "tags": tags,
         "content": content, "sig": sig,
     })
 }
@@ -151,6 +196,7 @@ pub(crate) async fn publish(relay: &str, seed: u8, content: &str) -> bool {
     let public = hex(&key.verifying_key().to_bytes());
     let event = event(&public, seed, &json!([]), content);
     let (mut socket, _) = connect_async(relay).await.expect("connect");
+    socket.next().await.expect("a challenge").expect("a message");
     socket.send(Message::text(json!(["EVENT", event]).to_string())).await.expect("send");
     let answer = socket.next().await.expect("an answer").expect("a message");
     let answer: Value = serde_json::from_str(answer.to_text().expect("text")).expect("JSON");

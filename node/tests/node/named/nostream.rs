@@ -1,6 +1,6 @@
-//! `nostream` and `nip86` against a fake relay with the behaviours measured on nostream v3: the
-//! admin API hangs without Redis while `/healthz` is green, a PATCH takes effect late, of two writers
-//! one loses.
+//! `nostream` and `nip86` against a fake relay with the behaviours measured on nostream at commit
+//! fd7f56a: the admin API hangs without Redis while `/healthz` is green, a PATCH takes effect late, of
+//! two writers one loses. Its refusals follow that commit's source.
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::PermissionsExt as _;
@@ -17,6 +17,7 @@ use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 
+use super::flood;
 use super::nostr::{self, SharedRelay, hex, is_signed, key, publish, takes_effect};
 use super::web::{WebReply, WebRequest, json as said, serve};
 use crate::common::action;
@@ -25,9 +26,9 @@ use crate::common::adapter::{SOON, configured, order, prepare, try_prepare};
 const BANNED: u8 = 3;
 const OTHER: u8 = 4;
 const CONTROL: u8 = 5;
-const ADMIN: u8 = 6;
+pub(super) const ADMIN: u8 = 6;
 
-/// Fake nostream v3.
+/// Fake nostream.
 #[derive(Default)]
 struct Nostream {
     list: BTreeSet<String>,
@@ -38,6 +39,10 @@ struct Nostream {
     other_writes: Option<BTreeSet<String>>,
     /// It takes no session, as one that lost them and whose clock is wrong.
     refuses_sessions: bool,
+    /// The answer to all of `/admin`: 404 from release 3.0.0 or without `admin.enabled`, or 429.
+    refusal: Option<u16>,
+    /// `settings.yaml` has a key that this version does not know, so no change passes validation.
+    has_unknown_setting: bool,
     logins: u32,
     patches: u32,
 }
@@ -51,12 +56,12 @@ struct Site {
     directory: tempfile::TempDir,
 }
 
-fn public(seed: u8) -> String {
+pub(super) fn public(seed: u8) -> String {
     let directory = tempfile::tempdir().expect("directory");
     key(directory.path(), seed).1
 }
 
-fn target(seed: u8) -> String {
+pub(super) fn target(seed: u8) -> String {
     format!("pubkey:{}", public(seed))
 }
 
@@ -90,6 +95,9 @@ fn admin(asked: &WebRequest, site: &mut Nostream, relay: &SharedRelay) -> WebRep
     if site.redis_is_down {
         return WebReply::Hangs;
     }
+    if let Some(status) = site.refusal {
+        return WebReply::Answer(status, String::new());
+    }
     if asked.path == "/admin/login" {
         site.logins += 1;
         let good = asked.json()["password"] == "secret";
@@ -104,6 +112,7 @@ fn admin(asked: &WebRequest, site: &mut Nostream, relay: &SharedRelay) -> WebRep
     if site.refuses_sessions || cookie != Some("admin_session=s1") {
         return WebReply::Answer(401, String::new());
     }
+    let is_json = asked.headers.get("content-type").is_some_and(|it| it == "application/json");
     match (asked.method.as_str(), asked.path.as_str()) {
         ("GET", "/admin/health") => said(
             &json!({ "status": "degraded", "database": { "ok": false }, "redis": { "ok": true } }),
@@ -111,6 +120,7 @@ fn admin(asked: &WebRequest, site: &mut Nostream, relay: &SharedRelay) -> WebRep
         ("GET", "/admin/settings") => said(&json!({
             "settings": { "limits": { "event": { "pubkey": { "blacklist": site.list } } } }
         })),
+        ("PATCH", "/admin/settings") if !is_json => WebReply::Answer(415, String::new()),
         ("PATCH", "/admin/settings") => patch(&asked.json(), site, relay),
         _ => WebReply::Answer(404, String::new()),
     }
@@ -119,6 +129,11 @@ fn admin(asked: &WebRequest, site: &mut Nostream, relay: &SharedRelay) -> WebRep
 fn patch(change: &Value, site: &mut Nostream, relay: &SharedRelay) -> WebReply {
     assert_eq!(change["path"], "limits.event.pubkey.blacklist");
     site.patches += 1;
+    if site.has_unknown_setting {
+        let issues = json!([{ "path": "limits.outdated", "message": "Unknown setting key" }]);
+        let body = json!({ "error": "Validation failed", "issues": issues });
+        return WebReply::Answer(400, body.to_string());
+    }
     if site.hangs_at_patch == Some(false) {
         return WebReply::Breaks;
     }
@@ -173,6 +188,29 @@ async fn the_admin_api_and_the_relay_are_reached_over_tls() {
     assert!(verdict.difference.contains("came back 3 times"), "{verdict:?}");
 }
 
+#[tokio::test]
+async fn nostream_bans_a_flooder_by_the_default_limit_and_others_get_through() {
+    let site = site().await;
+    let Site { url, socket, .. } = &site;
+    let password = site.directory.path().join("password");
+    let table = format!(
+        "[adapter.nostream]\nurl = {url:?}\npassword_file = {password:?}\n\
+         flood = {{ relay = {socket:?} }}"
+    );
+    let adapter = configured(Kind::BanPeer, &table);
+    let now = flood::now();
+    flood::store(&site.relay, &flood::burst(BANNED, now, 200)).await;
+    flood::store(&site.relay, &flood::burst(OTHER, now, 199)).await;
+    assert_eq!(flood::await_finding(&*adapter).await.target.as_str(), target(BANNED));
+
+    let prepared = prepare(&*adapter, Kind::BanPeer, &target(BANNED)).await;
+    assert_eq!(adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+    assert_eq!(adapter.verify(&prepared, SOON).await.effect, Effect::Effective);
+    let refused = async || (!publish(socket, BANNED, "more").await).then_some(());
+    quorate_harness::wait::until("the relay refuses the key", SOON, refused).await;
+    assert!(publish(socket, OTHER, "more").await);
+}
+
 /// A naive adapter that believes the PATCH's `ok` would say success with the ban lost.
 #[tokio::test]
 async fn a_concurrent_write_to_the_ban_list_loses_neither_entry() {
@@ -218,6 +256,31 @@ async fn a_relay_that_refuses_sessions_gets_only_one_login() {
         assert!(matches!(refused, Err(PrepareRefused::NoWitness { .. })), "{refused:?}");
     }
     assert_eq!(site.nostream.lock().await.logins, 1, "ten in a quarter of an hour are all");
+}
+
+#[tokio::test]
+async fn a_refusal_of_the_admin_api_names_its_cause_and_the_next_step() {
+    for (refusal, advice) in [
+        (Some(404), "admin.enabled: true and a build from commit f70adf2 or later"),
+        (Some(429), "limits.admin.ipWhitelist"),
+        (None, "password_file matches"),
+    ] {
+        let site = site().await;
+        site.nostream.lock().await.refusal = refusal;
+        std::fs::write(site.directory.path().join("password"), "wrong").expect("write");
+        let refused = prepare_within(&site, SOON).await.expect_err(advice).to_string();
+        assert!(refused.contains(advice), "{refused}");
+    }
+}
+
+#[tokio::test]
+async fn a_ban_that_another_invalid_setting_blocks_fails_and_names_that_setting() {
+    let site = site().await;
+    site.nostream.lock().await.has_unknown_setting = true;
+    let prepared = prepare(&*site.adapter, Kind::BanPeer, &target(BANNED)).await;
+    let executed = site.adapter.execute(&prepared, &order(SOON)).await;
+    assert_eq!(executed.answer, Answer::Failed, "{executed:?}");
+    assert!(format!("{executed:?}").contains("limits.outdated"), "{executed:?}");
 }
 
 /// The status is read, and a database that is down is told from a number that is zero.
@@ -296,8 +359,8 @@ async fn nodes_malformed_keys_and_the_control_key_are_refused_as_targets() {
 
 /// Fake relay with NIP-86: `banpubkey` takes the key off the allow list too.
 #[derive(Default)]
-struct Nip86 {
-    banned: BTreeSet<String>,
+pub(super) struct Nip86 {
+    pub(super) banned: BTreeSet<String>,
     allowed: BTreeSet<String>,
     /// The methods of a relay without `unbanpubkey`, whose `allowpubkey` lifts a ban.
     older: Option<&'static [&'static str]>,
@@ -348,7 +411,10 @@ fn manage(asked: &WebRequest, url: &str, site: &mut Nip86) -> WebReply {
     said(&json!({ "result": result }))
 }
 
-async fn nip86(seed: u8, more: &str) -> (Arc<dyn Adapter>, Arc<Mutex<Nip86>>, tempfile::TempDir) {
+pub(super) async fn nip86(
+    seed: u8,
+    more: &str,
+) -> (Arc<dyn Adapter>, Arc<Mutex<Nip86>>, tempfile::TempDir) {
     let directory = tempfile::tempdir().expect("directory");
     let site = Arc::new(Mutex::new(Nip86::default()));
     let served = Arc::clone(&site);
