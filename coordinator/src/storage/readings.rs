@@ -10,7 +10,7 @@ use super::notes;
 
 const FILE: &str = "readings";
 const HEADER: &str = "quorate-readings/v1\n";
-/// The largest file that is read: room for more than 10,000 of the longest notes.
+/// The largest file that is read: room for more than 4,000 of the longest notes.
 const BYTES_MAX: u64 = 64 << 20;
 
 /// Reads the saved readings; none if there is no file. The signatures are not verified.

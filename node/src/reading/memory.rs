@@ -141,7 +141,23 @@ impl Memory {
         }
         let is_idle = note.source == Source::Running && !takes_part;
         self.idle_since = is_idle.then(|| self.idle_since.unwrap_or(now).min(now));
+        self.date_alarms(&mut note);
         self.note = Some(note.bounded());
+    }
+
+    /// Gives each alarm the start that it had in the last reading. Only a running member has alarms.
+    fn date_alarms(&self, note: &mut ReadingNote) {
+        let now = note.observed;
+        if note.source != Source::Running {
+            note.reading.alarms.clear();
+        }
+        // A note that was saved before a restart may be of an earlier episode.
+        let last = self.note.as_ref().filter(|last| last.is_fresh(now));
+        for alarm in &mut note.reading.alarms {
+            let known = last.and_then(|it| it.reading.alarms.iter().find(|it| it.is_like(alarm)));
+            let since = known.and_then(|known| known.since).or(alarm.since);
+            alarm.since = Some(since.map_or(now, |since| since.min(now)));
+        }
     }
 
     /// Fills `note` from `attempt`, and from the last note where that tells nothing.
@@ -265,6 +281,7 @@ mod tests {
     use quorate_attest::agent_statement::Effect;
     use quorate_attest::charter::{Settlement, Version};
     use quorate_attest::memory::{Entry, Stamp, Subject, Topic};
+    use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
     use quorate_world::{CLUSTER, World, note_signer};
 
     use super::*;
@@ -312,6 +329,45 @@ mod tests {
         assert_eq!((disk.source, disk.reading.serving), (Source::Disk, Some(false)));
         let gone = record(&mut memory, &mut world, Attempt::Disk(Reading::at(Some(0))));
         assert_eq!((gone.source, gone.reading.position), (Source::Memory, Some(41)));
+    }
+
+    fn stalled(text: &str, since: Option<LogTime>) -> Reading {
+        let mut alarm = Alarm::new(AlarmKind::Stalled, AlarmSubject::Cluster, text);
+        alarm.since = since;
+        let mut reading = Reading::at(Some(40));
+        reading.alarms.push(alarm);
+        reading
+    }
+
+    #[test]
+    fn an_alarm_keeps_its_start_until_it_ends_or_the_agent_was_away() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        let mut since = |world: &mut World, reading| {
+            let note = record(&mut memory, world, Attempt::Running(reading));
+            note.reading.alarms.first().and_then(|alarm| alarm.since)
+        };
+        let first = since(&mut world, stalled("n3 is missing", None));
+        assert_eq!(first, Some(world.now));
+        assert_eq!(since(&mut world, stalled("n3 and n4 are missing", None)), first);
+        assert_eq!(since(&mut world, Reading::at(Some(41))), None);
+        assert_eq!(since(&mut world, stalled("again", Some(LogTime::MIN))), Some(LogTime::MIN));
+        world.now = world.now.saturating_add(Span::from_secs(60));
+        let future = since(&mut world, stalled("after a restart", Some(LogTime::MAX)));
+        assert_eq!(future, Some(world.now));
+    }
+
+    #[test]
+    fn a_member_that_cannot_be_read_or_is_stopped_has_no_alarms() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        for attempt in [
+            Attempt::Failed { why: None, is_stopped: false },
+            Attempt::Disk(Reading::default()),
+            Attempt::Disk(stalled("read from the disk", None)),
+        ] {
+            let running = Attempt::Running(stalled("n3 is missing", None));
+            assert_eq!(record(&mut memory, &mut world, running).reading.alarms.len(), 1);
+            assert!(record(&mut memory, &mut world, attempt).reading.alarms.is_empty());
+        }
     }
 
     #[test]

@@ -35,7 +35,7 @@ const DISK_RETRY: Duration = Duration::from_secs(60);
 pub(super) struct Notes {
     pub(super) reading: Option<Signed<ReadingNote>>,
     pub(super) position: Option<Signed<Position>>,
-    /// Whether an executor may be waiting for them.
+    /// Whether an executor may be waiting for them, or the alarms have changed.
     pub(super) is_urgent: bool,
 }
 
@@ -236,7 +236,9 @@ impl Poller {
             let statement = Position { origin, cluster, agent, observed, position };
             notes.position = Some(self.signer.signed(statement));
         }
-        (notes.reading, notes.is_urgent) = (Some(self.signer.signed(note.clone())), is_urgent);
+        let alarms = notes.reading.as_ref().map(|last| last.statement.reading.alarms.as_slice());
+        notes.is_urgent = is_urgent || alarms.unwrap_or_default() != note.reading.alarms.as_slice();
+        notes.reading = Some(self.signer.signed(note.clone()));
         true
     }
 }

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
-use super::{FRESH, Reading, ReadingNote, Role, Source};
+use super::{ClusterAlarm, FRESH, Reading, ReadingNote, Role, Source};
 use crate::charter::Charter;
 use crate::history::History;
 use crate::id::{ClusterId, MemberId};
@@ -121,6 +121,14 @@ impl ClusterReadings {
     /// Returns the readings that describe the present.
     pub fn current(&self) -> impl Iterator<Item = (&MemberId, &ReadingNote)> {
         self.known().filter(|(_, note)| self.is_current(note))
+    }
+
+    /// Returns the alarms of the members that run now, one for each kind and subject.
+    pub fn alarms(&self) -> Vec<ClusterAlarm> {
+        let running = self.current().filter(|(_, note)| note.source == Source::Running);
+        ClusterAlarm::merge(running.flat_map(|(member, note)| {
+            note.reading.alarms.iter().map(move |alarm| (member, note.observed, alarm))
+        }))
     }
 
     /// Returns the members that write as the only one: each running writer, and in a system without

@@ -1,12 +1,14 @@
 //! Readings: the answers that every guarded system gives about one member, and what follows from them
 //! for the whole cluster (*honest-outcome*, *last-copy*).
 
+mod alarm;
 mod cluster;
 mod note;
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
+pub use self::alarm::{Alarm, AlarmKind, AlarmSubject, ClusterAlarm};
 pub use self::cluster::ClusterReadings;
 pub use self::note::{FRESH, ReadingNote, Source};
 use crate::id::Word;
@@ -117,6 +119,8 @@ pub struct Reading {
     pub gap: Option<Gap>,
     /// The reason why it does not participate or cannot be read, with the next step.
     pub problem: Option<String>,
+    /// What people must hear of now. Only a running member's count, and at most eight are signed.
+    pub alarms: Vec<Alarm>,
 }
 
 impl Reading {

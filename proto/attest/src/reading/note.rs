@@ -1,5 +1,6 @@
 //! The signed statement of a reading.
 
+use super::alarm::{self, ALARMS_MAX, Alarm};
 use super::{FORKS_MAX, Gap, Reading};
 use crate::charter::Charter;
 use crate::id::{ClusterId, KeyName, MemberId, Origin};
@@ -102,10 +103,11 @@ impl ReadingNote {
         now.since(self.observed) <= FRESH
     }
 
-    /// Returns it in the form that its text reads back as: forks and the problem within their limits.
+    /// Returns it in the form that its text reads back as: forks, problem and alarms within their limits.
     #[must_use]
     pub fn bounded(mut self) -> Self {
-        let Reading { forks, problem, .. } = &mut self.reading;
+        let Reading { forks, problem, alarms, .. } = &mut self.reading;
+        alarm::bound(alarms);
         forks.drain(..forks.len().saturating_sub(FORKS_MAX));
         forks.sort_by_key(ToString::to_string);
         forks.dedup();
@@ -136,6 +138,7 @@ fn read_answer(word: &str) -> Option<Option<bool>> {
 
 impl Statement for ReadingNote {
     const FIRST_LINE: &'static str = "quorate-reading/v1";
+    const BYTES_MAX: usize = 16 * 1024;
 
     fn write(&self, writer: &mut TextWriter) {
         let reading = &self.reading;
@@ -157,7 +160,8 @@ impl Statement for ReadingNote {
             .line("position", or_word(reading.position.as_ref(), UNKNOWN))
             .lines("copies", reading.copies)
             .lines("gap", &reading.gap)
-            .lines("problem", &reading.problem);
+            .lines("problem", &reading.problem)
+            .lines("alarm", &reading.alarms);
     }
 
     fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
@@ -185,6 +189,7 @@ impl Statement for ReadingNote {
                 gap: reader.optional_with("gap", Gap::parse)?,
                 problem: reader
                     .optional_with("problem", |text| Some(printable(text, PROSE_BYTES_MAX)))?,
+                alarms: reader.values_with("alarm", Repeat::up_to(ALARMS_MAX), Alarm::parse)?,
             },
         })
     }

@@ -1,11 +1,14 @@
 //! Readings: their text, and the loss, writers and service that follow from them.
 
-use quorate_attest::id::MemberId;
+use quorate_attest::id::{MemberId, Word};
+use quorate_attest::log_time::LogTime;
 use quorate_attest::position::Position;
 use quorate_attest::reading::{
-    ClusterReadings, FORKS_MAX, Fork, Gap, Reading, ReadingNote, Role, Source,
+    Alarm, AlarmKind, AlarmSubject, ClusterReadings, FORKS_MAX, Fork, Gap, Reading, ReadingNote,
+    Role, Source,
 };
 use quorate_attest::signed::Signed;
+use quorate_attest::text::Statement as _;
 
 use crate::fixture::{at, charter, key_name, signed};
 
@@ -42,12 +45,40 @@ fn standby(text: &str) -> ReadingNote {
     note(Source::Running, Role::Follower, text)
 }
 
+fn long_word(nth: usize) -> Word {
+    format!("{nth:0200}").parse().unwrap()
+}
+
+/// Returns one of the longest alarms.
+fn foreign_alarm(nth: usize) -> Alarm {
+    let (subject, text) = (AlarmSubject::Validator(long_word(nth)), "\u{1b}[2J\n".repeat(500));
+    let mut alarm = Alarm::new(AlarmKind::DoubleProposal, subject, text);
+    alarm.since = Some(LogTime::MAX);
+    alarm
+}
+
+fn stalled(text: &str) -> Alarm {
+    Alarm::new(AlarmKind::Stalled, AlarmSubject::Cluster, text)
+}
+
+fn double_sign(index: usize, text: &str) -> Alarm {
+    Alarm::new(AlarmKind::DoubleSign, AlarmSubject::Member(member(index)), text)
+}
+
+fn alarmed(alarms: impl IntoIterator<Item = Alarm>) -> ReadingNote {
+    let mut note = standby("100");
+    note.reading.alarms.extend(alarms);
+    note
+}
+
 #[test]
 fn the_largest_reading_reads_back_with_its_newest_forks() {
     let mut large = standby(&format!("{} {}", u64::MAX, "h".repeat(200)));
     large.reading.forks = (0..99).map(|nth| format!("t{nth} {nth}").parse().unwrap()).collect();
     large.reading.problem = Some("\u{1b}[2J\n".repeat(500));
     large.reading.gap = Some(Gap::new("h".repeat(200).parse().unwrap(), u64::MAX, u64::MAX));
+    large.reading.forks.extend((0..15).map(|nth| Fork::new(long_word(nth), u64::MAX)));
+    large.reading.alarms = (0..20).map(foreign_alarm).collect();
     let large = large.bounded();
     let read =
         Signed::<ReadingNote>::parse(&signed(large.clone(), &["agent/neo-1"]).to_bytes()).unwrap();
@@ -206,4 +237,83 @@ fn the_frozen_reading_with_a_gap_verifies_and_is_written_back_unchanged() {
     assert_eq!(read.statement, stopped);
     assert!(read.verified_member(&charter()).is_some());
     assert_eq!(signed(stopped, &["agent/neo-1"]).to_bytes(), frozen);
+}
+
+/// The frozen note was signed like the one above.
+#[test]
+fn the_frozen_reading_with_alarms_verifies_and_is_written_back_unchanged() {
+    let frozen = include_bytes!("../frozen/reading-alarms.note");
+    let mut dated =
+        [stalled("n3 is missing; start it"), double_sign(3, "two Commits at height 100")];
+    dated.iter_mut().for_each(|alarm| alarm.since = Some(at(99_990)));
+    let (subject, text) =
+        (AlarmSubject::Validator("02ab".parse().unwrap()), "two proposals at height 101, view 0");
+    let foreign = Alarm::new(AlarmKind::DoubleProposal, subject, text);
+    let note = alarmed(dated.into_iter().chain([foreign])).bounded();
+    let read = Signed::<ReadingNote>::parse(frozen).unwrap();
+    assert_eq!(read.statement, note);
+    assert!(read.verified_member(&charter()).is_some());
+    assert_eq!(signed(note, &["agent/neo-1"]).to_bytes(), frozen);
+}
+
+#[test]
+fn of_too_many_alarms_the_own_stay_and_the_omitted_are_counted() {
+    let own = [stalled("first"), stalled("second"), double_sign(3, "")];
+    let note = alarmed((0..9).map(foreign_alarm).chain(own)).bounded();
+    let texts: Vec<&str> = note.reading.alarms.iter().map(|it| it.text.as_str()).collect();
+    assert_eq!((texts.len(), texts[6], texts[7]), (8, "-", "first"));
+    assert!(texts[5].starts_with("(further alarms omitted: 3) ") && texts[5].ends_with("(cut)"));
+    assert_eq!(note.clone().bounded(), note);
+}
+
+#[test]
+fn a_malformed_or_surplus_alarm_line_is_refused() {
+    let parses =
+        |lines: &str| ReadingNote::parse(&format!("{}{lines}", standby("1").text())).is_ok();
+    let many = |count| {
+        Vec::from_iter((0..count).map(|nth| format!("alarm double-sign member:n{nth} unknown x\n")))
+    };
+    assert!(parses(&many(8).concat()));
+    for lines in [
+        many(9).concat().as_str(),
+        format!("alarm stalled cluster unknown {}\n", "x".repeat(601)).as_str(),
+        "alarm stalled cluster unknown\n",
+        "alarm stalled cluster unknown  x\n",
+        "alarm stalled cluster 7 x\n",
+        "alarm stalled member:N1 unknown x\n",
+        "alarm stalled peer:x unknown x\n",
+        "alarm on-fire cluster unknown x\n",
+    ] {
+        assert!(!parses(lines), "{lines}");
+    }
+}
+
+#[test]
+fn alarms_merge_by_kind_and_subject_and_count_each_agent_once() {
+    let (mut early, mut future) = (stalled("n4 is missing"), double_sign(0, "at height 7"));
+    (early.since, future.since) = (Some(at(5)), Some(LogTime::MAX));
+    let merged = cluster(&[
+        alarmed([stalled("a"), stalled("b"), double_sign(0, "all is well")]),
+        alarmed([early, future]),
+        alarmed([stalled("n4 is missing"), double_sign(3, "at height 9")]),
+    ])
+    .alarms();
+    let shown: Vec<_> = merged.iter().map(|it| (it.text(), it.reports.len(), it.since)).collect();
+    let now = at(100_000);
+    assert_eq!(
+        shown,
+        [("n4 is missing", 3, at(5)), ("at height 7", 2, now), ("at height 9", 1, now)]
+    );
+}
+
+#[test]
+fn only_a_fresh_reading_of_a_running_member_has_alarms() {
+    let count = |source, observed| {
+        let mut note = alarmed([stalled("n4 is missing")]);
+        (note.source, note.observed) = (source, at(observed));
+        cluster(&[note]).alarms().len()
+    };
+    assert_eq!(count(Source::Running, 99_985), 1);
+    assert_eq!(count(Source::Running, 99_984), 0);
+    assert_eq!((count(Source::Memory, 100_000), count(Source::Disk, 100_000)), (0, 0));
 }
