@@ -1,8 +1,8 @@
-//! The members' readings on the status page.
+//! The members' readings, the alarms and the bans on the status page.
 
-use quorate_proto::pb::v1::{ClusterReading, MemberReading};
+use quorate_proto::pb::v1::{ActiveBan, ClusterReading, MemberReading};
 
-use super::{ms, span_ms};
+use super::{at, ms, span_ms};
 use crate::output::time::{now_ms, span};
 use crate::output::{Paper, Tone};
 
@@ -16,6 +16,30 @@ pub(super) fn cells(reading: &MemberReading) -> [String; 4] {
     let age = span_ms(reading.age.as_ref()).or_else(by_own_clock);
     let age = age.map_or("-".to_owned(), |ms| if ms < 1_000 { "0s".to_owned() } else { span(ms) });
     [reading.role_text(), number(reading.position), number(reading.lag), age]
+}
+
+/// Draws one line for each kind and subject of the agents' alarms.
+pub(super) fn draw_agent_alarms(paper: &mut Paper, clusters: &[ClusterReading]) {
+    for ClusterReading { cluster, agent_alarms, .. } in clusters {
+        for alarm in agent_alarms {
+            let (tone, sign) =
+                if alarm.is_urgent() { (Tone::Bad, "✖") } else { (Tone::Warn, "●") };
+            let text = paper.tone(tone, format!("{sign} {cluster}: {}", alarm.summary));
+            let since = at(paper, alarm.since.as_ref());
+            paper.line(format_args!("{text} Began {since}; reported by {}.", alarm.reporters()));
+        }
+    }
+}
+
+/// Draws the bans in force, each with its end and the command that lifts it.
+pub(super) fn draw_bans(paper: &mut Paper, bans: &[ActiveBan]) {
+    for ban in bans {
+        let end = ms(ban.until.as_ref())
+            .map_or("its end is unknown".to_owned(), |end| format!("it ends {}", paper.time(end)));
+        let text = paper.tone(Tone::Warn, format!("● {}; {end}. To lift it:", ban.summary));
+        paper.line(text);
+        paper.line(format_args!("  {}", ban.command));
+    }
 }
 
 /// Draws a cluster's alarms, and what automation may not propose.
@@ -41,9 +65,50 @@ pub(super) fn draw_attention(paper: &mut Paper, cluster: &ClusterReading) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::pb::v1::{MemberRole, MemberStatus, ReadingSource};
+    use quorate_proto::pb::v1::{AgentAlarm, MemberRole, MemberStatus, ReadingSource};
 
     use super::*;
+    use crate::output::{ColorChoice, Format, Printer, TimeFormat};
+
+    fn page(draw: impl FnOnce(&mut Paper)) -> String {
+        let printer = Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Iso8601);
+        let mut paper = printer.paper();
+        draw(&mut paper);
+        paper.into_text()
+    }
+
+    #[test]
+    fn an_alarm_is_one_line_with_its_start_and_its_reporters() {
+        let alarm = AgentAlarm {
+            severity: "p1".to_owned(),
+            summary: "the cluster is stalled: n3 is missing.".to_owned(),
+            since: "2026-01-01T00:00:00Z".parse().ok(),
+            reports: ["n1", "n2"].map(|member| (member.to_owned(), String::new())).into(),
+            ..AgentAlarm::default()
+        };
+        let (cluster, agent_alarms) = ("kv".to_owned(), vec![alarm]);
+        let clusters = [ClusterReading { cluster, agent_alarms, ..ClusterReading::default() }];
+        assert_eq!(
+            page(|paper| draw_agent_alarms(paper, &clusters)),
+            "✖ kv: the cluster is stalled: n3 is missing. Began 2026-01-01T00:00:00Z; reported by \
+             n1, n2.\n"
+        );
+    }
+
+    #[test]
+    fn a_ban_is_shown_with_its_end_or_says_that_it_is_unknown() {
+        let bans = ["2026-01-01T00:00:00Z".parse().ok(), None].map(|until| ActiveBan {
+            summary: "banned".to_owned(),
+            until,
+            command: "unban".to_owned(),
+            ..ActiveBan::default()
+        });
+        assert_eq!(
+            page(|paper| draw_bans(paper, &bans)),
+            "● banned; it ends 2026-01-01T00:00:00Z. To lift it:\n  unban\n\
+             ● banned; its end is unknown. To lift it:\n  unban\n"
+        );
+    }
 
     #[test]
     fn unknown_values_are_never_zero_and_an_old_role_is_marked() {

@@ -50,9 +50,10 @@ fn draw_cluster(
         cluster.name, cluster.adapter, cluster.open_proposals
     ));
     let own: Vec<_> = restrictions.iter().filter(|one| one.cluster == cluster.name).collect();
+    let bans = read.map(|read| read.bans.as_slice()).unwrap_or_default();
     match &cluster.action {
         Some(action) => automation::draw_action(paper, action),
-        None if own.is_empty() => paper.line("no remediation in effect"),
+        None if own.is_empty() && bans.is_empty() => paper.line("no remediation in effect"),
         None => {}
     }
     for one in own {
@@ -60,6 +61,7 @@ fn draw_cluster(
         paper.line(text);
         paper.line(format_args!("  {}", one.command));
     }
+    readings::draw_bans(paper, bans);
     if !cluster.survivor.is_empty() {
         let text = format!("only {} may start alone", cluster.survivor);
         let text = paper.tone(Tone::Warn, text);
@@ -121,6 +123,7 @@ fn draw_status(
     paper: &mut Paper,
 ) {
     read_line(paper, status.read.as_ref());
+    readings::draw_agent_alarms(paper, readings);
     draw_attention(paper, status);
     let leader = match status.leader_id {
         0 => paper.tone(Tone::Bad, "✖ none known"),

@@ -5,23 +5,48 @@ use std::collections::BTreeMap;
 use quorate_attest::{
     id::{ClusterId, MemberId},
     log_time::LogTime,
-    reading::{ClusterReadings, ReadingNote, Role, Source},
+    reading::{ClusterAlarm, ClusterReadings, ReadingNote, Role, Source},
 };
-use quorate_core::{Bar, Machine};
+use quorate_core::{Bar, Ledger, Machine};
 use quorate_proto::pb::v1::{self as pb, MemberRole, ReadingSource};
 
-use crate::tasks::{presence::Presence, readings::Backups};
+use crate::{
+    notify,
+    tasks::{presence::Presence, readings::Backups},
+};
 
-/// Describes every cluster, or the one that is named.
+/// Describes every cluster, or the one that is named. The bans are left out, because they need the log.
 pub(crate) fn describe(
     machine: &Machine,
     presence: &Presence,
     only: Option<&ClusterId>,
     now: LogTime,
 ) -> Vec<pb::ClusterReading> {
-    let clusters = machine.state().ledger().into_iter().flat_map(|it| &it.charter().cluster);
+    let Some(ledger) = machine.state().ledger() else { return Vec::new() };
+    let raised = notify::alarms::current(ledger, presence, now);
+    let clusters = ledger.charter().cluster.iter();
     let wanted = clusters.map(|line| &line.name).filter(|it| only.is_none_or(|only| only == *it));
-    wanted.filter_map(|cluster| of_cluster(machine, presence, cluster, now)).collect()
+    let described = wanted.filter_map(|cluster| {
+        let raised = raised.get(cluster).into_iter().flatten();
+        Some(pb::ClusterReading {
+            agent_alarms: raised.map(|alarm| of_alarm(ledger, cluster, alarm)).collect(),
+            ..of_cluster(machine, presence, cluster, now)?
+        })
+    });
+    described.collect()
+}
+
+fn of_alarm(ledger: &Ledger, cluster: &ClusterId, alarm: &ClusterAlarm) -> pb::AgentAlarm {
+    let (severity, summary) = notify::alarms::describe(ledger, cluster, alarm);
+    let reports = alarm.reports.iter().map(|(member, text)| (member.to_string(), text.clone()));
+    pb::AgentAlarm {
+        kind: alarm.kind.to_string(),
+        subject: alarm.subject.to_string(),
+        severity: severity.to_string(),
+        summary,
+        since: Some(alarm.since.into()),
+        reports: reports.collect(),
+    }
 }
 
 fn of_cluster(
@@ -70,6 +95,7 @@ fn of_cluster(
         writers,
         serving: all.serves(),
         bars: machine.state().bars(cluster).iter().map(of_bar).collect(),
+        ..pb::ClusterReading::default()
     })
 }
 

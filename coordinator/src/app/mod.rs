@@ -222,7 +222,7 @@ impl ServerInputs<'_> {
             presence: crate::tasks::presence::Presence::start(
                 replica.handle.clone(),
                 config.data_dir.clone(),
-                readings.clone(),
+                readings,
                 stop.clone(),
             ),
             inspections: check::inspections(config.clone(), files.tls.clone()),
@@ -234,7 +234,7 @@ impl ServerInputs<'_> {
         };
         let watched = context.clone();
         let members: notify::Members = Box::new(move || Box::pin(watched.clone().members_health()));
-        context.notifier.start(members, readings.clone(), stop);
+        context.notifier.start(members, context.presence.clone(), stop);
         let handle = replica.handle.clone();
         let plan = serve::Plan {
             config,

@@ -13,9 +13,9 @@ use super::{
     deliver::GIVE_UP_AFTER,
     outbox::Outboxes,
     settings::Settings,
-    source::{self, Health, Inputs},
+    source::{self, Health, Inputs, LastReported},
 };
-use crate::{replica::handle::Handle, tasks::readings::HeldReadings};
+use crate::{replica::handle::Handle, tasks::presence::Presence};
 
 /// The interval between two looks at the state.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -35,15 +35,16 @@ pub(super) async fn run(
     outboxes: Outboxes,
     settings: Arc<Settings>,
     members: Members,
-    readings: HeldReadings,
+    presence: Presence,
 ) {
-    let mut task =
-        Task { handle, outboxes, settings, readings, health: Health::default(), looked: None };
+    let (health, reported) = (Health::default(), LastReported::new());
+    let mut task = Task { handle, outboxes, settings, presence, health, reported, looked: None };
     let (mut looks, mut before) = (0_u32, Health::default());
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         if !task.handle.leads() {
             (task.looked, task.health, before) = (None, Health::default(), Health::default());
+            task.reported.clear();
             continue;
         }
         if looks.is_multiple_of(HEALTH_EVERY) {
@@ -65,8 +66,9 @@ struct Task {
     handle: Handle,
     outboxes: Outboxes,
     settings: Arc<Settings>,
-    readings: HeldReadings,
+    presence: Presence,
     health: Health,
+    reported: LastReported,
     /// The leaves that this leader has looked at, which may be more than the outbox's cursor.
     looked: Option<u64>,
 }
@@ -78,13 +80,19 @@ impl Task {
             machine: self.handle.machine(Machine::clone).ok()?,
             outbox: outbox.clone(),
             health: self.health.clone(),
-            readings: self.readings.clone(),
+            presence: self.presence.clone(),
             recovery_time: self.settings.recovery_time,
             now,
         };
         let (view, from) = (self.handle.leaves().view().ok()?, self.looked.max(outbox.cursor()));
-        let found = blocking::run(move || source::events(&scene, &view, from, BATCH_MAX)).await;
-        let (found, cursor) = found.ok().flatten()?;
+        let mut reported = std::mem::take(&mut self.reported);
+        let looking = blocking::run(move || {
+            let found = source::events(&scene, &view, from, BATCH_MAX, &mut reported);
+            (found, reported)
+        });
+        let (found, reported) = looking.await.ok()?;
+        self.reported = reported;
+        let (found, cursor) = found?;
         let mut room = TOPICS_MAX.saturating_sub(outbox.open().len());
         let mut events = Vec::new();
         for (event, is_open) in found {

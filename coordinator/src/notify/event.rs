@@ -29,10 +29,13 @@ pub(super) const DRILL_FAILED: &str = "quorate.drill.failed";
 pub(super) const DRILL_CLOSED: &str = "quorate.drill.closed";
 pub(super) const BACKUP_FAILING: &str = "quorate.backup.failing";
 pub(super) const BACKUP_CLOSED: &str = "quorate.backup.closed";
+pub(super) const ALARM_RAISED: &str = "quorate.alarm.raised";
+pub(super) const ALARM_CLOSED: &str = "quorate.alarm.closed";
 pub(super) const TEST: &str = "quorate.test";
 
 /// The first words of topics.
-pub(super) const TOPICS: [&str; 6] = ["draft", "proposal", "action", "recovery", "drill", "backup"];
+pub(super) const TOPICS: [&str; 7] =
+    ["draft", "proposal", "action", "recovery", "drill", "backup", "alarm"];
 
 /// The most bytes of a summary or a detail. PagerDuty allows a summary 1,024 characters.
 const TEXT_BYTES_MAX: usize = 1_000;

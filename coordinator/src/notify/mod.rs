@@ -3,6 +3,7 @@
 //! On the leader, one task derives events from the state and enqueues them, and one task per sink
 //! delivers them. No decision waits for either. Without sinks, neither runs.
 
+pub(crate) mod alarms;
 mod deliver;
 pub(crate) mod drafts;
 mod enqueue;
@@ -32,7 +33,7 @@ pub(crate) use self::{
     outbox::{Outboxes, replicate},
     source::Health,
 };
-use crate::{replica::handle::Handle, tasks::readings::HeldReadings};
+use crate::{replica::handle::Handle, tasks::presence::Presence};
 
 /// `status` mentions a delivery that has been pending for this long.
 const LATE_AFTER: Span = Span::from_secs(60);
@@ -53,7 +54,7 @@ impl Notifier {
     }
 
     /// Starts the tasks, which run until `stop`.
-    pub(crate) fn start(&self, members: Members, readings: HeldReadings, stop: &CancellationToken) {
+    pub(crate) fn start(&self, members: Members, presence: Presence, stop: &CancellationToken) {
         let until_stop = |task: futures::future::BoxFuture<'static, ()>| {
             tokio::spawn(stop.clone().run_until_cancelled_owned(task));
         };
@@ -64,7 +65,7 @@ impl Notifier {
         if !self.settings.sinks.is_empty() {
             let (handle, outboxes) = (self.handle.clone(), self.outboxes.clone());
             let settings = self.settings.clone();
-            until_stop(Box::pin(enqueue::run(handle, outboxes, settings, members, readings)));
+            until_stop(Box::pin(enqueue::run(handle, outboxes, settings, members, presence)));
         }
     }
 

@@ -77,6 +77,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_clock_calm_timestamp_seconds", Gauge, &[], Each, "When this coordinator last saw the leader without uncommitted entries. It refuses that leader's decisions dated more than 10 s earlier."),
     row("quorate_clock_jumps_total", Counter, &[], Each, "Jumps of the wall clock against the monotonic clock, backwards or by more than 2 s."),
     row("quorate_clock_offset_seconds", Gauge, &["peer"], Each, "That coordinator's clock minus this one's, less the time its last message travelled; positive is ahead."),
+    row("quorate_cluster_alarms", Gauge, &["cluster", "kind", "severity"], Each, "Subjects for which live agents raise an alarm of that kind; absent without one."),
     row("quorate_cluster_serving", Gauge, &["cluster"], Each, "1 if a member acknowledges writes, 0 if none does; absent if unknown."),
     row("quorate_cluster_writers", Gauge, &["cluster"], Each, "Members that write as the only one. More than 1 is a split cluster; absent if no role is known."),
     row("quorate_connections", Gauge, &[], Each, "Open connections, all listeners."),

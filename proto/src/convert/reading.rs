@@ -1,6 +1,22 @@
-//! The words for a member's reading, shared by `status`, the board and the metrics.
+//! The words for readings and alarms, shared by `status`, the board and the metrics.
 
-use crate::pb::v1::{ClusterReading, MemberReading, MemberRole, MemberStatus, ReadingSource};
+use crate::pb::v1::{
+    AgentAlarm, ClusterReading, MemberReading, MemberRole, MemberStatus, ReadingSource,
+};
+
+impl AgentAlarm {
+    /// Returns whether its severity calls for a person at once.
+    #[must_use]
+    pub fn is_urgent(&self) -> bool {
+        matches!(self.severity.as_str(), "p1" | "p2")
+    }
+
+    /// Returns the members whose agents report it, as a list.
+    #[must_use]
+    pub fn reporters(&self) -> String {
+        self.reports.keys().map(String::as_str).collect::<Vec<_>>().join(", ")
+    }
+}
 
 impl MemberRole {
     /// Returns the role as a reading spells it; `None` if it is unknown.

@@ -30,6 +30,7 @@ struct Overview {
     alarms: Vec<Notice>,
     drafts: Vec<DraftCard>,
     actions: Vec<ActionCard>,
+    bans: Vec<BanCard>,
     proposals: Vec<ProposalCard>,
     has_more_proposals: bool,
     incidents: Vec<IncidentCard>,
@@ -94,7 +95,12 @@ async fn overview(board: &Board, only: String) -> Page {
     // An older coordinator has no drafts to list. After another failure, they are shown as alarms.
     let drafts = source.list_drafts(pb::ListDraftsRequest::default()).await.ok();
     let readings = source.readings().await?;
-    let alarms = notices(&frame, drafts.is_some());
+    let (mut alarms, mut bans) = (Vec::new(), Vec::new());
+    for read in readings.iter().filter(|it| is_shown(&it.cluster)) {
+        alarms.extend(read.agent_alarms.iter().map(|it| Notice::new(&read.cluster, it, &frame)));
+        bans.extend(read.bans.iter().map(|it| BanCard::new(&read.cluster, it, &frame)));
+    }
+    alarms.extend(notices(&frame, drafts.is_some()));
     let drafts = drafts.into_iter().flat_map(|it| it.drafts).filter(|it| is_shown(&it.cluster));
     let mut decisions = recent.decisions;
     decisions
@@ -109,6 +115,7 @@ async fn overview(board: &Board, only: String) -> Page {
     let card = |proposal| ProposalCard::new(proposal, &frame, &board.options);
     render(&Overview {
         alarms,
+        bans,
         drafts: drafts.map(|draft| DraftCard::new(draft, &frame)).collect(),
         actions: clusters
             .iter()
@@ -134,6 +141,21 @@ struct Notice {
     facts: Facts,
 }
 
+impl Notice {
+    fn new(cluster: &str, alarm: &pb::AgentAlarm, frame: &Frame) -> Self {
+        let facts = Facts::default().time("Since", alarm.since, frame.now_ms);
+        Self {
+            chip: alarm_chip(alarm),
+            message: format!("{cluster}: {}", alarm.summary),
+            facts: facts.text("Reported by", alarm.reporters()),
+        }
+    }
+}
+
+fn alarm_chip(alarm: &pb::AgentAlarm) -> Chip {
+    Chip::new(if alarm.is_urgent() { Tone::Bad } else { Tone::Warn }, alarm.kind.as_str())
+}
+
 fn notices(frame: &Frame, has_draft_cards: bool) -> Vec<Notice> {
     let alarms = frame.status.alarms.iter().filter(|it| !has_draft_cards || it.name != "draft");
     let alarms = alarms.map(|alarm| Notice {
@@ -152,6 +174,24 @@ fn notices(frame: &Frame, has_draft_cards: bool) -> Vec<Notice> {
         facts: Facts::default().time("Ends", pause.until, frame.now_ms),
     });
     alarms.chain(pauses).collect()
+}
+
+/// A ban in force.
+struct BanCard {
+    summary: String,
+    facts: Facts,
+    lift: Command,
+}
+
+impl BanCard {
+    fn new(cluster: &str, ban: &pb::ActiveBan, frame: &Frame) -> Self {
+        let facts = Facts::default().time("Ends", ban.until, frame.now_ms);
+        Self {
+            summary: format!("{cluster}: {}", ban.summary),
+            facts: if ban.until.is_some() { facts } else { facts.text("Ends", "unknown") },
+            lift: Command::new("To lift it", ban.command.as_str()),
+        }
+    }
 }
 
 /// A remediation that an alert suggests.
@@ -263,11 +303,14 @@ impl Members {
             let tone = if alarm.name == "two-writers" { Tone::Bad } else { Tone::Warn };
             (Chip::new(tone, alarm.name.as_str()), alarm.message.clone())
         });
-        let alarms: Vec<_> = alarms.collect();
+        let raised = read.into_iter().flat_map(|it| &it.agent_alarms).map(|alarm| {
+            (alarm_chip(alarm), format!("{} Reported by {}.", alarm.summary, alarm.reporters()))
+        });
+        let (raised, alarms): (Vec<_>, Vec<_>) = (raised.collect(), alarms.collect());
         tiles.sort_by_key(Tile::tone);
         let up = tiles.iter().filter(|tile| tile.state.tone == Tone::Good).count();
         let worst = tiles.first().map_or(Tone::Quiet, Tile::tone);
-        let worst = alarms.iter().map(|(chip, _)| chip.tone).fold(worst, Tone::min);
+        let worst = raised.iter().chain(&alarms).map(|(chip, _)| chip.tone).fold(worst, Tone::min);
         let next = Command::new("For the next step", shell::quorate("status"));
         Self {
             name: cluster.name.clone(),
@@ -275,7 +318,8 @@ impl Members {
             survivor: cluster.survivor.clone(),
             summary: Chip::new(worst, format!("{up} of {} up", tiles.len())),
             tiles,
-            alarms,
+            // The overview has the agents' alarms at its top.
+            alarms: if is_detailed { [raised, alarms].concat() } else { alarms },
             next: (worst <= Tone::Warn).then_some(next),
         }
     }

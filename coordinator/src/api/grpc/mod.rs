@@ -7,6 +7,7 @@
 mod agents;
 pub(crate) mod amendments;
 mod automation;
+mod bans;
 pub(crate) mod charters;
 mod clock_alarms;
 mod decisions;

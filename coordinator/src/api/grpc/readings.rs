@@ -92,7 +92,13 @@ impl Context {
         let now = self.now();
         let all =
             blocking::run(move || readings::describe(&machine, &presence, only.as_ref(), now));
-        all.await.map_err(|error| Status::internal(error.to_string()))
+        let mut all = all.await.map_err(|error| Status::internal(error.to_string()))?;
+        for one in &mut all {
+            if let Ok(cluster) = one.cluster.parse::<ClusterId>() {
+                one.bans = self.bans(&cluster, now).await?;
+            }
+        }
+        Ok(all)
     }
 }
 

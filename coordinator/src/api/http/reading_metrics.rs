@@ -17,6 +17,15 @@ pub(super) fn record(cluster: &ClusterReading) {
     if let Some(serving) = cluster.serving {
         gauge!("quorate_cluster_serving", &labels).set(u8::from(serving));
     }
+    // An agent chooses the subject, so that is no label.
+    for alarm in &cluster.agent_alarms {
+        let labels = [
+            ("cluster", cluster.cluster.clone()),
+            ("kind", alarm.kind.clone()),
+            ("severity", alarm.severity.clone()),
+        ];
+        gauge!("quorate_cluster_alarms", &labels).increment(1.0);
+    }
     for member in cluster.members.iter().filter(|member| !member.retired) {
         record_member(&cluster.cluster, member);
     }

@@ -76,7 +76,8 @@ pub(super) fn pagerduty(origin: &Origin, event: &Event, routing_key: &str) -> St
         | event::ACTION_CLOSED
         | event::RECOVERY_CLOSED
         | event::DRILL_CLOSED
-        | event::BACKUP_CLOSED => "resolve",
+        | event::BACKUP_CLOSED
+        | event::ALARM_CLOSED => "resolve",
         _ => "trigger",
     };
     // Decision numbers and cluster names repeat between deployments.

@@ -23,7 +23,7 @@ fn of_agent(scene: &Inputs, ledger: &Ledger, line: &AgentLine) -> Option<Event> 
     }
     let name = format!("backup/{cluster}/member:{member}");
     let last = scene.announced(&name).cloned();
-    let status = match scene.readings.backups(line.key.name()) {
+    let status = match scene.presence.readings.backups(line.key.name()) {
         // A leader that has just started neither begins a problem nor ends one.
         Backups::Unknown => return last,
         Backups::Reported(status) if !status.problem.is_empty() => status,

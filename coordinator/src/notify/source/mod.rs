@@ -4,6 +4,7 @@
 //! of the outbox. A failure is read from its leaf, because the state forgets it.
 
 mod actions;
+mod alarms;
 mod backups;
 mod drills;
 mod recovery;
@@ -23,8 +24,9 @@ use quorate_core::{
 };
 use quorate_store::LeavesView;
 
+pub(super) use self::alarms::LastReported;
 use super::event::{self, Topic};
-use crate::tasks::readings::HeldReadings;
+use crate::tasks::presence::Presence;
 
 /// The most contacts in one event. `charter set` knows as many roles.
 const CONTACTS_MAX: usize = 4;
@@ -36,7 +38,7 @@ pub(super) struct Inputs {
     pub(super) machine: Machine,
     pub(super) outbox: Shared<Outbox>,
     pub(super) health: Health,
-    pub(super) readings: HeldReadings,
+    pub(super) presence: Presence,
     /// The recovery time of a cluster that has lost its majority, while no playbook states one.
     pub(super) recovery_time: Span,
     pub(super) now: LogTime,
@@ -56,10 +58,12 @@ pub(super) fn events(
     leaves: &LeavesView,
     from: Option<u64>,
     max: usize,
+    reported: &mut LastReported,
 ) -> Option<(Vec<(Event, bool)>, u64)> {
     let ledger = scene.machine.state().ledger()?;
     let (failures, cursor) = actions::failures(scene, ledger, leaves, from, max / 2)?;
-    let mut conditions = votes::proposals(scene, ledger);
+    let mut conditions = alarms::raised(scene, ledger, reported);
+    conditions.extend(votes::proposals(scene, ledger));
     conditions.extend(votes::drafts(scene, ledger));
     conditions.extend(actions::stuck(scene, ledger));
     conditions.extend(recovery::overdue(scene, ledger));
@@ -111,6 +115,10 @@ fn closing(scene: &Inputs, ledger: &Ledger, last: &Event) -> Event {
         Some("backup") => {
             let summary = format!("the backups of {target} need no more attention");
             (event::BACKUP_CLOSED, summary, shell::quorate("status"))
+        }
+        Some("alarm") => {
+            let summary = format!("no agent reports the alarm {kind} for {target} any more");
+            (event::ALARM_CLOSED, summary, shell::quorate("status"))
         }
         _ => {
             let summary = format!("the recovery of {target} is no longer overdue");

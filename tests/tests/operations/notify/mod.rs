@@ -1,5 +1,6 @@
 //! Notifications and drafts, with real coordinators and local fakes of the receiving services.
 
+mod alarms;
 mod backups;
 mod drafts;
 mod events;

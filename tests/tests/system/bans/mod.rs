@@ -3,6 +3,7 @@
 mod evidence;
 mod nftables;
 mod setban;
+mod status;
 
 use std::process::Command;
 
