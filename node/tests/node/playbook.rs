@@ -56,6 +56,7 @@ const ROWS: &[Row] = &[
     ("s27", Severity::P1, Some((60, 60)), Source::Agents, "restart-dependency*3"),
     ("s28", Severity::P3, Some((0, 0)), Source::Agents, "restart-dependency*3"),
     ("s29", Severity::P1, Some((0, 0)), Source::Evidence, "ban-peer*1"),
+    ("s29-flood", Severity::P2, None, Source::Evidence, "ban-peer*1"),
     ("s30", Severity::P2, None, Source::Operator, "restart*1 set-limits*1"),
     ("s31", Severity::P3, None, Source::Agents, "throttle*1 resume*1"),
     ("s32", Severity::P3, None, Source::Agents, "restart*2 set-limits*1"),

@@ -78,6 +78,7 @@ const OPENED: &[StepCase] = &[
     ("s27", "restart", "dependency:postgresql", &[]),
     ("s28", "restart", "dependency:redis", &[]),
     ("s29", "ban", PUBKEY, &[]),
+    ("s29-flood", "ban", PUBKEY, &[]),
     ("s30", "restart", "member:n1", &[]),
     ("s30", "enlarge-queue", "member:n1", &["value 2000000"]),
     ("s31", "throttle", "member:n1", &[]),

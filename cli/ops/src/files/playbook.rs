@@ -35,7 +35,7 @@ pub(crate) fn shipped() -> Vec<Playbook> {
         "s21-region-lost" "s25-relay-node-crash" "s26-network-partition"
         "s2-isolate-member" "s21-activate-standby-region" "s40-revoke-member-key"
         "s43-switchover" "s43-unattended-failover"
-        "s27-database-down" "s28-cache-down" "s29-malicious-peer"
+        "s27-database-down" "s28-cache-down" "s29-malicious-peer" "s29-flood"
         "s35-node-crash" "s36-database-corruption" "s37-no-peers"
         "s40-validator-key-compromised" "s41-consensus-stalled" "s43-hot-standby-failover"
         "s22-closing-checklist" "s34-descriptors-leak"
