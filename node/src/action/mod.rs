@@ -10,6 +10,7 @@
 //!   by a probe, never from memory.
 //! * `execute` evaluates the preconditions again.
 
+pub(crate) mod chain;
 pub(crate) mod fencing;
 mod forecast;
 mod parameters;

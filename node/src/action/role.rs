@@ -10,6 +10,7 @@ use quorate_attest::id::{Digest, MemberId, Word};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 
+use super::chain::Chain;
 use super::{
     Action, Adapter, Finding, Halted, MemberReader, Observation, Precondition, RestartJudge,
     Snapshots,
@@ -27,6 +28,7 @@ pub struct Roles<'a> {
     pub bans: Option<&'a dyn Bans>,
     pub reader: Option<&'a dyn MemberReader>,
     pub starts: Option<&'a dyn Starts>,
+    pub(crate) chain: Option<&'a dyn Chain>,
 }
 
 /// An adapter's knowledge of the guarded cluster, which the agent and other adapters use.
