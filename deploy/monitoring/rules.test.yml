@@ -669,3 +669,26 @@ tests:
       - alertname: QuorateBackupFailing
         eval_time: 70m
         exp_alerts: []
+  - name: 'GuardedClusterAlarm fires'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_alarms{job="quorate-coordinator", instance="a", cluster="kv", kind="double-sign", severity="p1"}', values: '1x5'}
+      - {series: 'quorate_cluster_alarms{job="quorate-coordinator", instance="b", cluster="kv", kind="double-sign", severity="p1"}', values: '1x5'}
+      - {series: 'quorate_cluster_alarms{job="quorate-coordinator", instance="b", cluster="kv", kind="double-sign", severity="p2"}', values: '1x5'}
+    alert_rule_test:
+      - alertname: GuardedClusterAlarm
+        eval_time: 1m
+        exp_alerts:
+          - exp_labels: {severity: critical, job: quorate-coordinator, cluster: kv, kind: double-sign}
+            exp_annotations:
+              summary: 'Agents of kv raise the alarm double-sign'
+              runbook_url: docs/how-to/respond-to-alerts.md#guardedclusteralarm
+  - name: 'GuardedClusterAlarm is quiet: a stall has ended, and a foreign validator restarts'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_cluster_alarms{job="quorate-coordinator", instance="a", cluster="kv", kind="stalled", severity="p1"}', values: '1 1 stale'}
+      - {series: 'quorate_cluster_alarms{job="quorate-coordinator", instance="a", cluster="kv", kind="double-proposal", severity="p3"}', values: '1x10'}
+    alert_rule_test:
+      - alertname: GuardedClusterAlarm
+        eval_time: 10m
+        exp_alerts: []

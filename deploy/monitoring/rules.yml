@@ -244,3 +244,11 @@ groups:
         annotations:
           summary: 'The backups of {{ $labels.member }} in {{ $labels.cluster }} are missing or failing'
           runbook_url: docs/how-to/respond-to-alerts.md#quoratebackupfailing
+      # The range keeps a short or flapping alarm as one alert.
+      - alert: GuardedClusterAlarm
+        expr: max without (instance, pod, severity) (max_over_time(quorate_cluster_alarms{severity=~"p1|p2"}[5m])) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: 'Agents of {{ $labels.cluster }} raise the alarm {{ $labels.kind }}'
+          runbook_url: docs/how-to/respond-to-alerts.md#guardedclusteralarm
