@@ -49,7 +49,7 @@ export class Charter {
     charter.id = await digestOf(charter.note.text);
     const version = charter.rule("*", "version");
     charter.isV2 = version === "2" || version === "3";
-    charter.allowsSettlement = version === "3";
+    charter.isV3 = version === "3";
     const keysOf = async (lines) => {
       const keys = [];
       for (const words of lines) keys.push(await loadKey(words.at(-1)));
@@ -209,12 +209,12 @@ export class Chain {
     } else {
       const follows = charter.epoch === old.epoch + 1n && charter.previous === old.id && index > this.links.at(-1).index;
       demand(follows, `the charter of epoch ${charter.epoch} does not follow that of epoch ${old.epoch}`);
-      const isKept = (charter.isV2 || !old.isV2) && (charter.allowsSettlement || !old.allowsSettlement);
+      const isKept = (charter.isV2 || !old.isV2) && (charter.isV3 || !old.isV3);
       demand(isKept, "an amendment lowers the rules version");
     }
     if (incarnation !== undefined) {
       const step = charter.network === old?.network ? charter.incarnation - old.incarnation : 0n;
-      const isNext = step === 1n || (step > 1n && charter.allowsSettlement);
+      const isNext = step === 1n || (step > 1n && charter.isV3);
       const namesBoth = incarnation["old-origin"] === old?.origin && incarnation.origin === charter.origin;
       const namesCharter = incarnation.epoch === charter.epoch && incarnation.charter === charter.id;
       demand(isNext && charter.salt !== old.salt && namesBoth && namesCharter, "the recovery does not fit its charters");

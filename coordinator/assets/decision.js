@@ -223,17 +223,20 @@ function checkTally(proposal, charter, agents, approvers, tombstoned) {
   }
   const hasOperatorsInN = ["irreversible", "abandon"].includes(className) || voices.size === 0;
   const n = BigInt(voices.size + (hasOperatorsInN ? charter.operators.length : 0));
+  const majority = { numerator: 1n, denominator: 2n, min: larger(policy.min, 2n) };
   let need = approvalsNeeded(policy, n);
   if (charter.isV2 && voices.size > 0) {
     for (const [voice, names] of targeted) if (!voices.has(voice)) voices.set(voice, names);
   } else if (charter.isV2 && className !== "abandon") {
-    need = approvalsNeeded({ numerator: 1n, denominator: 2n, min: larger(policy.min, 2n) }, n);
+    need = approvalsNeeded(majority, n);
   }
   const approving = (names) => names.filter((name) => approvers.has(name)).length;
   const operators = BigInt(approving(charter.operators.map((key) => key.name)));
   const have = operators + BigInt([...voices.values()].filter((names) => approving(names) * 2 > names.length).length);
   demand(operators >= policy.operators, `${operators} operators approved, but ${policy.operators} are needed`);
-  if (have < need) throw new TooFewApprovals(`${have} approvals count, but ${need} are needed`);
+  const isReversible = ["local", "cluster"].includes(className);
+  const winAlone = charter.isV3 && isReversible && operators >= approvalsNeeded(majority, BigInt(charter.operators.length));
+  if (have < need && !winAlone) throw new TooFewApprovals(`${have} approvals count, but ${need} are needed`);
   return operators;
 }
 

@@ -262,6 +262,18 @@ impl Report {
         self.effect == Effect::None
     }
 
+    /// Returns whether this report on a ban puts it in force under the rules of `version`, unless
+    /// another one reports harm.
+    ///
+    /// From version 3, so does a ban that was applied but is ineffective: its address is blocked, and
+    /// other nodes relay for the peer. A host that could not block the address answers `failed`.
+    #[must_use]
+    pub fn puts_ban_in_force(&self, version: Version) -> bool {
+        let is_applied = matches!(self.answer, Answer::Applied | Answer::AlreadyApplied);
+        self.effect == Effect::Effective
+            || version >= Version::V3 && is_applied && self.effect == Effect::Ineffective
+    }
+
     /// Returns whether the report is final (R10).
     pub fn finality(&self, rollback: Rollback) -> Finality {
         match (self.answer, self.effect) {

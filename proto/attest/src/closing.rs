@@ -177,7 +177,7 @@ impl Checklist<'_> {
         let reports = || self.observations.iter().copied().filter(probes);
         let silent: Vec<&str> = self
             .charter
-            .agents(self.cluster)
+            .quorum_agents(self.cluster)
             .filter(|line| !self.dead.contains(&line.member))
             .filter(|line| !reports().any(|observe| observe.agent == *line.key.name()))
             .map(|line| line.member.as_str())
@@ -203,7 +203,7 @@ impl Checklist<'_> {
     }
 
     fn living(&self) -> impl Iterator<Item = &MemberId> {
-        let members = self.charter.members(self.cluster).map(|line| &line.member);
+        let members = self.charter.quorum_members(self.cluster).map(|line| &line.member);
         members.filter(|member| !self.dead.contains(*member))
     }
 

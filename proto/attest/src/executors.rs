@@ -3,6 +3,8 @@
 //! The CLI, agents and coordinators choose executors with [`default_executors`], and observers check
 //! the choice with [`can_perform`].
 
+use std::collections::BTreeSet;
+
 use crate::charter::{AgentLine, Charter};
 use crate::id::{ClusterId, KeyName, MemberId, Word};
 use crate::proposal::{Param, Proposal, Target};
@@ -61,15 +63,17 @@ impl Placement {
 ///
 /// An action that only certain agents can perform gets those, running or not. Any other action gets
 /// agents that are running; the list is empty if there is none. A ban of a member gets every running
-/// agent except that member's.
+/// agent except that member's. Enforcers' agents get only bans, unbans and actions on their own members.
 pub fn default_executors<R: Ord>(
     (charter, cluster): (&Charter, &ClusterId),
     (kind, target, params): (Kind, &Word, &[Param]),
     rank: impl Fn(&AgentLine) -> Option<R>,
 ) -> Option<Vec<KeyName>> {
+    let passed_over =
+        if kind.changes_bans() { BTreeSet::new() } else { charter.enforcers(cluster) };
     let running = |except: Option<MemberId>| {
         let others = charter.agents(cluster).filter(move |it| Some(&it.member) != except.as_ref());
-        others.filter(|line| rank(line).is_some())
+        others.filter(|line| !passed_over.contains(&line.member) && rank(line).is_some())
     };
     let one = |except| running(except).min_by_key(|line| rank(line)).into_iter().collect();
     let chosen: Vec<&AgentLine> = match Placement::of(kind, target, params) {
@@ -77,7 +81,8 @@ pub fn default_executors<R: Ord>(
             charter.agents(cluster).filter(|line| members.contains(&line.member)).collect()
         }
         Placement::PreferBeside(member) => {
-            let own: Vec<_> = running(None).filter(|line| line.member == member).collect();
+            let own = charter.agents(cluster).filter(|line| line.member == member);
+            let own: Vec<_> = own.filter(|line| rank(line).is_some()).collect();
             if own.is_empty() { one(Some(member)) } else { own }
         }
         Placement::One { except } => one(except),

@@ -23,7 +23,8 @@
 //! 2. The Merkle log: [`merkle`], [`checkpoint`], [`cosignature`], [`head`], [`proof`]; for other
 //!    tools, [`tiles`] and [`policy`].
 //! 3. Statements: [`text`], [`signed`], [`charter`], [`proposal`], [`vote`], [`agent_statement`],
-//!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`], [`reading`].
+//!    [`operator_statement`], [`offline_start`], [`host_permit`], [`refusal`], [`reading`],
+//!    [`chain_facts`].
 //! 4. Approval: [`remediation`], [`quorum`], [`ladder`], [`closing`], [`drill`].
 //! 5. Leaves and their validation: [`leaf`], [`declaration`], [`start`], [`evidence`], [`history`],
 //!    [`certificate`], [`export`].
@@ -35,6 +36,7 @@
 pub mod agent_statement;
 mod capacity;
 pub mod certificate;
+pub mod chain_facts;
 pub mod charter;
 mod charter_error;
 pub mod checkpoint;

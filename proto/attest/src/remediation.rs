@@ -196,6 +196,11 @@ impl Kind {
         if let Outage::Ends(kind) = self.row().outage { Some(kind) } else { None }
     }
 
+    /// Returns whether it is a ban or an unban, which every agent of the cluster enforces.
+    pub const fn changes_bans(self) -> bool {
+        matches!(self, Self::BanPeer | Self::UnbanPeer)
+    }
+
     /// Returns whether it takes the cluster's slot. Only an abandon does not: it frees one.
     pub const fn takes_slot(self) -> bool {
         !matches!(self, Self::Abandon)

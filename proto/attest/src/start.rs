@@ -105,7 +105,10 @@ impl Charter {
         }
         let approvers = self.agents(&proposal.cluster).filter(|it| has_approved(it.key.name()));
         let confirmed: BTreeSet<&MemberId> = approvers.map(|line| &line.member).collect();
-        let members = self.member.iter().filter(|line| line.cluster == proposal.cluster);
+        let enforcers = self.enforcers(&proposal.cluster);
+        let members = self.member.iter();
+        let members = members
+            .filter(|line| line.cluster == proposal.cluster && !enforcers.contains(&line.member));
         members.map(|line| &line.member).filter(|member| !confirmed.contains(member)).collect()
     }
 }

@@ -92,9 +92,7 @@ impl Electorate {
                 self.observers.entry(voice).or_insert(names);
             }
         } else if self.class != Class::Abandon {
-            let min = self.policy.min.max(2);
-            let majority = ClassPolicy { numerator: 1, denominator: 2, min, ..self.policy };
-            self.need = majority.need(self.voices);
+            self.need = self.majority_of(self.voices);
             if mutant::is("one-operator-decides-alone") {
                 (self.need, self.policy.operators) = (1, 0);
             }
@@ -127,7 +125,29 @@ impl Electorate {
         Self { class, policy, observers, operators, voices, need }
     }
 
-    /// Counts the votes, ignoring those of `equivocators`.
+    /// Returns how many operators win without any observer, if `charter` lets them (rules version 3).
+    ///
+    /// Observers abstain from whatever their adapters cannot judge, such as an unban, and the log cannot
+    /// tell when. So the operators' majority decides every reversible kind, as it does those without a probe.
+    pub(super) fn operators_alone(&self, charter: &Charter) -> Option<u32> {
+        let is_reversible = matches!(self.class, Class::Local | Class::Cluster)
+            || mutant::is("operators-alone-do-anything");
+        let applies = is_reversible && charter.is_v3() && !mutant::is("undo-needs-observers");
+        applies.then(|| self.majority_of(self.operator_count()))
+    }
+
+    /// Returns more than half of `voices`, and at least the policy's minimum and 2.
+    fn majority_of(&self, voices: u32) -> u32 {
+        let min = self.policy.min.max(2);
+        ClassPolicy { numerator: 1, denominator: 2, min, ..self.policy }.need(voices)
+    }
+
+    fn operator_count(&self) -> u32 {
+        u32::try_from(self.operators.len()).unwrap_or(u32::MAX)
+    }
+
+    /// Counts the votes against the class's threshold alone, ignoring those of `equivocators`. A
+    /// proposal is decided by [`Electorate::tally_under`].
     pub fn tally(
         &self,
         approvers: &BTreeSet<KeyName>,
@@ -135,7 +155,19 @@ impl Electorate {
         equivocators: &BTreeSet<KeyName>,
     ) -> Tally {
         let votes = Votes { approvers, rejecters, equivocators };
-        self.tally_by(|names| VoteCount::of(names.iter().map(|name| votes.of_key(name))))
+        self.tally_by(None, |names| votes.of_keys(names))
+    }
+
+    /// Counts like [`Electorate::tally`], and also lets the operators win alone where `charter` does.
+    pub fn tally_under(
+        &self,
+        charter: &Charter,
+        approvers: &BTreeSet<KeyName>,
+        rejecters: &BTreeSet<KeyName>,
+        equivocators: &BTreeSet<KeyName>,
+    ) -> Tally {
+        let votes = Votes { approvers, rejecters, equivocators };
+        self.tally_by(self.operators_alone(charter), |names| votes.of_keys(names))
     }
 
     /// Counts `votes`, which must be strictly sorted by name, in one pass. Also returns those who
@@ -145,8 +177,27 @@ impl Electorate {
         votes: &[(KeyName, Verdict)],
         equivocators: &BTreeSet<KeyName>,
     ) -> (Tally, Vec<KeyName>) {
+        self.roll_call_by(None, votes, equivocators)
+    }
+
+    /// Counts like [`Electorate::roll_call`], with the result of [`Electorate::tally_under`].
+    pub fn roll_call_under(
+        &self,
+        charter: &Charter,
+        votes: &[(KeyName, Verdict)],
+        equivocators: &BTreeSet<KeyName>,
+    ) -> (Tally, Vec<KeyName>) {
+        self.roll_call_by(self.operators_alone(charter), votes, equivocators)
+    }
+
+    fn roll_call_by(
+        &self,
+        alone: Option<u32>,
+        votes: &[(KeyName, Verdict)],
+        equivocators: &BTreeSet<KeyName>,
+    ) -> (Tally, Vec<KeyName>) {
         let mut silent = Vec::with_capacity(self.operators.len().saturating_sub(votes.len()));
-        let tally = self.tally_by(|names| {
+        let tally = self.tally_by(alone, |names| {
             let from = votes.partition_point(|(voter, _)| Some(voter) < names.first());
             let mut rest = votes.get(from..).unwrap_or_default();
             VoteCount::of(names.iter().map(|name| match advance_to(&mut rest, name) {
@@ -162,8 +213,13 @@ impl Electorate {
         (tally, silent)
     }
 
-    /// Calls `said` for the operators, then for the observers of each voice.
-    fn tally_by(&self, mut said: impl FnMut(&BTreeSet<KeyName>) -> VoteCount) -> Tally {
+    /// Calls `said` for the operators, then for the observers of each voice. `alone` operators win by
+    /// themselves.
+    fn tally_by(
+        &self,
+        alone: Option<u32>,
+        mut said: impl FnMut(&BTreeSet<KeyName>) -> VoteCount,
+    ) -> Tally {
         let operators = said(&self.operators);
         let voices = self.observers.values();
         let observers = VoteCount::of(voices.map(|members| said(members).as_voice(members.len())));
@@ -182,19 +238,32 @@ impl Electorate {
         } else {
             TallyResult::Pending
         };
-        Tally {
+        let tally = Tally {
             result,
             have,
             need: self.need,
             voices: self.voices,
             operators_have: operators.approving,
             operators_need: self.policy.operators,
-        }
+        };
+        let Some(need) = alone.filter(|_| !tally.is_won()) else { return tally };
+        let required = need.max(operators_need);
+        // While only operators approve, their own count says how many votes are really missing.
+        let is_nearer = operators.approving > 0 && observers.approving == 0 && need < self.need;
+        let result = if operators.approving >= required {
+            TallyResult::Won
+        } else if operators.approving + operators.open >= required && (is_nearer || tally.is_lost())
+        {
+            TallyResult::Pending
+        } else {
+            return tally;
+        };
+        Tally { result, have: operators.approving, need, voices: self.operator_count(), ..tally }
     }
 
     /// Returns the tally if all voters approved. A class is reachable if that tally is won.
     pub fn everybody(&self) -> Tally {
-        self.tally_by(|names| VoteCount {
+        self.tally_by(None, |names| VoteCount {
             approving: u32::try_from(names.len()).unwrap_or(u32::MAX),
             open: 0,
         })
@@ -239,6 +308,10 @@ struct Votes<'a> {
 }
 
 impl Votes<'_> {
+    fn of_keys(&self, names: &BTreeSet<KeyName>) -> VoteCount {
+        VoteCount::of(names.iter().map(|name| self.of_key(name)))
+    }
+
     fn of_key(&self, name: &KeyName) -> VoteStatus {
         if self.equivocators.contains(name) || self.rejecters.contains(name) {
             // Both at once is equivocation too, proven or not: it never counts as an approval.

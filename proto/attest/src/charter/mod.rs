@@ -8,6 +8,7 @@
 mod address;
 mod agent_keys;
 pub(crate) mod electorate;
+mod enforcers;
 mod hosts;
 mod limits;
 mod line;
@@ -28,13 +29,14 @@ pub use crate::charter_error::{CHARTER_BYTES_MAX, CharterError, Excess, Limit};
 pub use crate::version::Version;
 pub use address::{CoordinatorAddress, MemberAddress};
 pub use agent_keys::RETIRED_OFF;
+pub use enforcers::{ENFORCER_ROLE, ROLE_RULE_PREFIX};
 pub use hosts::HOST_RULE_PREFIX;
 pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
 };
 pub use reach::{CharterWarning, Missing};
-pub use roster::QuorumKind;
+pub use roster::{BAN_CAP_FAULTS, QuorumKind};
 pub use settlement::Settlement;
 pub use timing::{WORK_MAX, WORK_PARAM};
 pub use version::VERSION_RULE;

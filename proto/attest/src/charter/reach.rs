@@ -66,7 +66,8 @@ impl Display for CharterWarning {
 }
 
 impl Charter {
-    /// Rejects a charter in which a class cannot be approved even by all voters.
+    /// Rejects a charter in which a class cannot be approved even by all voters. Under rules version 3
+    /// a reversible class must not need any observer, because each may have to abstain.
     pub(super) fn check_reach(&self) -> Result<(), CharterError> {
         if let Some(tally) = Electorate::of_charter(self).map(|electorate| electorate.everybody())
             && !tally.is_won()
@@ -77,7 +78,12 @@ impl Charter {
             let part = self.narrowed(line);
             let groups = part.groups(&line.name);
             for (kind, target, electorate) in part.electorates(&line.name, &groups) {
-                let tally = electorate.everybody();
+                let tally = if electorate.operators_alone(&part).is_some() {
+                    let nobody = BTreeSet::new();
+                    electorate.tally_under(&part, &electorate.operators, &nobody, &nobody)
+                } else {
+                    electorate.everybody()
+                };
                 if !tally.is_won() {
                     return Err(CharterError::Unreachable {
                         cluster: line.name.clone(),

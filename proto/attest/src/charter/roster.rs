@@ -5,6 +5,9 @@ use crate::id::{ClusterId, MemberId, Word};
 use crate::proposal::Target;
 use crate::text::words;
 
+/// The value of `ban-cap` that follows the roster (rules version 3): see [`QuorumKind::faults`].
+pub const BAN_CAP_FAULTS: &str = "f";
+
 /// How a guarded system forms its quorum: the charter's `rule <scope> quorum majority|bft`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -25,18 +28,25 @@ impl QuorumKind {
             Self::Bft => voters * 2 / 3 + 1,
         }
     }
+
+    /// Returns f, the number of `voters` that the quorum can spare, but at least 1.
+    pub fn faults(self, voters: usize) -> usize {
+        voters.saturating_sub(self.of(voters)).max(1)
+    }
 }
 
 impl Charter {
-    /// Returns the cluster's kind of quorum. Without a `quorum` rule it is BFT for the `neo` adapter and
-    /// a majority for all others. Under version 1 it is always a majority.
+    /// Returns the cluster's kind of quorum. Without a `quorum` rule it is BFT for the `neo` adapter,
+    /// from version 3 also for `cometbft`, and a majority for all others. Under version 1 it is always a
+    /// majority.
     pub fn quorum_kind(&self, cluster: &ClusterId) -> QuorumKind {
         if !self.is_v2() {
             return QuorumKind::Majority;
         }
-        let is_neo = self.cluster(cluster).is_some_and(|line| line.adapter.as_str() == "neo");
+        let adapter = self.cluster(cluster).map(|line| line.adapter.as_str());
+        let is_chain = adapter == Some("neo") || adapter == Some("cometbft") && self.is_v3();
         let named = self.rule(cluster, "quorum").and_then(|word| word.as_str().parse().ok());
-        named.unwrap_or(if is_neo { QuorumKind::Bft } else { QuorumKind::Majority })
+        named.unwrap_or(if is_chain { QuorumKind::Bft } else { QuorumKind::Majority })
     }
 
     /// Returns the member that a target word stands for: `member:<id>`, and under version 2 also

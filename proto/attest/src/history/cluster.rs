@@ -173,8 +173,8 @@ impl Slot {
         }
     }
 
-    /// Returns whether the rollback is next: all executors have reported, and one reported harm. An
-    /// executor that has not reported may still be acting (*single-effect*).
+    /// Returns whether the rollback is next: no report is awaited, and one was of harm. An executor
+    /// that is awaited may still be acting (*single-effect*).
     pub fn is_rollback_due(&self) -> bool {
         self.awaited.is_empty() && !self.harmful.is_empty()
     }

@@ -60,6 +60,11 @@ impl History {
             let discounted = ExcludedVoters { silenced, equivocators };
             Slot::of((decision, proposal), history.standing.slot.as_ref(), leaf, discounted)
         });
+        let is_reissue = decision.continues.is_some()
+            && before.slot.as_ref().is_some_and(|slot| !slot.is_rollback_due());
+        if let Some(slot) = history.standing.slot.as_mut().filter(|_| is_reissue) {
+            slot.awaited.retain(|agent| !self.charter.can_spare(&decision.proposal, agent));
+        }
         if decision.proposal.kind != Kind::Abandon || !mutant::is("abandon-takes-no-number") {
             history.number = Some(decision.number);
         }

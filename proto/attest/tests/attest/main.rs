@@ -6,6 +6,7 @@ mod amend;
 mod authority;
 mod cancel;
 mod certificate;
+mod chains;
 mod death;
 mod evidence;
 mod examples;

@@ -80,9 +80,13 @@ fn the_saved_verifier_agrees_with_the_program() {
     std::fs::write(path("world.leaf"), World::new().charter.to_bytes()).expect("a file");
     pin(&mut browser, &path("world.leaf"));
     damaged_logs(&mut browser);
-    for (version, domain) in
-        [(Version::V1, "-"), (Version::V2, "-"), (Version::V1, "a"), (Version::V2, "a")]
-    {
+    for (version, domain) in [
+        (Version::V1, "-"),
+        (Version::V2, "-"),
+        (Version::V3, "-"),
+        (Version::V1, "a"),
+        (Version::V2, "a"),
+    ] {
         let text =
             World::new().charter.statement.text() + &format!("playbook s1 {}\n", Digest::of(b""));
         let text =
