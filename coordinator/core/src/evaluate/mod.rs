@@ -36,7 +36,8 @@ impl Count {
     /// Counts the electorate's votes on `open`.
     pub(crate) fn of(ledger: &Ledger, open: &OpenProposal, electorate: &Electorate) -> Self {
         let equivocators = ledger.history().equivocators(&open.id());
-        let (tally, may_vote) = electorate.roll_call(open.votes().said(), &equivocators);
+        let (tally, may_vote) =
+            electorate.roll_call_under(ledger.charter(), open.votes().said(), &equivocators);
         Self { may_vote, tally }
     }
 
@@ -307,5 +308,6 @@ pub(crate) fn next_deadline(state: &State) -> Option<LogTime> {
         .all_running()
         .filter(|(cluster, running)| !state.stuck.contains(&((*cluster).clone(), running.newest())))
         .filter_map(|(cluster, _)| ledger.stuck_at(cluster));
-    expiry.into_iter().chain(approvals).chain(stuck).filter(|time| *time > now).min()
+    let bans = ledger.all_running().filter_map(|(cluster, _)| ledger.continues_ban_at(cluster));
+    expiry.into_iter().chain(approvals).chain(stuck).chain(bans).filter(|time| *time > now).min()
 }

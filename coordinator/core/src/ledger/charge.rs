@@ -10,6 +10,7 @@
 //! | a declaration that has not ended effective | another declaration or a restore on the same target |
 //! | any state (version 3) | a first or cold start, which the retry cap does not count either |
 //! | a view change at some height | a view change at that height on each other member |
+//! | a ban that may be in force (version 3) | an unban of its target |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -25,7 +26,7 @@ use quorate_attest::shared::Shared;
 use quorate_attest::start::{self, StartKind};
 
 use super::budget::{Payer, Payment};
-use super::limits::{is_planned, limit_of, limits};
+use super::limits::{is_planned, limit_of, limits, view_change_key};
 use super::retry::AttemptEnd;
 use super::{Ledger, Running, payer};
 use crate::message::budget_key::BudgetKey;
@@ -94,6 +95,13 @@ impl Ledger {
         }
         let keys = limits.iter().map(|limit| &limit.key);
         refused.extend(cooldowns.holding(keys, shares.then_some(&payer), now));
+        if let Some(own) = view_change_key(self.charter(), proposal) {
+            refused.retain(|refusal| {
+                matches!(refusal,
+                    Rejection::BudgetExhausted { key, .. } | Rejection::Cooldown { key, .. }
+                    if *key == own && !mutant::is("view-change-budget-not-kept"))
+            });
+        }
         let is_lifted = || self.is_v2() && self.is_overridden(&proposal.id(), "budget", now);
         if refused.is_empty() || is_lifted() { Ok(payment) } else { Err(refused) }
     }
@@ -119,6 +127,9 @@ impl Ledger {
             return false;
         }
         if self.is_start(proposal) && !mutant::is("start-spends-the-budget") {
+            return true;
+        }
+        if self.lifts_a_ban(proposal) {
             return true;
         }
         let (cluster, kind) = (&proposal.cluster, proposal.kind);

@@ -1,6 +1,6 @@
 //! The charter's limits: the rates, cooldowns and retry caps of an action, and the rules' values.
 
-use quorate_attest::charter::{Charter, Limited, QuorumKind};
+use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, Limited, QuorumKind};
 use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::Span;
 use quorate_attest::mutant;
@@ -12,6 +12,9 @@ use crate::ledger::budget::Limit;
 use crate::ledger::gcra::{Rate, RateError};
 use crate::ledger::retry::RetryCap;
 use crate::message::budget_key::BudgetKey;
+
+/// The target under which a cluster's view changes are counted together (rules version 3).
+const VIEW_CHANGES: &str = "kind:force-view-change";
 
 /// A key, its rate and its cooldown.
 pub(crate) struct LimitLine {
@@ -37,6 +40,24 @@ pub(super) fn is_planned(charter: &Charter, proposal: &Proposal) -> bool {
     proposal.is_planned_restart()
         && charter.is_v2()
         && charter.operator(&proposal.proposer).is_some()
+}
+
+/// Returns the only key that can hold `proposal` back, if it is a view change under version 3.
+///
+/// A stall may follow any action, above all a ban. So view changes have a budget of their own, with the
+/// limit of their class. They still take a unit from each other key that has one.
+pub(super) fn view_change_key(charter: &Charter, proposal: &Proposal) -> Option<BudgetKey> {
+    let applies = proposal.kind == Kind::ForceViewChange
+        && charter.is_v3()
+        && charter.budget(&proposal.cluster, Limited::Class(Class::Cluster)).is_some()
+        && !mutant::is("ban-holds-view-change");
+    if !applies {
+        return None;
+    }
+    Some(BudgetKey::Target {
+        cluster: proposal.cluster.clone(),
+        target: VIEW_CHANGES.parse().ok()?,
+    })
 }
 
 /// Returns the keys of an action: global, class and target.
@@ -65,6 +86,7 @@ fn keys(charter: &Charter, proposal: &Proposal) -> Vec<BudgetKey> {
         keys.push(own(class));
     }
     keys.push(BudgetKey::Target { cluster: cluster.clone(), target: proposal.target.clone() });
+    keys.extend(view_change_key(charter, proposal));
     keys
 }
 
@@ -88,6 +110,11 @@ pub(crate) fn limit_of(charter: &Charter, key: BudgetKey) -> Option<LimitLine> {
         }
         BudgetKey::Class { cluster: Some(cluster), class } => {
             charter.budget(cluster, Limited::Class(*class))
+        }
+        BudgetKey::Target { cluster, target }
+            if target.as_str() == VIEW_CHANGES && charter.is_v3() =>
+        {
+            charter.budget(cluster, Limited::Class(Class::Cluster))
         }
         BudgetKey::Target { cluster, .. } => charter.budget(cluster, Limited::Target),
     }?;
@@ -152,7 +179,8 @@ pub fn check_numbers(charter: &Charter) -> Result<(), NumberRefused> {
     for line in &charter.rule {
         let (rule, word) = (line.rule.as_str(), line.value.as_str());
         let is_no_quorum = rule == "quorum" && word.parse::<QuorumKind>().is_err();
-        if !is_valid(rule, word) || (is_no_quorum && charter.is_v2()) {
+        let follows_roster = rule == "ban-cap" && word == BAN_CAP_FAULTS && charter.is_v3();
+        if !(is_valid(rule, word) || follows_roster) || (is_no_quorum && charter.is_v2()) {
             return Err(NumberRefused::Rule {
                 rule: line.rule.to_string(),
                 word: line.value.to_string(),

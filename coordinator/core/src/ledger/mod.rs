@@ -7,6 +7,7 @@
 //! `quorate_attest`'s `History` validates leaves, as it does for cosigners, agents and auditors.
 //! The ledger adds the accounting.
 
+mod ban;
 mod bar;
 mod budget;
 mod cancel;
@@ -180,6 +181,7 @@ impl Ledger {
         let abandons = matches!(&**leaf, Leaf::Decision(it) if it.proposal.kind == Kind::Abandon);
         let mut lifted = if abandons { self.settled_returns() } else { Vec::new() };
         let incarnation = self.history.charter().origin.incarnation;
+        let rolled_back = self.ban_rolled_back_by(leaf);
         let recorded = self.history.append_canonical(leaf, signatures)?;
         // The lost leaves may have enrolled newer journals. As without an enrolment, an agent's
         // first claim in the new incarnation names its journal.
@@ -192,6 +194,9 @@ impl Ledger {
             self.set_back(before.since(self.history.time()));
         }
         self.record(leaf, payment);
+        if let Some((cluster, target)) = rolled_back {
+            self.outages.rolled_back(&cluster, &target);
+        }
         if matches!(&**leaf, Leaf::Charter(_) | Leaf::Outcome(_)) {
             lifted = self.settled_returns();
         }

@@ -99,6 +99,14 @@ impl Outages {
         self.of.remove(&(cluster.clone(), target.clone(), Kind::RemoveMember));
     }
 
+    /// Records that every executor has rolled a ban back. An earlier ban of the target stays in doubt.
+    pub(super) fn rolled_back(&mut self, cluster: &ClusterId, target: &Word) {
+        let key = (cluster.clone(), target.clone(), Kind::BanPeer);
+        if self.of.get(&key).is_some_and(|outage| outage.until().is_some()) {
+            self.of.remove(&key);
+        }
+    }
+
     /// Records that a settlement has lifted a member's isolation.
     pub(super) fn unisolated(&mut self, cluster: &ClusterId, target: &Word) {
         self.of.remove(&(cluster.clone(), target.clone(), Kind::IsolateMember));

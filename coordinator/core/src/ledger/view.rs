@@ -149,15 +149,17 @@ impl Ledger {
     }
 
     /// Returns when a taken slot raises the alarm `stuck`: the charter's `rule stuck` after the
-    /// start window opens, or without that rule when the window closes.
+    /// start window opens, or without that rule when the window closes. A ban that the machine continues
+    /// by itself is not stuck before then.
     #[must_use]
     pub fn stuck_at(&self, cluster: &ClusterId) -> Option<LogTime> {
         let (running, charter) = (self.running(cluster)?, self.charter());
         let rule = charter.rule(cluster, "stuck").and_then(|word| word.as_str().parse().ok());
-        Some(match rule {
+        let overdue = match rule {
             Some(span) => running.head().not_before.saturating_add(span),
             None => running.expires().saturating_add(charter.skew),
-        })
+        };
+        Some(self.continues_ban_at(cluster).map_or(overdue, |at| overdue.max(at)))
     }
 
     /// Returns the proposals that automation may not reopen.

@@ -77,7 +77,8 @@ pub(crate) fn approvals(ledger: &Ledger, open: &OpenProposal) -> Votes {
     let Some(electorate) = open.electorate(ledger) else { return open.note(Verdict::Approve) };
     let nobody = BTreeSet::new();
     note_within(open, Verdict::Approve, &mut excess, |dropped, kept| {
-        !electorate.operators.contains(dropped) && electorate.tally(kept, &nobody, &nobody).is_won()
+        !electorate.operators.contains(dropped)
+            && electorate.tally_under(ledger.charter(), kept, &nobody, &nobody).is_won()
     })
 }
 
@@ -93,7 +94,9 @@ pub(crate) fn void_notes(
     let is_lost = |rejecters: &BTreeSet<KeyName>| {
         let equivocators = ledger.history().equivocators(&open.id());
         let electorate = open.electorate(ledger);
-        electorate.is_some_and(|it| it.tally(&BTreeSet::new(), rejecters, &equivocators).is_lost())
+        electorate.is_some_and(|it| {
+            it.tally_under(ledger.charter(), &BTreeSet::new(), rejecters, &equivocators).is_lost()
+        })
     };
     let reject = note_within(open, Verdict::Reject, &mut excess, |_, kept| {
         cause != VoidCause::Rejected || is_lost(kept)

@@ -30,6 +30,11 @@ pub(super) fn members_at(context: &Context<'_>, target: &Word) -> BTreeSet<Membe
         .collect()
 }
 
+/// Returns the IP address of the target `<prefix>:<address>[:<port>]`.
+pub(super) fn ip_of(target: &Word) -> Option<IpAddr> {
+    host(target.as_str().split_once(':')?.1).parse().ok()
+}
+
 /// Returns the host of an address in one spelling, without its port.
 fn host(address: &str) -> String {
     let ip = address.trim_matches(['[', ']']).parse::<IpAddr>();

@@ -1,5 +1,9 @@
 //! `ban-cap`: limits the number of concurrent bans in a cluster.
+//!
+//! The value `f` is the number of members that the cluster's quorum can spare (rules version 3).
 
+use quorate_attest::charter::BAN_CAP_FAULTS;
+use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
 use crate::rule::{Context, Denial};
@@ -9,7 +13,12 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     if context.proposal.kind != Kind::BanPeer {
         return Ok(());
     }
-    let Ok(cap) = word.parse::<usize>() else { return Err(Denial::because("unreadable", word)) };
+    let cap = if word == BAN_CAP_FAULTS {
+        let quorum = context.charter().quorum_kind(&context.proposal.cluster);
+        quorum.faults(context.roster().len()) + usize::from(mutant::is("ban-cap-above-f"))
+    } else {
+        word.parse::<usize>().map_err(|_| Denial::because("unreadable", word))?
+    };
     let others: Vec<_> = context
         .outages
         .of(&context.proposal.cluster, context.now)

@@ -94,7 +94,7 @@ impl Context<'_> {
         HealthView::new(self.ledger, self.observations, &self.proposal.cluster, self.now).of(member)
     }
 
-    /// Returns the cluster's members that are not tombstoned.
+    /// Returns the cluster's members that are neither tombstoned nor enforcers.
     pub(crate) fn roster(&self) -> Vec<MemberId> {
         roster(self.ledger, &self.proposal.cluster)
     }
@@ -134,16 +134,16 @@ impl Context<'_> {
     }
 }
 
-/// Returns the members of a cluster that are not tombstoned.
+/// Returns the members of a cluster that are neither tombstoned nor enforcers.
 pub(crate) fn roster(ledger: &Ledger, cluster: &ClusterId) -> Vec<MemberId> {
     let dead = ledger.tombstoned(cluster);
-    let members = ledger.charter().members(cluster).map(|line| line.member.clone());
+    let members = ledger.charter().quorum_members(cluster).map(|line| line.member.clone());
     members.filter(|member| !dead.contains(member)).collect()
 }
 
 /// The health of a cluster's members, from the fresh facts of each member's own agent and of the
-/// agents that are not tombstoned. Tombstoned agents count neither as expected nor as reporting
-/// (*floor*).
+/// agents that are not tombstoned. Tombstoned agents and those of enforcers count neither as expected
+/// nor as reporting (*floor*).
 pub(crate) struct HealthView<'a> {
     ledger: &'a Ledger,
     observations: &'a Observations,
@@ -186,13 +186,14 @@ impl<'a> HealthView<'a> {
             let all = self.observations.signed().map(|signed| &signed.statement).filter(counts);
             all.filter_map(|it| Some((it, &charter.agent(&it.agent)?.member))).collect()
         });
-        let dead = self.ledger.tombstoned(cluster);
+        let mut ignored = self.ledger.tombstoned(cluster);
+        ignored.extend(charter.enforcers(cluster));
         let others = charter
             .agents(cluster)
-            .filter(|line| line.member != *member && !dead.contains(&line.member))
+            .filter(|line| line.member != *member && !ignored.contains(&line.member))
             .count();
         let voices =
-            reports.iter().filter(|(_, beside)| *beside == member || !dead.contains(*beside));
+            reports.iter().filter(|(_, beside)| *beside == member || !ignored.contains(*beside));
         health(voices.map(|(observe, _)| *observe), Observers { own, others }, member)
     }
 }

@@ -16,8 +16,10 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
         return Ok(());
     }
     let mut executors = context.proposal.executor.iter();
-    let silent =
-        executors.find(|agent| is_silent(charter, context.observations, agent, context.now));
+    let silent = executors.find(|agent| {
+        is_silent(charter, context.observations, agent, context.now)
+            && !charter.can_spare(context.proposal, agent)
+    });
     let Some(line) = silent.and_then(|agent| charter.agent(agent)) else { return Ok(()) };
     let heard = context.observations.latest(line.key.name());
     let heard = heard.map_or_else(|| "never".to_owned(), |it| it.observed.utc().to_string());

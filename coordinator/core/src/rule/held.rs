@@ -16,7 +16,7 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     for executor in &proposal.executor {
         let Some(agent) = context.charter().agent(executor) else { continue };
         let hold = context.observations.latest(executor).and_then(|it| stopped(it, &agent.member));
-        if let Some(hold) = hold {
+        if let Some(hold) = hold.filter(|_| !context.charter().can_spare(proposal, executor)) {
             return Err(Denial::because("who", &agent.member).and("held", hold));
         }
     }

@@ -15,11 +15,11 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     let Some(least) = parse_min_healthy(word, roster) else {
         return Err(Denial::because("unreadable", word));
     };
-    if floor.left >= least || mutant::is("min-healthy-not-asked") {
+    if floor.left() >= least || mutant::is("min-healthy-not-asked") {
         return Ok(());
     }
     let refused = Denial::because("target", &floor.target)
-        .and("healthy_after", floor.left)
+        .and("healthy_after", floor.left())
         .and("min_healthy", least)
         .and("roster", roster);
     Err(floor.naming_idle(refused))

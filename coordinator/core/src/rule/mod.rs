@@ -10,7 +10,7 @@
 //! |--|--|--|
 //! | `abandon-wait` | | an abandon while the decision can still start |
 //! | `backup-pinned` | | deleting what a waiting decision needs; restoring a backup that was not named |
-//! | `ban-cap` | `<bans>` | more banned peers than that at once |
+//! | `ban-cap` | `<bans>` or `f` | more banned peers than that at once |
 //! | `cluster-start` | | a second first start, or one that an agent has not approved; a start that revives the dead (version 3) |
 //! | `executor-silent` | | a decision for an agent without a fresh observation |
 //! | `fail-closed` | | declare-dead where the gates fail open |
@@ -28,9 +28,10 @@
 //! | `operators-first` | | automation, while an operator's approved proposal is about to need the slot |
 //! | `partition-not-death` | | treating a member as dead that is only unreachable, or was seen alive |
 //! | `pause` | | anything not yet started, while operators paused |
+//! | `peer-minimum` | | a ban after which the members that keep their node's minimum of peers are no quorum (version 3) |
 //! | `planned` | | a planned restart that no operator has approved |
 //! | `quorum` | `majority` or `bft` | (how the guarded system forms its quorum; version 2) |
-//! | `quorum-floor` | | leaving fewer participating members than that quorum |
+//! | `quorum-floor` | | leaving fewer participating members, or less voting power, than that quorum |
 //! | `retry-cap` | `<kind>/<target>/<ms>` | more attempts than that; then the breaker is open |
 //! | `settlement` | | automation, while an agent remembers what a restore lost (version 3) |
 //! | `starting` | | restarting a member whose agent reports that it is still starting |
@@ -64,6 +65,7 @@ mod operators_first;
 mod outside_voters;
 mod partition_not_death;
 mod pause;
+mod peer_minimum;
 mod quorum_floor;
 mod replacement;
 mod restart;
@@ -74,6 +76,7 @@ mod superseded;
 mod survivor_known;
 mod veto_window;
 mod view_forward;
+mod voting_power;
 
 pub(crate) use context::{Context, ProposalProgress};
 pub(crate) use executor_silent::is_silent;
@@ -131,6 +134,7 @@ const RULES: &[Rule] = &[
     ("starting", restart::starting),
     ("quorum-floor", quorum_floor::check),
     ("min-healthy", min_healthy::check),
+    ("peer-minimum", peer_minimum::check),
     ("ban-cap", ban_cap::check),
     ("backup-pinned", backup_pinned::check),
     ("view-forward", view_forward::check),
@@ -146,8 +150,14 @@ const RULES: &[Rule] = &[
 ];
 
 /// The rules that depend on observations, whose result a newer fact may change.
-const ON_FACTS: &[&str] =
-    &["partition-not-death", "stop-proven", "quorum-floor", "min-healthy", "view-forward"];
+const ON_FACTS: &[&str] = &[
+    "partition-not-death",
+    "stop-proven",
+    "quorum-floor",
+    "min-healthy",
+    "peer-minimum",
+    "view-forward",
+];
 
 /// The rules checked when a proposal is opened: neither time nor an operator changes their result,
 /// or the proposal itself cites their facts.

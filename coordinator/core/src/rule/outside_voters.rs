@@ -17,7 +17,7 @@ pub(super) struct OutsideVoters {
     pub(super) left: usize,
 }
 
-/// Counts them from the fresh observations of the agents that are not tombstoned.
+/// Counts them from the fresh observations of the agents whose members are in the roster.
 ///
 /// One report makes a voter count towards the quorum's size, unless it comes from the target's agent,
 /// which cannot block. A voter works only if more than half of the agents say so.
@@ -26,11 +26,12 @@ pub(super) fn count(context: &Context<'_>, target: &str) -> OutsideVoters {
     if !charter.is_v2() || mutant::is("outside-voters-not-counted") {
         return OutsideVoters::default();
     }
-    let dead = context.ledger.tombstoned(cluster);
+    let mut ignored = context.ledger.tombstoned(cluster);
+    ignored.extend(charter.enforcers(cluster));
     // For each name: whether it counts as a voter, and how many agents saw it work.
     let mut reported: BTreeMap<MemberId, (bool, usize)> = BTreeMap::new();
     for observe in context.observations.fresh(cluster, context.freshness(), context.now) {
-        let agent = charter.agent(&observe.agent).filter(|line| !dead.contains(&line.member));
+        let agent = charter.agent(&observe.agent).filter(|line| !ignored.contains(&line.member));
         let Some(agent) = agent else { continue };
         for fact in observe.fact.iter().filter(|fact| fact.key.as_str() == "voter") {
             let Ok(name) = fact.value.as_str().parse::<MemberId>() else { continue };
@@ -41,7 +42,7 @@ pub(super) fn count(context: &Context<'_>, target: &str) -> OutsideVoters {
         }
     }
     reported.retain(|name, (is_voter, _)| *is_voter && charter.member(cluster, name).is_none());
-    let agents = charter.agents(cluster).filter(|line| !dead.contains(&line.member)).count();
+    let agents = charter.agents(cluster).filter(|line| !ignored.contains(&line.member)).count();
     let works = |(name, (_, up)): &(&MemberId, &(bool, usize))| {
         name.as_str() != target && up * 2 > agents && context.outages_of(name).next().is_none()
     };

@@ -92,7 +92,8 @@ fn is_up(ledger: &Ledger, observations: &Observations, (cluster, _, target): &Qu
     let member = target.as_str().strip_prefix("member:").and_then(|id| id.parse::<MemberId>().ok());
     let Some(member) = member else { return false };
     let dead = ledger.tombstoned(cluster);
-    let agents = ledger.charter().agents(cluster).filter(|line| !dead.contains(&line.member));
+    let agents =
+        ledger.charter().quorum_agents(cluster).filter(|line| !dead.contains(&line.member));
     let mut said =
         agents.filter_map(|line| seen(observations.latest(line.key.name())?, &member)).peekable();
     said.peek().is_some() && said.all(|state| state == Seen::Up)

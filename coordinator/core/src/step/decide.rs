@@ -39,6 +39,7 @@ enum Resolution {
 impl Step<'_> {
     /// Decides every unblocked approval, oldest first, and raises the alarms that are due.
     pub(crate) fn settle(&mut self) {
+        self.continue_bans();
         // A leaf that the ledger refuses is left alone until something changes.
         let mut left_alone = BTreeSet::new();
         while let Some((id, ripe)) = self.ripe(&left_alone) {
@@ -53,6 +54,21 @@ impl Step<'_> {
             }
         }
         self.raise_stuck();
+    }
+
+    /// Orders the continuations of bans and unbans that need no operator.
+    fn continue_bans(&mut self) {
+        let Some(ledger) = &self.state.ledger else { return };
+        let now = self.state.time;
+        let due: Vec<ClusterId> = ledger
+            .all_running()
+            .filter(|(cluster, _)| ledger.continues_ban_at(cluster).is_some_and(|at| at <= now))
+            .map(|(cluster, _)| cluster.clone())
+            .collect();
+        for cluster in due {
+            // If the log refuses it, the slot stays held and raises the alarm `stuck`.
+            drop(self.continue_running(&cluster));
+        }
     }
 
     /// Returns the oldest unblocked approval. Abandons go first, because they free a slot.

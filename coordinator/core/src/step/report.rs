@@ -2,7 +2,7 @@
 //!
 //! The last executor's terminal report frees the slot. `inconclusive` and `unknown` keep it taken,
 //! because the target's state is unknown. After harm, once every executor has reported, one
-//! continuation orders the planned rollback.
+//! continuation orders the planned rollback. Under rules version 3, a ban's follows the first report of harm.
 
 use quorate_attest::agent_statement::{Finality, Report, Rollback};
 use quorate_attest::evidence::EvidenceKind;
@@ -158,7 +158,7 @@ impl Step<'_> {
         Ok((index, slot))
     }
 
-    /// Orders the rollback once every executor has answered: it never overlaps with the action.
+    /// Orders the rollback once no report is awaited.
     fn after_outcome(&mut self, cluster: &ClusterId) -> Result<SlotChange, Rejection> {
         let ledger = self.ledger()?;
         let Some(slot) = ledger.slot(cluster) else { return Ok(SlotChange::Freed) };

@@ -227,6 +227,7 @@ impl RuleRefused {
                     shell::quorate("system start").option("--cluster", &self.cluster).into(),
                 );
             }
+            "peer-minimum" => return self.more_peers(proposal),
             "stop-proven" => return Some(self.stop_or_attest()),
             "executor-silent" => {
                 let who = self.fact("who").unwrap_or("the executor");
@@ -298,6 +299,19 @@ impl RuleRefused {
 
     fn fact(&self, wanted: &str) -> Option<&str> {
         self.facts.iter().find(|(name, _)| name == wanted).map(|(_, value)| value.as_str())
+    }
+
+    /// Suggests a lower minimum of peers, more peers, or the override.
+    fn more_peers(&self, proposal: ProposalId) -> Option<String> {
+        let (setting, members) = (self.fact("setting")?, self.fact("members")?);
+        let restart = shell::quorate("restart").argument(members);
+        let restart = restart.option("--cluster", &self.cluster).option("--reason", "WHY");
+        Some(format!(
+            "connect {members} to more peers, or set their {setting} to {} and run `{restart}`; to \
+             accept that a restarted node stays out of consensus during the ban, run `{}`",
+            self.fact("peers_after")?,
+            override_command(self.rule.as_str(), proposal, 1)
+        ))
     }
 
     /// Suggests a hold on the member's host or, failing that, an attestation by two operators.
