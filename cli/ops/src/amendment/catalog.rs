@@ -1,6 +1,6 @@
 //! The names of a charter's tunable values, and the position of each in the charter's text.
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, ENFORCER_ROLE, ROLE_RULE_PREFIX};
 use quorate_attest::id::{ClusterId, MemberId, Word};
 use quorate_attest::log_time::Span;
 
@@ -12,6 +12,8 @@ pub(super) enum Syntax {
     Count,
     Percent,
     CountOrPercent,
+    /// A count, or `f` for the members that the quorum can spare.
+    CountOrFaults,
     Fraction,
     Label,
     Member,
@@ -34,7 +36,8 @@ impl Syntax {
                 let whole = duration.filter(|it| it.subsec_nanos() % 1_000_000 == 0)?;
                 whole.as_millis().to_string().parse::<Span>().ok().map(|span| span.to_string())
             }
-            Self::Count => count(value).map(|count| count.to_string()),
+            Self::CountOrFaults if value == BAN_CAP_FAULTS => Some(value.to_owned()),
+            Self::Count | Self::CountOrFaults => count(value).map(|count| count.to_string()),
             Self::Percent => {
                 percent(value.strip_suffix('%').unwrap_or(value)).map(|it| it.to_string())
             }
@@ -64,6 +67,7 @@ impl Syntax {
             Self::Domain if word == "none" => None,
             Self::Count
             | Self::CountOrPercent
+            | Self::CountOrFaults
             | Self::Fraction
             | Self::Label
             | Self::Member
@@ -80,6 +84,7 @@ impl Syntax {
             Self::Count => "a whole number".to_owned(),
             Self::Percent => "a percentage from 0% to 100%".to_owned(),
             Self::CountOrPercent => "a whole number, or a percentage up to 100%".to_owned(),
+            Self::CountOrFaults => "a whole number, or f under rules version 3".to_owned(),
             Self::Fraction => "a fraction below 1, such as 2/3".to_owned(),
             Self::Label => "a name of lower-case letters, digits and hyphens".to_owned(),
             Self::Domain => "a name of lower-case letters, digits and hyphens, or none".to_owned(),
@@ -125,6 +130,11 @@ const RETIRED: &[Field] = &[(
 const DOMAIN: &[Field] = &[("domain", Syntax::Domain, "failure domain")];
 const MODE: &[Field] =
     &[("agent", Syntax::OneOf(&["observer", "mute"]), "whether the member's agent votes")];
+const ROLE: &[Field] = &[(
+    "",
+    Syntax::OneOf(&[ENFORCER_ROLE]),
+    "enforcer: applies bans, outside the quorum (version 3); unset: part of the quorum",
+)];
 
 /// The rules that may be set for all clusters or for one.
 const RULES: &[(&str, &[Field])] = &[
@@ -138,7 +148,14 @@ const RULES: &[(&str, &[Field])] = &[
     ("gap", &[("", Syntax::Duration, "least time between two decisions of a cluster")]),
     ("stuck", &[("", Syntax::Duration, "age at which a running action raises an alarm")]),
     ("min-healthy", &[("", Syntax::CountOrPercent, "fewest healthy members")]),
-    ("ban-cap", &[("", Syntax::Count, "most concurrent bans")]),
+    (
+        "ban-cap",
+        &[(
+            "",
+            Syntax::CountOrFaults,
+            "most concurrent bans; f: what the quorum can spare (version 3)",
+        )],
+    ),
     ("quorum", &[("", Syntax::OneOf(&["majority", "bft"]), "guarded system's quorum (version 2)")]),
     (
         "retry-cap",
@@ -256,7 +273,9 @@ pub(super) fn lines(charter: &Charter) -> Vec<Line> {
     for line in &charter.member {
         let (cluster, member) = (&line.cluster, &line.member);
         let name = format!("{cluster}/member.{member}");
-        all.push(Line::new(name, format!("member {cluster} {member} "), DOMAIN));
+        let role = format!("rule {cluster} {ROLE_RULE_PREFIX}{member} ");
+        all.push(Line::new(name.clone(), format!("member {cluster} {member} "), DOMAIN));
+        all.push(Line::new(format!("{name}.role"), role, ROLE).optional());
     }
     for line in &charter.agent {
         let (cluster, member) = (&line.cluster, &line.member);

@@ -2,9 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::charter::{Charter, CharterWarning, ClusterLine, Missing};
+use quorate_attest::charter::{
+    Charter, CharterWarning, ClusterLine, Missing, ROLE_RULE_PREFIX, RuleLine,
+};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::Span;
+use quorate_attest::operator_statement::Scope;
 use quorate_attest::quorum::Electorate;
 use quorate_attest::remediation::{Class, Kind};
 use quorate_node::playbook::{Playbook, Step};
@@ -55,6 +58,7 @@ pub fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk> {
         risks.extend(declaration(charter, &line.name));
         risks.extend(restrictions(charter, &line.name));
     }
+    risks.extend(charter.rule.iter().filter_map(|line| ignored_role(charter, line)));
     let playbooks = pinned_playbooks(charter, playbooks);
     for pinned in &charter.playbook {
         let Some(playbook) = playbooks.iter().find(|it| it.pinned_by() == *pinned) else {
@@ -68,6 +72,26 @@ pub fn risks(charter: &Charter, playbooks: &[Playbook]) -> BTreeSet<Risk> {
         }
     }
     risks
+}
+
+/// Returns the risk of a line that gives a member a role and has no effect.
+pub(super) fn ignored_role(charter: &Charter, line: &RuleLine) -> Option<Risk> {
+    let member: MemberId = line.rule.as_str().strip_prefix(ROLE_RULE_PREFIX)?.parse().ok()?;
+    let Scope::Cluster(cluster) = &line.scope else { return None };
+    charter.member(cluster, &member)?;
+    if charter.enforcers(cluster).contains(&member) {
+        return None;
+    }
+    let name = format!("{cluster}/member.{member}");
+    let version = if charter.is_v3() { "" } else { "version=3 " };
+    Some(risk(
+        RiskKind::Restricted,
+        format!(
+            "{member} counts towards the quorum of {cluster}, because an enforcer needs a mute \
+             agent and rules version 3"
+        ),
+        format!("set {version}{name}.agent=mute {name}.role=enforcer, or {name}.role=unset"),
+    ))
 }
 
 /// Returns those of the shipped playbooks and of `others` that `charter` pins.
@@ -154,7 +178,7 @@ pub(crate) fn storm_percent(charter: &Charter, cluster: &ClusterId) -> Option<us
 
 /// Finds rules whose values refuse a whole kind of action.
 fn restrictions(charter: &Charter, cluster: &ClusterId) -> Vec<Risk> {
-    let members = charter.members(cluster).count();
+    let members = charter.quorum_members(cluster).count();
     let word = |rule| charter.rule(cluster, rule).map_or("", |word| word.as_str());
     let number = |rule, at| word(rule).split('/').nth(at)?.parse::<usize>().ok();
     let floor = min_healthy(charter, cluster, members);

@@ -9,6 +9,7 @@ use quorate_attest::text::Statement;
 use serde::Serialize;
 
 use super::catalog::{self, Line};
+use super::risk::ignored_role;
 use crate::failure::Failure;
 
 /// The value that removes an optional line.
@@ -93,6 +94,12 @@ fn check_effect(old: &Charter, new: &Charter) -> Result<(), Failure> {
         if (is_host || rule == "quorum") && !new.is_v2() {
             return Err(Failure::usage(format!("cannot set {rule} under rules version 1"))
                 .help("upgrade every coordinator and agent, then add version=2"));
+        }
+        if let Some(risk) = ignored_role(new, line) {
+            return Err(Failure::usage(format!(
+                "cannot set {rule}: {}; {}",
+                risk.message, risk.fix
+            )));
         }
         if let Scope::Cluster(cluster) = &line.scope
             && is_host

@@ -1,10 +1,11 @@
 //! The first charter of a deployment, with every setting explicit, and the recovery time it implies.
 
 use quorate_attest::charter::{
-    AgentLine, AgentMode, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy, ClusterLine,
-    Gate, Limited, MemberLine, OperatorLine, RuleLine, VERSION_RULE, Version,
+    AgentLine, AgentMode, BAN_CAP_FAULTS, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy,
+    ClusterLine, ENFORCER_ROLE, Gate, Limited, MemberLine, OperatorLine, QuorumKind, RuleLine,
+    VERSION_RULE, Version,
 };
-use quorate_attest::id::{ClusterId, IdError, Origin};
+use quorate_attest::id::{ClusterId, IdError, MemberId, Origin};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::Epoch;
@@ -49,7 +50,7 @@ pub struct Policy {
     pub target: Budget,
     /// The budget for all actions.
     pub global: Budget,
-    /// Named rules and their values.
+    /// Named rules and their values, and the members of [`Policy::add_enforcer`].
     pub rules: Vec<(&'static str, String)>,
 }
 
@@ -78,6 +79,11 @@ impl Policy {
                 (VERSION_RULE, Version::LATEST.to_string()),
             ],
         }
+    }
+
+    /// Makes one of the deployment's members an enforcer, which applies bans and does not vote.
+    pub fn add_enforcer(&mut self, member: &MemberId) {
+        self.rules.push((ENFORCER_ROLE, member.to_string()));
     }
 }
 
@@ -162,7 +168,34 @@ pub(crate) fn first(
     for (id, member) in &deployment.shared_hosts {
         charter.set_host(*id, &deployment.cluster, member);
     }
+    for (_, member) in deployment.policy.rules.iter().filter(|(rule, _)| *rule == ENFORCER_ROLE) {
+        charter.set_enforcer(&deployment.cluster, &member.parse()?)?;
+    }
+    fit_defaults(&mut charter, &deployment.cluster)?;
     Ok(charter)
+}
+
+/// Adapts `min-healthy` and `ban-cap` to the cluster's quorum, where they have their default values.
+///
+/// A BFT cluster gets no `min-healthy`: its quorum floor asks for more, and a majority of heads would
+/// refuse what the voting power allows.
+fn fit_defaults(charter: &mut Charter, cluster: &ClusterId) -> Result<(), IdError> {
+    let majority = |members: usize| (members / 2 + 1).to_string();
+    let of_all = majority(charter.members(cluster).count());
+    let of_quorum = majority(charter.quorum_members(cluster).count());
+    let is_bft = charter.is_v3() && charter.quorum_kind(cluster) == QuorumKind::Bft;
+    let says = |line: &RuleLine, rule: &str, value: &str| {
+        line.rule.as_str() == rule && line.value.as_str() == value
+    };
+    charter.rule.retain(|line| !(is_bft && says(line, "min-healthy", &of_all)));
+    for line in &mut charter.rule {
+        if says(line, "min-healthy", &of_all) {
+            line.value = of_quorum.parse()?;
+        } else if is_bft && says(line, "ban-cap", "1") {
+            line.value = BAN_CAP_FAULTS.parse()?;
+        }
+    }
+    Ok(())
 }
 
 /// Adds the settings of a cluster that fails over. The fence, not a long silence, excludes a second
@@ -224,6 +257,7 @@ fn numbers(policy: &Policy) -> Result<super::Numbers, IdError> {
     let rules = policy
         .rules
         .iter()
+        .filter(|(rule, _)| *rule != ENFORCER_ROLE)
         .map(|(rule, value)| {
             Ok(RuleLine { scope: Scope::All, rule: rule.parse()?, value: value.parse()? })
         })
@@ -252,5 +286,101 @@ impl RecoveryTime {
         let start_wait_ms = charter.outdated(cluster).get() + 2 * charter.skew.get();
         let decision_wait_ms = attested_wait_ms.saturating_sub(start_wait_ms);
         Self { attested_wait_ms, decision_wait_ms, start_wait_ms }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::key::{NoteSigner, SecretKey};
+    use quorate_attest::leaf::Leaf;
+    use quorate_attest::text::Statement as _;
+
+    use super::*;
+    use crate::amendment;
+    use crate::deployment::{Member, addresses};
+
+    /// Builds the first charter of the members n1 to n7, s1 and s2, of which the last two are enforcers.
+    fn with_sentries() -> Charter {
+        let leaf = include_bytes!("../../../../proto/attest/tests/vectors/examples/charter.leaf");
+        let Ok(Leaf::Charter(signed)) = Leaf::parse(leaf) else { panic!("the example's charter") };
+        let example = signed.statement;
+        let names = ["n1", "n2", "n3", "n4", "n5", "n6", "n7", "s1", "s2"];
+        let member = |name: &str| Member {
+            name: name.parse().unwrap(),
+            domain: None,
+            probe: String::new(),
+            command: Vec::new(),
+            pid_file: "member.pid".into(),
+            ban_list: None,
+            include: None,
+        };
+        let key = |(seed, name): (u8, &str)| {
+            let name = format!("{}/agent/{name}", example.origin.network).parse().unwrap();
+            NoteSigner::new(name, SecretKey::from_seed([seed; 32].into())).vkey().clone()
+        };
+        let keys = Keys {
+            coordinators: example.coordinator.clone(),
+            operators: example.operator.iter().map(|line| line.key.clone()).collect(),
+            agents: (1..).zip(names).map(key).collect(),
+        };
+        let mut policy = Policy::real(names.len());
+        for name in ["s1", "s2"] {
+            policy.add_enforcer(&name.parse().unwrap());
+        }
+        let deployment = Deployment {
+            network: example.origin.network.clone(),
+            cluster: "chain".parse().unwrap(),
+            adapter: "exec".parse().unwrap(),
+            members: names.map(member).to_vec(),
+            coordinators: addresses(&["host".to_owned()], 4, 7700).unwrap(),
+            shared_hosts: Vec::new(),
+            faults: 1,
+            operators: Vec::new(),
+            policy,
+            playbooks: Vec::new(),
+            patience: Patience::REAL,
+            raft: None,
+            reader_listen: None,
+        };
+        let charter = first(&deployment, example.origin.clone(), &keys).unwrap();
+        amendment::finish(&charter).unwrap()
+    }
+
+    #[test]
+    fn the_first_charter_fits_its_defaults_to_the_members_that_form_the_quorum() {
+        let mut charter = with_sentries();
+        let (cluster, text) = (charter.cluster[0].name.clone(), charter.text());
+        let lines =
+            ["rule * ban-cap 1\n", "rule * min-healthy 4\n", "rule chain role-s2 enforcer\n"];
+        for line in lines {
+            assert!(text.contains(line), "{text}");
+        }
+        assert_eq!(
+            (charter.observers(&cluster).count(), charter.enforcers(&cluster).len()),
+            (7, 2)
+        );
+
+        amendment::set(&mut charter, &["quorum=bft", "min-healthy=5"]).unwrap();
+        fit_defaults(&mut charter, &cluster).unwrap();
+        assert_eq!(charter.rule(&cluster, "ban-cap").unwrap().as_str(), "f");
+        assert_eq!(charter.rule(&cluster, "min-healthy"), None);
+        assert_eq!(quorate_core::check_numbers(&charter), Ok(()));
+    }
+
+    #[test]
+    fn an_amendment_makes_an_enforcer_only_of_a_member_whose_agent_is_mute() {
+        let mut charter = with_sentries();
+        let cluster = charter.cluster[0].name.clone();
+        let refused = amendment::set(&mut charter, &["chain/member.n7.role=enforcer"]).unwrap_err();
+        assert!(refused.message.contains("chain/member.n7.agent=mute"), "{}", refused.message);
+        let both = ["chain/member.n7.role=enforcer", "chain/member.n7.agent=mute", "ban-cap=f"];
+        amendment::set(&mut charter, &both).unwrap();
+        assert_eq!(charter.enforcers(&cluster).len(), 3);
+
+        amendment::set(&mut charter, &["chain/member.s1.agent=observer"]).unwrap();
+        let risks = amendment::risks(&charter, &[]);
+        assert!(risks.iter().any(|it| it.message.contains("s1 counts towards")), "{risks:?}");
+        amendment::set(&mut charter, &["chain/member.s1.role=unset"]).unwrap();
+        assert!(!charter.text().contains("role-s1"));
     }
 }
