@@ -124,7 +124,10 @@ impl Authority {
         if self.overridden_late.contains(&proposal.digest()) {
             return Err(format!("decision {number} counts votes from before its override"));
         }
-        if voices < need || approving < policy.operators {
+        let win_alone = self.charter.is_version_3()
+            && matches!(class(kind), "local" | "cluster")
+            && approving >= policy.min.max(2).max(operators.len() / 2 + 1);
+        if (voices < need && !win_alone) || approving < policy.operators {
             return Err(format!(
                 "decision {number} ({kind}) has {voices} of {need} approvals, {approving} of {} operators",
                 policy.operators

@@ -47,6 +47,8 @@ pub(super) struct Budget {
     harmed: BTreeSet<String>,
     /// Proposals for which operators have lifted the budget.
     lifted: BTreeSet<String>,
+    /// The cluster and target of each ban that no effective unban has followed.
+    banned: BTreeSet<String>,
     /// Proposals that were exempt: no quiet follows them.
     free: BTreeSet<String>,
 }
@@ -135,7 +137,7 @@ impl Budget {
             (format!("join {cluster} {target}"), format!("declare {cluster} {target}"));
         let named = proposal.params("dead").chain(proposal.params("fenced"));
         self.exempt.extend(named.map(|member| format!("join {cluster} member:{member}")));
-        let is_v3 = self.charter.words("rule").any(|rule| rule == "* version 3");
+        let is_v3 = self.charter.is_version_3();
         let isolates = (kind == "isolate-member"
             || kind == "failover" && proposal.params("gate").any(|gate| gate == "closed"))
             && proposal.params("ttl-ms").next().is_none();
@@ -145,6 +147,11 @@ impl Budget {
                 false
             }
             ("unisolate-member", _) => is_v3 && self.exempt.contains(&join),
+            ("ban-peer", _) => {
+                self.banned.insert(format!("{cluster} {target}"));
+                false
+            }
+            ("unban-peer", _) => is_v3 && self.banned.contains(&format!("{cluster} {target}")),
             ("remove-member", _) => {
                 self.exempt.insert(join);
                 false
@@ -241,6 +248,8 @@ impl Budget {
                 self.exempt.remove(&format!("join {cluster} {target}"));
             } else if matches!(kind, "declare-dead" | "restore-backup") {
                 self.exempt.remove(&format!("declare {cluster} {target}"));
+            } else if kind == "unban-peer" {
+                self.banned.remove(&format!("{cluster} {target}"));
             }
         }
         // An action that its executor declined is refunded.
@@ -282,6 +291,13 @@ impl Budget {
                 .map(|it| (format!("{cluster} target {target}"), it))
                 .into_iter()
                 .collect();
+        }
+        // Under version 3 only other view changes hold one back.
+        if proposal.word("kind") == "force-view-change"
+            && self.charter.is_version_3()
+            && let Some(limit) = own("cluster")
+        {
+            return vec![(format!("{cluster} view changes"), *limit)];
         }
         let only = match proposal.word("kind") {
             "readmit" => Some("cluster"),

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::iter::successors;
 
-use super::text::Leaf;
+use super::text::{Leaf, Part};
 use super::{Action, Event, Guarantee};
 
 /// The longest time that an agent waits for the coordinators before an undo. An action that starts after their response
@@ -28,6 +28,8 @@ pub(super) struct SingleEffect {
     under_way: BTreeMap<String, Action>,
     /// Proposals that an agent has started.
     started: BTreeSet<String>,
+    /// The members that enforce bans without voting. Each one's agent has the same label.
+    enforcers: BTreeSet<String>,
 }
 
 impl Guarantee for SingleEffect {
@@ -79,6 +81,10 @@ impl SingleEffect {
     fn leaf(&mut self, leaf: &Leaf) -> Result<(), String> {
         let cluster = leaf.word("cluster").to_owned();
         match leaf.kind() {
+            "charter" => {
+                self.enforcers = enforcers(&leaf.parts[0]);
+                Ok(())
+            }
             "decision" => self.decided(cluster, leaf),
             "outcome" => {
                 self.reported(&cluster, leaf);
@@ -117,10 +123,16 @@ impl SingleEffect {
             ));
         }
         let has_rollback = proposal.words("param").any(|param| param.starts_with("rollback "));
+        // An enforcer may apply and lift bans outside the slot, so a continuation need not wait for it.
+        let may_spare =
+            continues != 0 && matches!(proposal.word("kind"), "ban-peer" | "unban-peer");
+        let is_awaited = |agent: &&str| {
+            !may_spare || !self.enforcers.contains(agent.rsplit('/').next().unwrap_or_default())
+        };
         let slot = Slot {
             number,
             proposal: id,
-            awaited: proposal.words("executor").map(str::to_owned).collect(),
+            awaited: proposal.words("executor").filter(is_awaited).map(str::to_owned).collect(),
             rollback_to_come: has_rollback && continues == 0,
             before: running.map(Box::new),
         };
@@ -165,4 +177,11 @@ impl SingleEffect {
             self.slots.insert(cluster.to_owned(), *before);
         }
     }
+}
+
+/// `rule <cluster> role-<member> enforcer`.
+fn enforcers(charter: &Part) -> BTreeSet<String> {
+    let member =
+        |rule: &str| Some(rule.split_once(" role-")?.1.strip_suffix(" enforcer")?.to_owned());
+    charter.words("rule").filter(|_| charter.is_version_3()).filter_map(member).collect()
 }

@@ -140,6 +140,12 @@ impl Part {
         self.words("rule").any(|rule| rule == "* version 2" || rule == "* version 3")
     }
 
+    /// Returns whether this charter selects the rules of version 3.
+    #[must_use]
+    pub fn is_version_3(&self) -> bool {
+        self.words("rule").any(|rule| rule == "* version 3")
+    }
+
     /// Returns the first value of each of this proposal's parameters with that key.
     pub fn params<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.words("param").filter_map(move |param| {

@@ -21,6 +21,7 @@ mod blocked_plan;
 mod budget_pressure;
 mod by_address;
 mod cached_heads;
+mod chain_bans;
 mod copied_disk;
 mod crash;
 mod cut_off;
@@ -103,6 +104,16 @@ pub const ALL: &[Scene] = &[
     scene("late-undo", "a ban expires while its agent is partitioned and another agent is acting", late_undo::play),
     scene("missed-bans", "an agent returns after bans, some of which have ended", missed_bans::play),
     scene("by-address", "members are banned one by one, by their addresses", by_address::play),
+    scene("voting-power",
+        "a large and a small validator are to be banned, while one agent lies", chain_bans::power),
+    scene("peer-minimum",
+        "a ban would leave nodes with too few peers to restart", chain_bans::peer_minimum),
+    scene("enforcer",
+        "a member that only enforces bans stands beside an idle validator, and is lost", chain_bans::enforcer),
+    scene("harmful-ban",
+        "a ban is harmful while an executor is silent, and a rollback fails", chain_bans::harm),
+    scene("ban-and-undo",
+        "bans meet their cap, and view changes and unbans follow at once", chain_bans::undo),
     scene("idle", "members answer their probes, but do not participate", automation::idle),
     scene("returns", "a former primary is brought back between two failovers", automation::returns),
     scene("bars", "a failover is vetoed, and its target recovers and fails again", automation::bars),
