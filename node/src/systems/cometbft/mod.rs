@@ -1,0 +1,5 @@
+//! CometBFT.
+
+pub(crate) mod evidence;
+
+pub(crate) use self::evidence::CometBft;
