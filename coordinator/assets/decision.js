@@ -24,6 +24,9 @@ const KINDS = new Map(
   ),
 );
 
+// Under rules version 3 a majority of the operators approves these without observers.
+const UNDO_KINDS = ["unban-peer", "unisolate-member"];
+
 const DECISION = {
   origin: originText,
   epoch: positive,
@@ -235,7 +238,9 @@ function checkTally(proposal, charter, agents, approvers, tombstoned) {
   const have = operators + BigInt([...voices.values()].filter((names) => approving(names) * 2 > names.length).length);
   demand(operators >= policy.operators, `${operators} operators approved, but ${policy.operators} are needed`);
   const isReversible = ["local", "cluster"].includes(className);
-  const winAlone = charter.isV3 && isReversible && operators >= approvalsNeeded(majority, BigInt(charter.operators.length));
+  const all = BigInt(charter.operators.length);
+  const alone = UNDO_KINDS.includes(proposal.kind) ? approvalsNeeded(majority, all) : larger(all, majority.min);
+  const winAlone = charter.isV3 && isReversible && operators >= alone;
   if (have < need && !winAlone) throw new TooFewApprovals(`${have} approvals count, but ${need} are needed`);
   return operators;
 }

@@ -70,9 +70,9 @@ fn open_ban(world: &mut World, target: &str, executors: &[&str]) {
     open(world, target, Draft::new("ban-peer", target, "ana"), executors);
 }
 
-/// Has two operators approve, and returns whether the proposal then holds the slot.
+/// Has all operators approve, and returns whether the proposal then holds the slot.
 fn approve(world: &mut World, name: &str) -> bool {
-    let body = world.vote(name, Verdict::Approve, &["ana", "ben"]);
+    let body = world.vote(name, Verdict::Approve, &["ana", "ben", "chen"]);
     apply(world, body);
     running(world).is_some_and(|it| it.proposal_id() == world.id(name))
 }

@@ -196,6 +196,11 @@ impl Kind {
         if let Outage::Ends(kind) = self.row().outage { Some(kind) } else { None }
     }
 
+    /// Returns whether it is the undo of a kind that takes its target out: an unban or an unisolation.
+    pub(crate) fn lifts_a_restriction(self) -> bool {
+        self.ends_outage_of().is_some_and(|restriction| restriction.row().undo == Some(self))
+    }
+
     /// Returns whether it is a ban or an unban, which every agent of the cluster enforces.
     pub const fn changes_bans(self) -> bool {
         matches!(self, Self::BanPeer | Self::UnbanPeer)

@@ -124,9 +124,11 @@ impl Authority {
         if self.overridden_late.contains(&proposal.digest()) {
             return Err(format!("decision {number} counts votes from before its override"));
         }
+        let is_undo = matches!(kind, "unban-peer" | "unisolate-member");
+        let alone = if is_undo { operators.len() / 2 + 1 } else { operators.len() };
         let win_alone = self.charter.is_version_3()
             && matches!(class(kind), "local" | "cluster")
-            && approving >= policy.min.max(2).max(operators.len() / 2 + 1);
+            && approving >= policy.min.max(2).max(alone);
         if (voices < need && !win_alone) || approving < policy.operators {
             return Err(format!(
                 "decision {number} ({kind}) has {voices} of {need} approvals, {approving} of {} operators",

@@ -11,7 +11,10 @@ use super::text::Leaf;
 pub(super) struct Bans {
     /// The kind and the target of each.
     decided: BTreeMap<String, (String, String)>,
+    /// The bans that a report has put in force.
     effective: BTreeSet<String>,
+    /// Whether a ban that is applied, but ineffective, is in force too.
+    is_version_3: bool,
     /// The log time at which a ban was lifted or reported harmful.
     ended: BTreeMap<String, u64>,
 }
@@ -22,12 +25,19 @@ impl Bans {
             let what = (proposal.word("kind").to_owned(), proposal.word("target").to_owned());
             self.decided.insert(proposal.digest(), what);
         }
+        if let Some(charter) = leaf.part("charter") {
+            self.is_version_3 = charter.is_version_3();
+        }
         let Some(report) = leaf.part("report") else { return };
         let id = report.word("proposal");
         let Some((kind, target)) = self.decided.get(id) else { return };
         let time = leaf.number("time");
+        let is_applied = matches!(report.word("answer"), "applied" | "already-applied");
         match (kind.as_str(), report.word("effect")) {
             ("ban-peer", "effective") => drop(self.effective.insert(id.to_owned())),
+            ("ban-peer", "ineffective") if self.is_version_3 && is_applied => {
+                self.effective.insert(id.to_owned());
+            }
             ("ban-peer", "harmful") => drop(self.ended.insert(id.to_owned(), time)),
             ("unban-peer", "effective") => {
                 for ban in self.effective.iter().filter(|ban| self.decided[*ban].1 == *target) {
@@ -43,7 +53,7 @@ impl Bans {
         Action { agent, number, proposal, at_ms, .. }: &Action,
     ) -> Result<(), String> {
         if !self.effective.contains(proposal) {
-            return Err(format!("{agent} applies {number}, which is not an effective ban"));
+            return Err(format!("{agent} applies {number}, which is not a ban in force"));
         }
         if self.ended.get(proposal).is_some_and(|ended| ended + ASKED_WITHIN_MS < *at_ms) {
             return Err(format!("{agent} applies ban {number}, which was lifted or rolled back"));

@@ -10,7 +10,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::Scope;
-use quorate_attest::remediation::Kind;
+use quorate_attest::remediation::{Class, Kind};
 use quorate_core::Body;
 
 use super::replicas::Replicas;
@@ -246,5 +246,29 @@ pub(super) fn undo(chance: Seed) -> Vec<String> {
     let draft = Draft { by: "ana", kind, target, executors: &["n1"], params: &[] };
     let wipe = chain.replicas.draft(&draft, Span::from_secs(60));
     chain.replicas.put_to_vote(&wipe, &OPERATORS);
+    chain.into_violations()
+}
+
+/// The observers abstain, and the class `local` needs four approvals. The checker of authority objects if
+/// too few operators decide.
+pub(super) fn operators(chance: Seed) -> Vec<String> {
+    let mut chain = Chain::found(chance, "bft", |charter| {
+        let local = charter.class.iter_mut().filter(|line| line.class == Class::Local);
+        local.for_each(|line| line.policy.min = 4);
+    });
+    let (kind, target, executors) = (Kind::BanPeer, "peer:a", &["n1"]);
+    let ban = Draft { by: "ana", kind, target, executors, params: TTL };
+    chain.observe(|_| Vec::new());
+    if chain.decide(&ban, &OPERATORS[..2]).is_some() {
+        return chain.into_violations();
+    }
+    chain.observe(|_| Vec::new());
+    match chain.decide(&ban, &OPERATORS) {
+        Some(ban) => chain.report(executors, &ban, Effect::Effective),
+        None => chain.require(false, "progress: all operators together cannot ban a peer"),
+    }
+    chain.observe(|_| Vec::new());
+    let drill = Draft { by: "ana", kind: Kind::Drill, target: "member:n1", executors, params: &[] };
+    chain.decide(&drill, &OPERATORS);
     chain.into_violations()
 }

@@ -114,6 +114,8 @@ pub const ALL: &[Scene] = &[
         "a ban is harmful while an executor is silent, and a rollback fails", chain_bans::harm),
     scene("ban-and-undo",
         "bans meet their cap, and view changes and unbans follow at once", chain_bans::undo),
+    scene("operators-alone",
+        "two and then all operators approve while the observers abstain", chain_bans::operators),
     scene("idle", "members answer their probes, but do not participate", automation::idle),
     scene("returns", "a former primary is brought back between two failovers", automation::returns),
     scene("bars", "a failover is vetoed, and its target recovers and fails again", automation::bars),

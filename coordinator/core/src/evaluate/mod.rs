@@ -36,8 +36,9 @@ impl Count {
     /// Counts the electorate's votes on `open`.
     pub(crate) fn of(ledger: &Ledger, open: &OpenProposal, electorate: &Electorate) -> Self {
         let equivocators = ledger.history().equivocators(&open.id());
+        let (kind, votes) = (open.proposal().kind, open.votes().said());
         let (tally, may_vote) =
-            electorate.roll_call_under(ledger.charter(), open.votes().said(), &equivocators);
+            electorate.roll_call_under(ledger.charter(), kind, votes, &equivocators);
         Self { may_vote, tally }
     }
 

@@ -75,10 +75,10 @@ pub(crate) fn approvals(ledger: &Ledger, open: &OpenProposal) -> Votes {
     let is_first = StartKind::of(ledger.charter(), open.proposal()) == Some(StartKind::First);
     let mut excess = if is_first { 0 } else { excess(ledger, open, 0) };
     let Some(electorate) = open.electorate(ledger) else { return open.note(Verdict::Approve) };
-    let nobody = BTreeSet::new();
+    let (kind, nobody) = (open.proposal().kind, BTreeSet::new());
     note_within(open, Verdict::Approve, &mut excess, |dropped, kept| {
         !electorate.operators.contains(dropped)
-            && electorate.tally_under(ledger.charter(), kept, &nobody, &nobody).is_won()
+            && electorate.tally_under(ledger.charter(), kind, kept, &nobody, &nobody).is_won()
     })
 }
 
@@ -93,9 +93,9 @@ pub(crate) fn void_notes(
     let approve = note_within(open, Verdict::Approve, &mut excess, |_, _| true);
     let is_lost = |rejecters: &BTreeSet<KeyName>| {
         let equivocators = ledger.history().equivocators(&open.id());
-        let electorate = open.electorate(ledger);
-        electorate.is_some_and(|it| {
-            it.tally_under(ledger.charter(), &BTreeSet::new(), rejecters, &equivocators).is_lost()
+        let (kind, nobody) = (open.proposal().kind, BTreeSet::new());
+        open.electorate(ledger).is_some_and(|it| {
+            it.tally_under(ledger.charter(), kind, &nobody, rejecters, &equivocators).is_lost()
         })
     };
     let reject = note_within(open, Verdict::Reject, &mut excess, |_, kept| {

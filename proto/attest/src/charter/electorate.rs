@@ -125,15 +125,26 @@ impl Electorate {
         Self { class, policy, observers, operators, voices, need }
     }
 
-    /// Returns how many operators win without any observer, if `charter` lets them (rules version 3).
+    /// Returns how many operators win `kind` without any observer, if `charter` lets them (rules version 3).
     ///
-    /// Observers abstain from whatever their adapters cannot judge, such as an unban, and the log cannot
-    /// tell when. So the operators' majority decides every reversible kind, as it does those without a probe.
-    pub(super) fn operators_alone(&self, charter: &Charter) -> Option<u32> {
+    /// Observers abstain from whatever their adapters cannot judge, and the log cannot tell when. So the
+    /// operators' majority lifts a restriction, and all of them reach any other reversible kind. The
+    /// policy's minimum holds for both, even if it exceeds their number.
+    fn operators_alone(&self, charter: &Charter, kind: Kind) -> Option<u32> {
         let is_reversible = matches!(self.class, Class::Local | Class::Cluster)
             || mutant::is("operators-alone-do-anything");
-        let applies = is_reversible && charter.is_v3() && !mutant::is("undo-needs-observers");
-        applies.then(|| self.majority_of(self.operator_count()))
+        if !is_reversible || !charter.is_v3() || mutant::is("operators-need-observers") {
+            return None;
+        }
+        let all = self.operator_count();
+        let is_undo = kind.lifts_a_restriction() && !mutant::is("undo-needs-every-operator");
+        Some(if is_undo || mutant::is("majority-does-anything-reversible") {
+            self.majority_of(all)
+        } else if mutant::is("operators-undercut-minimum") {
+            all
+        } else {
+            self.majority_of(all).max(all)
+        })
     }
 
     /// Returns more than half of `voices`, and at least the policy's minimum and 2.
@@ -158,16 +169,18 @@ impl Electorate {
         self.tally_by(None, |names| votes.of_keys(names))
     }
 
-    /// Counts like [`Electorate::tally`], and also lets the operators win alone where `charter` does.
+    /// Counts like [`Electorate::tally`], and also lets the operators win `kind` alone where `charter`
+    /// does.
     pub fn tally_under(
         &self,
         charter: &Charter,
+        kind: Kind,
         approvers: &BTreeSet<KeyName>,
         rejecters: &BTreeSet<KeyName>,
         equivocators: &BTreeSet<KeyName>,
     ) -> Tally {
         let votes = Votes { approvers, rejecters, equivocators };
-        self.tally_by(self.operators_alone(charter), |names| votes.of_keys(names))
+        self.tally_by(self.operators_alone(charter, kind), |names| votes.of_keys(names))
     }
 
     /// Counts `votes`, which must be strictly sorted by name, in one pass. Also returns those who
@@ -184,10 +197,11 @@ impl Electorate {
     pub fn roll_call_under(
         &self,
         charter: &Charter,
+        kind: Kind,
         votes: &[(KeyName, Verdict)],
         equivocators: &BTreeSet<KeyName>,
     ) -> (Tally, Vec<KeyName>) {
-        self.roll_call_by(self.operators_alone(charter), votes, equivocators)
+        self.roll_call_by(self.operators_alone(charter, kind), votes, equivocators)
     }
 
     fn roll_call_by(

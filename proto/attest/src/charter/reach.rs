@@ -66,8 +66,10 @@ impl Display for CharterWarning {
 }
 
 impl Charter {
-    /// Rejects a charter in which a class cannot be approved even by all voters. Under rules version 3
-    /// a reversible class must not need any observer, because each may have to abstain.
+    /// Rejects a charter in which a class cannot be approved even by all voters.
+    ///
+    /// That also keeps every undo within the operators' reach under rules version 3: only they vote on a
+    /// halt, so they are enough for the minimum of its class.
     pub(super) fn check_reach(&self) -> Result<(), CharterError> {
         if let Some(tally) = Electorate::of_charter(self).map(|electorate| electorate.everybody())
             && !tally.is_won()
@@ -78,12 +80,7 @@ impl Charter {
             let part = self.narrowed(line);
             let groups = part.groups(&line.name);
             for (kind, target, electorate) in part.electorates(&line.name, &groups) {
-                let tally = if electorate.operators_alone(&part).is_some() {
-                    let nobody = BTreeSet::new();
-                    electorate.tally_under(&part, &electorate.operators, &nobody, &nobody)
-                } else {
-                    electorate.everybody()
-                };
+                let tally = electorate.everybody();
                 if !tally.is_won() {
                     return Err(CharterError::Unreachable {
                         cluster: line.name.clone(),

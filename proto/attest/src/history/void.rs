@@ -182,7 +182,9 @@ impl History {
                 let equivocators = self.equivocators(&id);
                 Electorate::of_proposal(charter, proposal, silenced).is_some_and(|electorate| {
                     let (approvers, rejecters) = (&said.approvers, &said.rejecters);
-                    electorate.tally_under(charter, approvers, rejecters, &equivocators).is_lost()
+                    electorate
+                        .tally_under(charter, proposal.kind, approvers, rejecters, &equivocators)
+                        .is_lost()
                 })
             }
             cause @ (VoidCause::Vetoed | VoidCause::Withdrawn) => said

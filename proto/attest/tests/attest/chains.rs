@@ -8,7 +8,7 @@ use quorate_attest::chain_facts::{PeerMinimum, VotingPower};
 use quorate_attest::charter::{AgentLine, AgentMode, Charter, CharterError, MemberLine, Version};
 use quorate_attest::executors::default_executors;
 use quorate_attest::id::{KeyName, MemberId};
-use quorate_attest::quorum::Electorate;
+use quorate_attest::quorum::{Electorate, Tally};
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::text::Statement as _;
 
@@ -48,60 +48,85 @@ fn operators(count: usize) -> BTreeSet<KeyName> {
     OPERATORS.into_iter().take(count).map(key_name).collect()
 }
 
+/// Returns the result of these votes on an action against m001.
+fn tally(
+    charter: &Charter,
+    kind: Kind,
+    approvers: &BTreeSet<KeyName>,
+    rejecters: &BTreeSet<KeyName>,
+) -> Tally {
+    electorate(charter, kind).tally_under(charter, kind, approvers, rejecters, &BTreeSet::new())
+}
+
+fn electorate(charter: &Charter, kind: Kind) -> Electorate {
+    let cluster = &charter.cluster[0].name;
+    Electorate::of(charter, cluster, kind, Some(&id("m001")), &BTreeSet::new()).unwrap()
+}
+
+fn set_minimum(charter: &mut Charter, class: Class, min: u32) {
+    charter.class.iter_mut().filter(|line| line.class == class).for_each(|it| it.policy.min = min);
+}
+
 #[test]
-fn at_every_size_two_operators_reach_each_reversible_kind_and_no_other_threshold_falls() {
-    let (mut charter, none, target) = (empty(), BTreeSet::new(), id("m001"));
-    let (cluster, one, two) = (charter.cluster[0].name.clone(), operators(1), operators(2));
+fn at_every_size_two_operators_reach_an_undo_and_all_three_each_reversible_kind() {
+    let (mut charter, none) = (empty(), BTreeSet::new());
     for size in 1..=200 {
         grow(&mut charter);
         assert_eq!(charter.validate(), Ok(()), "{size}");
-        for kind in Kind::ALL {
-            let voters = Electorate::of(&charter, &cluster, *kind, Some(&target), &BTreeSet::new());
-            let voters = voters.unwrap();
-            let tally = |approvers| voters.tally_under(&charter, approvers, &none, &none);
-            assert!(voters.everybody().is_won() && !tally(&one).is_won(), "{kind} of {size}");
-            if kind.class() == Class::Irreversible {
-                assert_eq!(tally(&two), voters.tally(&two, &none, &none), "{kind} of {size}");
-            } else {
-                assert!(tally(&two).is_won(), "{kind} of {size}");
+        for &kind in Kind::ALL {
+            let voters = electorate(&charter, kind);
+            let alone = match kind.as_str() {
+                "unban-peer" | "unisolate-member" | "resume" => Some(2),
+                _ => matches!(kind.class(), Class::Local | Class::Cluster).then_some(3),
+            };
+            for count in 1..=3 {
+                let approvers = operators(count);
+                let by_class = voters.tally(&approvers, &none, &none).is_won();
+                assert_eq!(
+                    voters.tally_under(&charter, kind, &approvers, &none, &none).is_won(),
+                    by_class || alone.is_some_and(|alone| count >= alone),
+                    "{count} operators, {kind}, {size} members"
+                );
             }
         }
     }
 }
 
 #[test]
-fn an_unban_among_seven_counts_the_operators_only_under_version_3() {
+fn among_seven_the_operators_count_alone_only_under_version_3() {
     let (mut charter, none) = (of_size(7), BTreeSet::new());
-    let cluster = charter.cluster[0].name.clone();
-    let voters =
-        Electorate::of(&charter, &cluster, Kind::UnbanPeer, Some(&id("m004")), &BTreeSet::new());
-    let voters = voters.unwrap();
-    let first = voters.tally_under(&charter, &operators(1), &none, &none);
-    assert_eq!((first.have, first.need, first.voices), (1, 2, 3));
+    let voters = electorate(&charter, Kind::BanPeer);
     let observers: BTreeSet<KeyName> = voters.observers.values().flatten().cloned().collect();
     let two: BTreeSet<KeyName> = observers.iter().take(2).cloned().collect();
-    let few = voters.tally_under(&charter, &two, &none, &none);
-    assert_eq!((few.have, few.need), (2, 5));
-    assert!(!voters.tally_under(&charter, &none, &observers, &none).is_lost());
-    assert!(voters.tally_under(&charter, &none, &(&observers | &operators(2)), &none).is_lost());
+    for (kind, need) in [(Kind::UnbanPeer, 2), (Kind::BanPeer, 3)] {
+        let first = tally(&charter, kind, &operators(1), &none);
+        assert_eq!((first.have, first.need, first.voices), (1, need, 3), "{kind}");
+        let few = tally(&charter, kind, &two, &none);
+        assert_eq!((few.have, few.need), (2, 5), "{kind}");
+        let is_lost =
+            |count| tally(&charter, kind, &none, &(&observers | &operators(count))).is_lost();
+        assert_eq!([0, 1, 2].map(is_lost), [false, need == 3, true], "{kind}");
+    }
     charter.set_version(Version::V2);
-    assert!(!voters.tally_under(&charter, &operators(3), &none, &none).is_won());
+    assert!(!tally(&charter, Kind::UnbanPeer, &operators(3), &none).is_won());
 }
 
 #[test]
-fn version_3_refuses_a_reversible_class_that_the_operators_cannot_reach() {
-    let mut charter = of_size(7);
-    charter.class.iter_mut().find(|line| line.class == Class::Local).unwrap().policy.min = 4;
+fn a_raised_minimum_stays_valid_and_holds_for_the_operators() {
+    let (mut charter, none) = (of_size(7), BTreeSet::new());
+    set_minimum(&mut charter, Class::Local, 4);
+    set_minimum(&mut charter, Class::Cluster, 3);
+    assert_eq!(charter.validate(), Ok(()));
+    let wins = |kind, count| tally(&charter, kind, &operators(count), &none).is_won();
+    assert!(!wins(Kind::Restart, 3) && !wins(Kind::UnbanPeer, 2) && wins(Kind::UnbanPeer, 3));
+
+    // No number of operators could lift a ban now.
+    set_minimum(&mut charter, Class::Cluster, 4);
     let refused = charter.validate();
     assert!(
-        matches!(
-            refused,
-            Err(CharterError::Unreachable { class: Class::Local, have: 3, need: 4, .. })
-        ),
+        matches!(refused, Err(CharterError::Unreachable { class: Class::Cluster, .. })),
         "{refused:?}"
     );
-    charter.set_version(Version::V2);
-    assert_eq!(charter.validate(), Ok(()));
 }
 
 #[test]
