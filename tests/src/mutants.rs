@@ -330,6 +330,8 @@ pub const ALL: &[Mutant] = &[
         "a harmful ban is not rolled back while one executor is silent"),
     mutant("failed-rollback-ends-ban", "floor", "harmful-ban",
         "a ban is no longer counted although its rollback failed on one host"),
+    mutant("ban-outlasts-its-ttl", "progress", "ban-expiry",
+        "a ban is counted for ever after another action on its target"),
     mutant("ban-cap-above-f", "floor", "ban-and-undo",
         "more peers are banned than the quorum can spare"),
     mutant("undo-needs-every-operator", "progress", "ban-and-undo",

@@ -243,8 +243,28 @@ fn one_report_of_harm_orders_the_rollback_and_a_refused_one_is_ordered_again() {
     let body = world.refusals("c", 2, Cause::Clock, &["1", "2", "3"]);
     apply(&mut world, body);
     assert_eq!(number(&world), Some(3));
+    let body = world.refusals("c", 3, Cause::Clock, &["1", "2", "3"]);
+    apply(&mut world, body);
+    assert_eq!(number(&world), Some(1), "after a second refusal it waits");
+    world.now = world.machine.next_deadline().expect("a deadline").get() - common::START;
+    world.apply(Body::Tick);
+    assert_eq!(number(&world), Some(4));
     report(&mut world, "member:d", &["a", "b", "c"], "effective");
     assert_eq!((number(&world), counted_bans(&world)), (None, 0));
+}
+
+#[test]
+fn a_rolled_back_ban_frees_the_cap_unless_one_host_may_have_kept_it() {
+    for (at_b, refused) in [("effective", ""), ("ineffective", "bans=1 cap=1")] {
+        let mut world = chain(&FOUR, &[]);
+        open_ban(&mut world, "member:d", &["a", "b"]);
+        assert!(approve(&mut world, "member:d"));
+        report(&mut world, "member:d", &["a"], "harmful");
+        report(&mut world, "member:d", &["a"], "effective");
+        report(&mut world, "member:d", &["b"], at_b);
+        open_ban(&mut world, "member:c", &["a"]);
+        assert_eq!(refusal(&world, "member:c", "ban-cap"), refused);
+    }
 }
 
 #[test]

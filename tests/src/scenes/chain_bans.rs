@@ -272,3 +272,21 @@ pub(super) fn operators(chance: Seed) -> Vec<String> {
     chain.decide(&drill, &OPERATORS);
     chain.into_violations()
 }
+
+/// Another action follows on a banned member, and then the ban expires.
+pub(super) fn expiry(chance: Seed) -> Vec<String> {
+    let mut chain = Chain::found(chance, "bft", |_| {});
+    let (target, executors) = ("member:n5", &["n1"]);
+    for (kind, params) in [(Kind::BanPeer, TTL), (Kind::Drill, &[][..])] {
+        chain.observe(|_| Vec::new());
+        let draft = Draft { by: "ana", kind, target, executors, params };
+        let decision = chain.decide(&draft, &MEMBERS).expect("nothing holds the action back");
+        chain.report(executors, &decision, Effect::Effective);
+    }
+    let before = chain.counted_bans();
+    chain.require(before == 1, "floor: another action on its target ends the count of a ban");
+    chain.replicas.pass(Span::from_secs(601));
+    let after = chain.counted_bans();
+    chain.require(after == 0, "progress: a ban that has expired is still counted");
+    chain.into_violations()
+}

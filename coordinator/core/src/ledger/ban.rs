@@ -11,6 +11,10 @@ use quorate_attest::remediation::Kind;
 
 use super::Ledger;
 
+/// The delay that each further refusal adds to a continuation. Without it, cosigners that keep refusing,
+/// as for a wrong clock, would fill the log at the speed of the network.
+const REFUSAL_DELAY_MS: u64 = 5_000;
+
 impl Ledger {
     /// Returns when the machine continues the ban or unban in the slot by itself.
     ///
@@ -22,11 +26,15 @@ impl Ledger {
         if !slot.kind.changes_bans() || !charter.is_v3() || slot.epoch != charter.epoch {
             return None;
         }
+        // A refused continuation has used up its number.
+        let refused =
+            self.history.cluster(cluster)?.number?.get().saturating_sub(running.newest().get());
+        let delay = Span::from_millis(refused.saturating_sub(1).saturating_mul(REFUSAL_DELAY_MS));
         if slot.is_rollback_due() {
-            return Some(running.head().time);
+            return Some(running.head().time.saturating_add(delay));
         }
         let can_spare = |agent: &KeyName| charter.can_spare(running.proposal(), agent);
-        let over = running.expires().saturating_add(charter.skew);
+        let over = running.expires().saturating_add(charter.skew).saturating_add(delay);
         slot.awaited.iter().all(can_spare).then(|| over.saturating_add(Span::from_millis(1)))
     }
 
@@ -43,6 +51,14 @@ impl Ledger {
         let is_over =
             is_rollback && self.charter().is_v3() && slot.executors.iter().all(has_lifted);
         is_over.then(|| (outcome.cluster.clone(), slot.target.clone()))
+    }
+
+    /// Returns whether a ban of the target of `proposal` still ends with its TTL after that action. Agents
+    /// keep a ban's undo until another ban or an unban replaces it.
+    pub(super) fn keeps_ban_timed(&self, proposal: &Proposal) -> bool {
+        !proposal.kind.changes_bans()
+            && self.charter().is_v3()
+            && !mutant::is("ban-outlasts-its-ttl")
     }
 
     /// Returns whether `proposal` lifts a ban that may be in force, which has paid for both.

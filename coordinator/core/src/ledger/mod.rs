@@ -331,7 +331,8 @@ impl Ledger {
             self.retries.end(cluster, &proposal.target, end, now);
         }
         if !running.did_nothing() {
-            self.outages.note(running.head(), end, now);
+            let keeps_ban = self.keeps_ban_timed(proposal);
+            self.outages.note(running.head(), end, keeps_ban, now);
         }
         if end == AttemptEnd::Well && Readmission::joins(self.history.charter(), proposal) {
             self.outages.rejoined(cluster, &proposal.target);

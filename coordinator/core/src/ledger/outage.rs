@@ -63,15 +63,23 @@ impl Outages {
         }
     }
 
-    /// Records an action that ended at `now`. `newest` is the last decision of its chain.
-    pub(super) fn note(&mut self, newest: &Decision, end: AttemptEnd, now: LogTime) {
+    /// Records an action that ended at `now`. `newest` is the last decision of its chain. With
+    /// `keeps_ban`, it leaves a ban of its target as it is.
+    pub(super) fn note(
+        &mut self,
+        newest: &Decision,
+        end: AttemptEnd,
+        keeps_ban: bool,
+        now: LogTime,
+    ) {
         let proposal = &newest.proposal;
         let key = |kind| (proposal.cluster.clone(), proposal.target.clone(), kind);
         // Agents drop an armed undo once a later decision has changed its target (*single-effect*). And
         // what kept a member out may not hold for the one that comes in its place.
         let is_replaced = matches!(proposal.kind, Kind::AddMember | Kind::Readmit);
-        self.revise(&proposal.cluster, |target, outage| {
-            let is_unsettled = is_replaced || outage.until().is_some();
+        self.revise(&proposal.cluster, |target, kind, outage| {
+            let is_kept = keeps_ban && kind == Kind::BanPeer;
+            let is_unsettled = !is_kept && (is_replaced || outage.until().is_some());
             (*target == proposal.target && is_unsettled).then_some(Outage::InDoubt)
         });
         if proposal.kind.takes_out() {
@@ -116,12 +124,17 @@ impl Outages {
     /// on.
     pub(super) fn postpone(&mut self, cluster: &ClusterId, now: LogTime) {
         let soon = Outage::Until(now.saturating_add(UNDO_WITHIN));
-        self.revise(cluster, |_, outage| (!outage.lasts_at(now)).then_some(soon));
+        self.revise(cluster, |_, _, outage| (!outage.lasts_at(now)).then_some(soon));
     }
 
-    fn revise(&mut self, cluster: &ClusterId, revised: impl Fn(&Word, Outage) -> Option<Outage>) {
-        for ((_, target, _), outage) in self.of.iter_mut().filter(|((of, ..), _)| of == cluster) {
-            *outage = revised(target, *outage).unwrap_or(*outage);
+    fn revise(
+        &mut self,
+        cluster: &ClusterId,
+        revised: impl Fn(&Word, Kind, Outage) -> Option<Outage>,
+    ) {
+        for ((_, target, kind), outage) in self.of.iter_mut().filter(|((of, ..), _)| of == cluster)
+        {
+            *outage = revised(target, *kind, *outage).unwrap_or(*outage);
         }
     }
 

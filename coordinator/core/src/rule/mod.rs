@@ -228,9 +228,11 @@ pub(crate) fn lift(name: &'static str) -> Lift {
 }
 
 /// Returns the names that an override can lift: rules, the retry cap, and budgets with their cooldowns.
-pub(crate) fn overridable() -> std::collections::BTreeSet<&'static str> {
+/// Version 2 refuses an override of a rule that it does not have.
+pub(crate) fn overridable(is_v3: bool) -> std::collections::BTreeSet<&'static str> {
     let rules = RULES.iter().map(|(name, _)| *name);
     rules
+        .filter(|name| is_v3 || *name != "peer-minimum")
         .filter(|name| matches!(lift(name), Lift::Override(_)))
         .chain(["retry-cap", "budget"])
         .collect()

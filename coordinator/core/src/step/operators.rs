@@ -50,8 +50,9 @@ impl Step<'_> {
             return Err(no_override(statement, "override", "there is none for this rule"));
         };
         let is_v2 = self.state.is_v2();
-        if is_v2 && !rule::overridable().contains(statement.rule.as_str()) {
-            let names = Vec::from_iter(rule::overridable()).join(", ");
+        let overridable = rule::overridable(self.ledger().is_ok_and(|it| it.charter().is_v3()));
+        if is_v2 && !overridable.contains(statement.rule.as_str()) {
+            let names = Vec::from_iter(overridable).join(", ");
             let why = format!("there is none for this rule, only for {names}");
             return Err(no_override(statement, "override", &why));
         }

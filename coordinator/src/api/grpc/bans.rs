@@ -1,8 +1,8 @@
 //! The bans in force.
 //!
-//! The ledger names every target that may be banned, however old its ban is. That is an upper bound: it
-//! includes a ban that was rolled back, and loses the end after another action on the target. So the
-//! target's decisions are read from the log.
+//! The ledger names every target that may be banned, however old its ban is. That is an upper bound:
+//! before rules version 3 it includes a ban that was rolled back, and loses the end after another action
+//! on the target. So the target's decisions are read from the log.
 
 use quorate_attest::{
     agent_statement::Effect,
@@ -28,6 +28,8 @@ struct Candidate {
     newest: u64,
     /// Under rules version 1, a later action on the target drops the undo.
     has_undo: bool,
+    /// From version 3, the ledger drops a ban that every executor has rolled back.
+    knows_rollbacks: bool,
 }
 
 /// The lasting effect of an action.
@@ -58,7 +60,7 @@ impl Context {
         candidate: &Candidate,
         now: LogTime,
     ) -> Result<Option<pb::ActiveBan>, Status> {
-        let Candidate { target, outage, newest, has_undo } = candidate;
+        let Candidate { target, outage, newest, has_undo, knows_rollbacks } = candidate;
         let (mut reports, mut is_abandoned) = (Vec::<Vec<Effect>>::new(), false);
         let mut has_unread = usize::try_from(*newest).map_or(true, |it| it > DECISIONS_MAX);
         for number in (1..=*newest).rev().take(DECISIONS_MAX) {
@@ -82,7 +84,11 @@ impl Context {
             if change == Change::Nothing {
                 // The ledger knows an end only for a target's sole ban, which is this one.
                 if reports.len() > 1 && outage.until().is_some() {
-                    return Ok(None);
+                    // An executor has not confirmed the rollback, so the ban still uses up `ban-cap`.
+                    let doubt = (number, Change::Unverified);
+                    return Ok(
+                        knows_rollbacks.then(|| show(cluster, target, doubt, outage.until()))
+                    );
                 }
                 (reports, is_abandoned) = (Vec::new(), false);
                 continue;
@@ -103,7 +109,8 @@ fn candidates(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Vec<Candi
         // The history forgets a target 30 days after its ban has expired.
         let newest = ledger.history().last_on(cluster, target)?.number.get();
         let has_undo = ledger.charter().is_v2() || outage.until().is_some();
-        Some(Candidate { target: target.clone(), outage, newest, has_undo })
+        let knows_rollbacks = ledger.charter().is_v3();
+        Some(Candidate { target: target.clone(), outage, newest, has_undo, knows_rollbacks })
     });
     candidates.collect()
 }
