@@ -7,7 +7,7 @@ pub mod start;
 
 use std::collections::BTreeMap;
 
-use quorate_attest::id::Origin;
+use quorate_attest::id::{ClusterId, Origin};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::position::Position;
@@ -210,7 +210,7 @@ async fn situation<'a>(
     session: &'a Session,
     cluster: &'a ClusterStatus,
     facts: Vec<Fact>,
-    readings: ClusterReadings,
+    mut readings: ClusterReadings,
 ) -> Result<Situation<'a>, Failure> {
     let (name, consistency) = (&cluster.name, session.consistency);
     let proposals = ListProposalsRequest {
@@ -238,13 +238,14 @@ async fn situation<'a>(
         declarations.page_token = page.next_page_token;
     };
     let has_dead = cluster.members.iter().any(|member| !member.tombstoned_by.is_empty());
-    // Coordinators without a quorum may not answer, and then decide nothing anyway.
     let has_silent = cluster.members.iter().any(|member| member.agent_state() != AgentState::Live);
-    let charter = if has_dead || has_silent || failover::fails_over(cluster) {
-        session.charter().await.ok()
-    } else {
-        None
-    };
+    // Coordinators without a quorum may not answer, and then decide nothing anyway.
+    let charter = session.charter().await.ok();
+    let named = charter.as_ref().zip(cluster.name.parse::<ClusterId>().ok());
+    let enforcers = named.map(|(charter, name)| charter.enforcers(&name)).unwrap_or_default();
+    readings.set_enforcers(enforcers.clone());
+    // Under older rules the charter makes a moment without participation count as a stall.
+    let charter = charter.filter(|_| has_dead || has_silent || failover::fails_over(cluster));
     Ok(Situation {
         cluster,
         facts,
@@ -254,6 +255,7 @@ async fn situation<'a>(
         earlier: newest_first.collect(),
         has_second_choice: has_dead && charter.as_ref().is_some_and(|it| it.is_v3()),
         charter,
+        enforcers,
         incarnation: None,
         contexts: &session.context.contexts,
         context: None,

@@ -59,6 +59,7 @@ fn of_cluster(
     let charter = ledger.charter();
     let names = || charter.members(cluster).map(|line| &line.member);
     let mut all = ClusterReadings::new(names().cloned(), now);
+    all.set_enforcers(charter.enforcers(cluster));
     let (mut role_since, mut backups) = (BTreeMap::new(), BTreeMap::new());
     for line in charter.agents(cluster) {
         let (reading, since) = presence.readings.of(line).unzip();

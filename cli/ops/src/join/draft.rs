@@ -6,8 +6,9 @@ use std::net::IpAddr;
 use std::str::FromStr;
 
 use quorate_attest::charter::{
-    AgentLine, AgentMode, Charter, ClusterLine, CoordinatorAddress, Gate, HOST_RULE_PREFIX,
-    MemberAddress, MemberLine, OperatorLine, RETIRED_OFF, RuleLine, Version,
+    AgentLine, AgentMode, BAN_CAP_FAULTS, Charter, ClusterLine, CoordinatorAddress, Gate,
+    HOST_RULE_PREFIX, MemberAddress, MemberLine, OperatorLine, QuorumKind, RETIRED_OFF, RuleLine,
+    Version,
 };
 use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName, Origin};
 use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
@@ -412,13 +413,9 @@ impl Editor<'_> {
             member: member.name.clone(),
             domain: member.domain.clone(),
         }));
-        self.charter.rule.push(RuleLine {
-            scope: Scope::Cluster(name.clone()),
-            rule: "min-healthy".parse().map_err(invalid)?,
-            value: (described.members.len() / 2 + 1).to_string().parse().map_err(invalid)?,
-        });
         let before = self.charter.cluster.len();
         self.charter.cluster.push(ClusterLine { name, adapter, gate: Gate::Closed });
+        add_floors(&mut self.charter, &described.name)?;
         amendment::scale_global_budget(&mut self.charter, before);
         for pinned in &described.playbooks {
             if self.charter.playbook.iter().all(|line| line.playbook != pinned.playbook.id) {
@@ -486,4 +483,53 @@ fn taken(role: Role, id: impl Display) -> Failure {
 
 fn invalid(error: impl Display) -> Failure {
     Failure::usage(format!("invalid charter: {error}"))
+}
+
+/// Gives a new cluster a `min-healthy` of a majority. A BFT cluster relies on its quorum floor instead,
+/// which weighs voting power, and its `ban-cap` follows f unless the operators have chosen another.
+fn add_floors(charter: &mut Charter, cluster: &ClusterId) -> Result<(), Failure> {
+    let is_bft = charter.is_v3() && charter.quorum_kind(cluster) == QuorumKind::Bft;
+    // Without a line of its own, it would take over the first cluster's.
+    let least = if is_bft { 1 } else { charter.members(cluster).count() / 2 + 1 };
+    let mut rules = vec![("min-healthy", least.to_string())];
+    if is_bft && charter.rule(cluster, "ban-cap").is_some_and(|cap| cap.as_str() == "1") {
+        rules.push(("ban-cap", BAN_CAP_FAULTS.to_owned()));
+    }
+    for (rule, value) in rules {
+        charter.rule.push(RuleLine {
+            scope: Scope::Cluster(cluster.clone()),
+            rule: rule.parse().map_err(invalid)?,
+            value: value.parse().map_err(invalid)?,
+        });
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::leaf::Leaf;
+
+    use super::*;
+
+    #[test]
+    fn a_new_bft_cluster_caps_bans_at_f_and_leaves_its_floor_to_the_quorum() {
+        let leaf = include_bytes!("../../../../proto/attest/tests/vectors/examples/charter.leaf");
+        let Ok(Leaf::Charter(signed)) = Leaf::parse(leaf) else { panic!("the example's charter") };
+        for (version, adapter, cap, expected) in [
+            (Version::V3, "neo", "1", ["1", "f"]),
+            (Version::V3, "neo", "0", ["1", "0"]),
+            (Version::V3, "etcd", "1", ["3", "1"]),
+            (Version::V2, "neo", "1", ["3", "1"]),
+        ] {
+            let mut charter = signed.statement.clone();
+            let (rule, value) = ("ban-cap".parse().unwrap(), cap.parse().unwrap());
+            charter.rule = vec![RuleLine { scope: Scope::All, rule, value }];
+            charter.set_version(version);
+            charter.cluster[0].adapter = adapter.parse().unwrap();
+            let cluster = charter.cluster[0].name.clone();
+            add_floors(&mut charter, &cluster).unwrap();
+            let word = |rule| charter.rule(&cluster, rule).unwrap().as_str();
+            assert_eq!(["min-healthy", "ban-cap"].map(word), expected, "{adapter} {version}");
+        }
+    }
 }

@@ -8,7 +8,10 @@ mod second_choice;
 mod stalled;
 mod start;
 
+use std::collections::BTreeSet;
+
 use quorate_attest::charter::Charter;
+use quorate_attest::id::MemberId;
 use quorate_attest::number::{FencingToken, Incarnation};
 use quorate_attest::reading::ClusterReadings;
 use quorate_attest::remediation::Kind;
@@ -44,6 +47,8 @@ pub(super) struct Situation<'a> {
     pub(super) has_second_choice: bool,
     /// The charter in force, if the advice needs it and a coordinator has answered.
     pub(super) charter: Option<Charter>,
+    /// The members that have no part in the quorum, if a coordinator has answered.
+    pub(super) enforcers: BTreeSet<MemberId>,
     pub(super) incarnation: Option<Incarnation>,
     /// The contexts of the caller's configuration.
     pub(super) contexts: &'a [String],
@@ -198,9 +203,13 @@ impl<'a> Situation<'a> {
         self.in_slot().filter(|one| is_readmission_of(&one.kind, &one.target, member))
     }
 
+    fn is_enforcer(&self, member: &MemberStatus) -> bool {
+        self.enforcers.iter().any(|it| it.as_str() == member.member)
+    }
+
     /// Returns the members that count towards the quorum.
     fn voters(&self) -> Vec<&'a MemberStatus> {
-        let members = self.cluster.members.iter();
+        let members = self.cluster.members.iter().filter(|one| !self.is_enforcer(one));
         members
             .filter(|one| !one.removed && !is_tombstoned(one) && self.joining(one).is_none())
             .collect()

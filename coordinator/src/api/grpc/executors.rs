@@ -217,7 +217,7 @@ impl Context {
                 return None;
             }
             let mut members: Vec<pb::MemberStatus> = charter
-                .members(cluster)
+                .quorum_members(cluster)
                 .map(|line| pb::MemberStatus {
                     member: line.member.to_string(),
                     ..Default::default()
@@ -254,13 +254,19 @@ impl Context {
                 (_, None) => now.since(seen.observed) <= charter.freshness(cluster),
             })
         };
-        let observations: Vec<&Observe> = voices.iter().filter_map(current).collect();
+        let observations: Vec<(&MemberId, &Observe)> =
+            voices.iter().filter_map(|line| Some((&line.member, current(line)?))).collect();
+        let enforcers = charter.enforcers(cluster);
         for status in members {
             let Ok(member) = status.member.parse::<MemberId>() else { continue };
             let own = charter.agents(cluster).find(|line| line.member == member);
-            let others = voices.iter().filter(|line| line.member != member).count();
+            // As for the rules, an enforcer's agent speaks only for its own member.
+            let counts = |beside: &MemberId| *beside == member || !enforcers.contains(beside);
+            let others =
+                voices.iter().filter(|it| it.member != member && counts(&it.member)).count();
+            let said = observations.iter().filter(|it| counts(it.0)).map(|it| it.1);
             let observers = Observers { own: own.map(|line| line.key.name()), others };
-            status.set_health(match health(observations.iter().copied(), observers, &member) {
+            status.set_health(match health(said, observers, &member) {
                 _ if ledger.tombstone(cluster, &member).is_some() => MemberState::Dead,
                 Health::Healthy => MemberState::Up,
                 Health::Down => MemberState::Down,

@@ -282,10 +282,10 @@ fn mark_stale_facts(block: &mut pb::Refusal, age: Span) {
     }
 }
 
-/// Counts the members of a cluster that are known to answer, and all members.
+/// Counts the members of a cluster that are known to answer, and all members, without enforcers.
 pub(crate) fn answering(machine: &Machine, cluster: &ClusterId, now: LogTime) -> (u32, u32) {
     let Some(ledger) = machine.state().ledger() else { return (0, 0) };
-    let members: Vec<_> = ledger.charter().members(cluster).collect();
+    let members: Vec<_> = ledger.charter().quorum_members(cluster).collect();
     let healthy = members
         .iter()
         .filter(|line| member_health(machine, cluster, &line.member, now) == Health::Healthy);
@@ -302,10 +302,14 @@ pub(crate) fn member_health(
     let charter = ledger.charter();
     let own = charter.agents(cluster).find(|line| line.member == *member);
     let others = charter
-        .agents(cluster)
+        .quorum_agents(cluster)
         .filter(|line| line.member != *member && ledger.tombstone(cluster, &line.member).is_none());
     let window = charter.freshness(cluster);
-    let fresh = machine.state().observations().fresh(cluster, window, now);
+    let enforcers = charter.enforcers(cluster);
+    let is_ignored = |beside: &MemberId| beside != member && enforcers.contains(beside);
+    let fresh = machine.state().observations().fresh(cluster, window, now).filter(|seen| {
+        enforcers.is_empty() || charter.agent(&seen.agent).is_none_or(|it| !is_ignored(&it.member))
+    });
     let observers = Observers { own: own.map(|line| line.key.name()), others: others.count() };
     health(fresh, observers, member)
 }

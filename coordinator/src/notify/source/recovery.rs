@@ -74,7 +74,8 @@ fn voters(scene: &Inputs, ledger: &Ledger, cluster: &ClusterId) -> Vec<MemberId>
         !ledger.is_removed(cluster, member, scene.now)
             && tombstone.is_none_or(|by| running.is_some_and(|running| running.has(by)))
     };
-    ledger.charter().members(cluster).map(|line| &line.member).filter(counts).cloned().collect()
+    let members = ledger.charter().quorum_members(cluster).map(|line| &line.member);
+    members.filter(counts).cloned().collect()
 }
 
 fn is_up(scene: &Inputs, cluster: &ClusterId, member: &MemberId) -> Option<bool> {

@@ -1,7 +1,7 @@
 //! The readings of a whole cluster: who writes, whether it serves, and what would be lost.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::{ClusterAlarm, FRESH, Reading, ReadingNote, Role, Source};
 use crate::charter::Charter;
@@ -17,6 +17,8 @@ use crate::signed::Signed;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterReadings {
     members: BTreeMap<MemberId, Option<ReadingNote>>,
+    /// The members that only follow the cluster, whatever they report.
+    enforcers: BTreeSet<MemberId>,
     now: LogTime,
     /// Readings from before this time do not describe the present.
     since: LogTime,
@@ -26,7 +28,7 @@ impl ClusterReadings {
     /// Returns the readings of `members`, none of which is known yet.
     pub fn new(members: impl IntoIterator<Item = MemberId>, now: LogTime) -> Self {
         let members = members.into_iter().map(|member| (member, None)).collect();
-        Self { members, now, since: now.saturating_sub(FRESH) }
+        Self { members, enforcers: BTreeSet::new(), now, since: now.saturating_sub(FRESH) }
     }
 
     /// Keeps the newest genuine note of each member of `cluster`. A position counts where it is newer
@@ -38,6 +40,7 @@ impl ClusterReadings {
         now: LogTime,
     ) -> Self {
         let mut all = Self::new(charter.members(cluster).map(|line| line.member.clone()), now);
+        all.set_enforcers(charter.enforcers(cluster));
         let held = |all: &Self, agent| {
             let line = charter.agent(agent).filter(|line| line.cluster == *cluster)?;
             Some(all.of(&line.member).map(|note| (note.observed, note.measured)))
@@ -64,6 +67,11 @@ impl ClusterReadings {
         if let Some(known) = self.members.get_mut(member) {
             *known = Some(note);
         }
+    }
+
+    /// Names the cluster's enforcers. They keep their readings, but neither write nor serve for it.
+    pub fn set_enforcers(&mut self, enforcers: BTreeSet<MemberId>) {
+        self.enforcers = enforcers;
     }
 
     /// Drops the members for which `keep` is false.
@@ -135,7 +143,8 @@ impl ClusterReadings {
     /// roles one serving member of each history. More than one is a split cluster (*one-writer*).
     pub fn writers(&self) -> Vec<&MemberId> {
         let mut found: Vec<(&MemberId, &Reading)> = Vec::new();
-        for (member, note) in self.current().filter(|(_, note)| note.source == Source::Running) {
+        let running = self.current().filter(|(_, note)| note.source == Source::Running);
+        for (member, note) in running.filter(|(member, _)| !self.enforcers.contains(*member)) {
             let reading = &note.reading;
             let is_new = || found.iter().all(|(_, other)| !reading.is_related_to(other));
             let writes = match reading.role {
@@ -154,7 +163,7 @@ impl ClusterReadings {
     /// no running member may; unknown without any such report. A member whose agent is silent counts only if it served last.
     pub fn serves(&self) -> Option<bool> {
         let (mut has_denial, mut has_doubt) = (false, false);
-        for (_, note) in self.known() {
+        for (_, note) in self.known().filter(|(member, _)| !self.enforcers.contains(*member)) {
             match (note.observed >= self.since, note.reading.serving) {
                 (true, Some(true)) => return Some(true),
                 (true, Some(false)) => has_denial = true,

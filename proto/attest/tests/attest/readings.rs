@@ -72,6 +72,15 @@ fn alarmed(alarms: impl IntoIterator<Item = Alarm>) -> ReadingNote {
 }
 
 #[test]
+fn an_enforcer_keeps_its_reading_but_neither_serves_nor_writes() {
+    let mut all = cluster(&[standby("100"), note(Source::Running, Role::NotApplicable, "100")]);
+    assert_eq!((all.serves(), all.writers().len()), (Some(true), 1));
+    all.set_enforcers([member(1)].into());
+    assert_eq!((all.serves(), all.writers().len()), (Some(false), 0));
+    assert!(all.of(&member(1)).is_some());
+}
+
+#[test]
 fn the_largest_reading_reads_back_with_its_newest_forks() {
     let mut large = standby(&format!("{} {}", u64::MAX, "h".repeat(200)));
     large.reading.forks = (0..99).map(|nth| format!("t{nth} {nth}").parse().unwrap()).collect();

@@ -45,7 +45,12 @@ struct Replicas<'a> {
 
 impl<'a> Replicas<'a> {
     fn members(&self) -> impl Iterator<Item = &'a MemberStatus> + use<'a> {
-        self.situation.cluster.members.iter().filter(|one| !one.removed)
+        let situation = self.situation;
+        situation
+            .cluster
+            .members
+            .iter()
+            .filter(move |one| !one.removed && !situation.is_enforcer(one))
     }
 
     fn is_isolated(&self, member: &MemberStatus) -> bool {

@@ -48,7 +48,8 @@ impl Situation<'_> {
 
     fn due_start(&self) -> Option<StartKind> {
         let members = &self.cluster.members;
-        let live: Vec<&MemberStatus> = members.iter().filter(|one| has_agent(one)).collect();
+        let live: Vec<&MemberStatus> =
+            members.iter().filter(|one| has_agent(one) && !self.is_enforcer(one)).collect();
         let is_down = |one: &&MemberStatus| {
             self.note(one).and_then(|note| note.reading.serving).map_or(!is_up(one), |is| !is)
         };

@@ -39,6 +39,7 @@ fn situation(cluster: &ClusterStatus) -> Situation<'_> {
         earlier: Vec::new(),
         has_second_choice: true,
         charter: None,
+        enforcers: BTreeSet::new(),
         incarnation: None,
         contexts: &[],
         context: None,
@@ -79,6 +80,18 @@ fn a_cluster_that_is_down_is_advised_to_start_even_if_every_member_answers() {
     assert_eq!(outline(&down_at(&stopped, [0; 3])), (false, "Start -".to_owned()));
     assert_eq!(outline(&down_at(&idle, [7; 3])), (true, "Start -".to_owned()));
     assert_eq!(first_command(&down_at(&idle, [7; 3])), "quorate system start");
+}
+
+#[test]
+fn enforcers_neither_keep_the_quorum_nor_become_the_survivor() {
+    let (up, lost) = ((Up, true, 9), (Unreachable, false, 7));
+    let cluster = cluster(&[(Up, true, 7), lost, lost, up, up]);
+    assert!(!advise(&situation(&cluster)).expect("advice").quorum_lost);
+    let enforcers = ["n4", "n5"].map(|it| it.parse::<MemberId>().unwrap()).into();
+    let advice = advise(&Situation { enforcers, ..situation(&cluster) }).expect("advice");
+    let survivors: Vec<&str> = advice.survivors.iter().map(|it| it.member.as_str()).collect();
+    assert!(advice.quorum_lost);
+    assert_eq!(survivors, ["n1", "n2", "n3"]);
 }
 
 #[test]
