@@ -12,7 +12,7 @@ use crate::output::{Paper, Tone, View, items, time::span};
 /// Draws the running action of one cluster.
 pub(super) fn draw_action(paper: &mut Paper, action: &Action) {
     let Some(decision) = &action.decision else {
-        paper.line(format_args!("{}: no remediation in effect", action.cluster));
+        paper.line(format_args!("{}: no remediation is running", action.cluster));
         return;
     };
     let stuck = if action.stuck { paper.tone(Tone::Bad, "STUCK ") } else { String::new() };
@@ -38,7 +38,9 @@ impl View for ListActionsResponse {
             draw_action(paper, action);
         }
         if self.actions.is_empty() {
-            paper.line("no remediation in effect");
+            paper.line(
+                "no remediation is running; `quorate status` shows bans, halts and isolations",
+            );
         }
     }
 
