@@ -128,10 +128,18 @@ pub fn read_edited(path: &Path) -> Result<String, Failure> {
 /// # Errors
 /// It cannot be read, or is larger than a mebibyte.
 pub fn read_bytes(path: &Path) -> Result<Vec<u8>, Failure> {
+    read_at_most(path, TEXT_BYTES_MAX)
+}
+
+/// Reads like [`read_bytes`], with another limit.
+///
+/// # Errors
+/// It cannot be read, or is larger than `max` bytes.
+pub fn read_at_most(path: &Path, max: u64) -> Result<Vec<u8>, Failure> {
     let read = if path.as_os_str() == "-" {
-        file::read_from(std::io::stdin().lock(), TEXT_BYTES_MAX)
+        file::read_from(std::io::stdin().lock(), max)
     } else {
-        file::read(path, TEXT_BYTES_MAX)
+        file::read(path, max)
     };
     read.map_err(|error| Failure::file(path, error))
 }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
@@ -10,11 +10,13 @@ use quorate_attest::id::{ClusterId, Digest};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::shell;
+use quorate_node::systems;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::{abstentions, fetch};
 use quorate_ops::session::Session;
 use quorate_ops::{files, signing};
 use quorate_proto::evidence::EVIDENCE_BYTES_MAX;
+use quorate_proto::file;
 use quorate_proto::pb::v1::{SubmitEvidenceRequest, View};
 
 use super::{decision, proposal};
@@ -26,6 +28,8 @@ use crate::view::short;
 
 /// The interval between two looks for abstentions.
 const LOOK: Duration = Duration::from_secs(1);
+/// The largest answer of a chain's RPC: a block of 100 MiB takes less in JSON.
+const ANSWER_BYTES_MAX: u64 = 256 << 20;
 
 /// Verbs of `evidence`.
 #[derive(Debug, Subcommand)]
@@ -49,7 +53,7 @@ Examples:
 pub(crate) struct SubmitArgs {
     /// The peer to ban, such as member:n4
     target: String,
-    /// The evidence, up to 64 KiB, in the format of the agents' `[evidence]` table; - is standard input
+    /// The evidence in the format of the agents' `[evidence]` table, up to 64 KiB, or a whole block that holds it; - is standard input
     file: PathBuf,
     /// The duration of the ban [default: 24h]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
@@ -80,12 +84,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
 }
 
 async fn submit(args: &SubmitArgs, env: &Env) -> CommandResult {
-    let evidence = files::read_bytes(&args.file)?;
-    if !(1..=EVIDENCE_BYTES_MAX).contains(&evidence.len()) {
-        let (file, bytes) = (args.file.display(), evidence.len());
-        let why = format!("{file} has {bytes} bytes; evidence has 1 to {EVIDENCE_BYTES_MAX}");
-        return Err(Failure::usage(why).help("submit only the two conflicting messages"));
-    }
+    let evidence = fit(&args.file, files::read_at_most(&args.file, ANSWER_BYTES_MAX)?)?;
     let session = env.session()?;
     let charter = session.charter().await?;
     let cluster = session.cluster(args.cluster.as_ref(), &charter)?;
@@ -114,6 +113,33 @@ async fn submit(args: &SubmitArgs, env: &Env) -> CommandResult {
         done = proposal::wait_for(&session, &id, limit, env) => done,
         never = show_abstentions(&session, &id, env) => match never {},
     }
+}
+
+/// Returns what the coordinators are to store: the file as it is, or if that is too large, the evidence
+/// in it. The `[evidence]` table need not be that of the cluster's system, so every system is asked.
+fn fit(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
+    let (shown, size) = (path.display(), bytes.len());
+    if (1..=EVIDENCE_BYTES_MAX).contains(&size) {
+        return Ok(bytes);
+    }
+    let limit = format!("{shown} has {size} bytes; evidence has 1 to {EVIDENCE_BYTES_MAX}");
+    let mut refusal = Failure::usage(&limit).help("submit only the two conflicting messages");
+    let Some(text) = file::decode(bytes).ok().filter(|_| size > 0) else { return Err(refusal) };
+    for cut in systems::profiles().filter_map(|system| system.evidence_in(text.as_bytes())) {
+        refusal = match cut {
+            Ok((_, 0)) => Failure::usage(format!("{shown} is a block without a double signature"))
+                .help("submit the block that has committed the evidence; it is later than the votes"),
+            Ok((evidence, _)) if evidence.len() <= EVIDENCE_BYTES_MAX => return Ok(evidence),
+            Ok((evidence, pieces)) => Failure::usage(format!(
+                "{shown} holds {pieces} pieces of evidence in {} bytes; the limit is {EVIDENCE_BYTES_MAX}",
+                evidence.len()
+            ))
+            .help("submit only one piece against the target"),
+            Err(why) => Failure::usage(format!("{limit}, and none can be cut out of it: {why}"))
+                .help("submit only the two conflicting messages"),
+        };
+    }
+    Err(refusal)
 }
 
 /// Prints each observer's reason for not voting when it appears.

@@ -34,6 +34,7 @@ use crate::toolkit::table::{AdapterConfigError, Site, Table};
 pub(crate) type Build = fn(&Site<'_>, Table) -> Result<Arc<dyn Adapter>, AdapterConfigError>;
 type BuildGroup = fn(&Site<'_>, &Table) -> Result<Group, AdapterConfigError>;
 type BuildReader = fn(&Site<'_>, Option<Service>, &Peers) -> Option<Arc<dyn MemberReader>>;
+type Extract = fn(&[u8]) -> Result<Vec<Vec<u8>>, String>;
 type BuildInclude = fn(&Flags) -> Result<Option<Include>, FlagError>;
 
 /// Pairs the file names of shipped playbooks with their texts.
@@ -73,6 +74,9 @@ pub struct Profile {
     pub(crate) replication: Option<BuildGroup>,
     /// For a system without an adapter: builds its reader, if the agent's member is of this system.
     pub(crate) reader: Option<BuildReader>,
+    /// Cuts the pieces of evidence out of an answer of a chain's RPC. Each is JSON, and the system's
+    /// `[evidence]` format accepts an array of them.
+    pub(crate) evidence: Option<Extract>,
     /// The key in the table for a data directory that must also be the gate's.
     pub(crate) data_key: Option<Cow<'static, str>>,
     /// The dotted key in the table for the directory of forensic copies.
@@ -80,6 +84,17 @@ pub struct Profile {
 }
 
 impl Profile {
+    /// Returns only the evidence in a whole answer of the system's RPC, and the number of its pieces.
+    /// It is `None` for a system whose answers hold no evidence.
+    pub fn evidence_in(&self, answer: &[u8]) -> Option<Result<(Vec<u8>, usize), String>> {
+        let join = |pieces: Vec<Vec<u8>>| match pieces.as_slice() {
+            // In this form it has the digest of what agents submit.
+            [piece] => (piece.clone(), 1),
+            _ => ([&b"["[..], &pieces.join(&b',')[..], &b"]"[..]].concat(), pieces.len()),
+        };
+        Some(self.evidence?(answer).map(join))
+    }
+
     /// Returns the value of `data_key` in an agent's `[adapter]` tables.
     pub(crate) fn data_dir(&self, tables: &BTreeMap<String, config::Value>) -> Option<PathBuf> {
         self.path(self.data_key.as_ref()?, tables)
@@ -145,4 +160,25 @@ pub struct Bump {
     pub max: u64,
     /// The warning for a declaration without it.
     pub warning: String,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A FAKE system whose answers have one piece of evidence on each line.
+    fn lines(answer: &[u8]) -> Result<Vec<Vec<u8>>, String> {
+        let text = std::str::from_utf8(answer).map_err(|why| why.to_string())?;
+        Ok(text.lines().map(|line| line.as_bytes().to_vec()).collect())
+    }
+
+    #[test]
+    fn one_piece_of_evidence_stays_as_it_is_and_several_become_an_array() {
+        let profile = Profile { evidence: Some(lines), ..Profile::default() };
+        for (answer, evidence, pieces) in [("{}", "{}", 1), ("{}\n7", "[{},7]", 2), ("", "[]", 0)] {
+            let wanted = (evidence.as_bytes().to_vec(), pieces);
+            assert_eq!(profile.evidence_in(answer.as_bytes()), Some(Ok(wanted)));
+        }
+        assert_eq!(Profile::default().evidence_in(b"{}"), None);
+    }
 }
