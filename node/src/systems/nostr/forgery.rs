@@ -28,6 +28,10 @@ const EVENT_BYTES_MAX: u64 = 1 << 20;
 /// Most events of the directory that are looked through for forgers.
 const EVENTS_MAX: u32 = 256;
 
+/// An older file proposes no ban. It is less than the shipped ban's day, so that a file which is left
+/// behind is not found again when its ban ends.
+const FILE_AGE_MAX: Duration = Duration::from_secs(12 * 60 * 60);
+
 /// The sources of the events that proposals name: the table `[adapter.NAME.evidence]`.
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -94,6 +98,10 @@ impl Evidence {
             let bytes = unhex(id).and_then(|bytes| <[u8; 32]>::try_from(bytes).ok());
             let is_json = file.extension().is_some_and(|extension| extension == "json");
             let Some(bytes) = bytes.filter(|_| is_json) else { continue };
+            let written = tokio::fs::metadata(&file).await.and_then(|it| it.modified());
+            if written.is_ok_and(|at| at.elapsed().is_ok_and(|age| age > FILE_AGE_MAX)) {
+                continue;
+            }
             left -= 1;
             let Ok(Some(event)) = read(&file).await else { continue };
             let pubkey = event["pubkey"].as_str().unwrap_or_default();

@@ -135,6 +135,23 @@ async fn a_forgery_in_the_name_of_an_honest_key_is_not_evidence_against_it() {
 }
 
 #[tokio::test]
+async fn a_file_that_is_left_behind_is_not_found_again_but_stays_evidence() {
+    let (directory, forged) = (tempfile::tempdir().expect("directory"), forged());
+    let table = format!("evidence.directory = {:?}", directory.path());
+    let (adapter, _list, _keys) = super::nostream::nip86(ADMIN, &table).await;
+    let path = directory.path().join(format!("{}.json", forged["id"].as_str().expect("an id")));
+    std::fs::write(&path, forged.to_string()).expect("write");
+    let found = adapter.find(Kind::BanPeer, SOON).await;
+    assert_eq!(found.len(), 1);
+    let yesterday = std::time::SystemTime::now() - std::time::Duration::from_secs(24 * 60 * 60);
+    let file = std::fs::File::options().write(true).open(&path).expect("the file");
+    file.set_modified(yesterday).expect("its time");
+    assert!(adapter.find(Kind::BanPeer, SOON).await.is_empty());
+    let ban = action(Kind::BanPeer, found[0].target.as_str());
+    assert_eq!(adapter.evidence(&ban, &found[0].evidence, SOON).await.held, ConditionResult::Yes);
+}
+
+#[tokio::test]
 async fn a_forgery_is_still_found_and_verified_beside_flood_detection() {
     let directory = tempfile::tempdir().expect("directory");
     let socket = nostr::serve(SharedRelay::default()).await;
