@@ -10,7 +10,8 @@
 //!   by a probe, never from memory.
 //! * `execute` evaluates the preconditions again.
 
-pub(crate) mod chain;
+#[doc(hidden)]
+pub mod chain;
 pub(crate) mod fencing;
 mod forecast;
 mod parameters;

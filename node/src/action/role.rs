@@ -28,7 +28,8 @@ pub struct Roles<'a> {
     pub bans: Option<&'a dyn Bans>,
     pub reader: Option<&'a dyn MemberReader>,
     pub starts: Option<&'a dyn Starts>,
-    pub(crate) chain: Option<&'a dyn Chain>,
+    #[doc(hidden)]
+    pub chain: Option<&'a dyn Chain>,
 }
 
 /// An adapter's knowledge of the guarded cluster, which the agent and other adapters use.

@@ -12,6 +12,7 @@ use quorate_attest::start::StartKind;
 
 use super::EvidenceCheck;
 use super::registry::is_capability;
+use crate::action::chain::Chain;
 use crate::action::role::Starts;
 use crate::action::{Adapter, Carrier, Description, MemberReader, PrepareRefused};
 use crate::host::GateConfig;
@@ -74,6 +75,12 @@ impl Adapters {
         let of_data = self.data.as_ref().and_then(|data| data.roles().reader);
         let any = || self.by_kind.values().find_map(|listed| listed.adapter.roles().reader);
         of_data.or_else(|| self.guarded.reader()).or_else(any)
+    }
+
+    /// Returns the chain, if the guarded system is one.
+    pub(crate) fn chain(&self) -> Option<&dyn Chain> {
+        let listed = self.by_kind.values().map(|listed| &listed.adapter);
+        self.guarded.adapters.iter().chain(listed).find_map(|adapter| adapter.roles().chain)
     }
 
     /// Returns the role of the adapter that executes first and cold starts, if the system has them.

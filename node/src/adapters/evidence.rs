@@ -13,7 +13,7 @@ use crate::systems::neo::evidence::Neo;
 use crate::transport::AccessInvalid;
 
 /// The file in the agent's data directory that lists the offences it has voted on.
-const OFFENCES_FILE: &str = "offences.json";
+pub(crate) const OFFENCES_FILE: &str = "offences.json";
 
 #[derive(Debug, Clone)]
 enum Verifier {

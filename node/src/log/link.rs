@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId};
+use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId, Word};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
@@ -336,6 +336,26 @@ impl Quorum for Link {
     async fn evidence(&self, digest: &Digest) -> Option<Vec<u8>> {
         let answer = self.quick.get_evidence(digest).await;
         answer.inspect_err(|error| tracing::debug!(%digest, %error, "no evidence")).ok()
+    }
+
+    async fn submit_evidence(
+        &self,
+        cluster: &ClusterId,
+        target: &Word,
+        evidence: &[u8],
+        reason: &str,
+    ) -> Result<ProposalId, Asked> {
+        let request = pb::SubmitEvidenceRequest {
+            cluster: cluster.to_string(),
+            target: target.to_string(),
+            evidence: evidence.to_vec(),
+            ttl: None,
+            reason: reason.to_owned(),
+        };
+        let answer = self.client.submit_evidence(request).await;
+        self.count("proposal", answer.is_ok());
+        let id = answer.map_err(asked)?.proposal.and_then(|proposal| proposal.id.parse().ok());
+        id.ok_or_else(|| unreadable("the proposal's id"))
     }
 
     async fn vote(&self, vote: &Signed<Vote>) -> Result<(), Asked> {

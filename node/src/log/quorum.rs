@@ -6,7 +6,7 @@ use std::fmt;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::{ClusterId, Digest, MemberId, Nonce, ProposalId};
+use quorate_attest::id::{ClusterId, Digest, MemberId, Nonce, ProposalId, Word};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
@@ -206,6 +206,17 @@ pub trait Quorum: Send + Sync + fmt::Debug {
     /// Fetches the submitted evidence with `digest`; `None` if no coordinator returns it.
     async fn evidence(&self, _digest: &Digest) -> Option<Vec<u8>> {
         None
+    }
+
+    /// Stores evidence and proposes the ban of `target`. Returns the proposal that is open now.
+    async fn submit_evidence(
+        &self,
+        _cluster: &ClusterId,
+        _target: &Word,
+        _evidence: &[u8],
+        _reason: &str,
+    ) -> Result<ProposalId, Asked> {
+        Err(Unanswered { why: "this link cannot submit evidence".to_owned() }.into())
     }
 
     /// Publishes the current step, wait or failure of the work on decision `number`, for

@@ -1,6 +1,7 @@
 //! This agent's readings of its member, those that it fetches of the other members, and the checks on them
 //! before an action.
 
+mod chain;
 mod declared;
 mod forecast;
 mod memory;
@@ -13,6 +14,7 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
+pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain};
 pub(crate) use self::declared::{BEFORE, declared_loss, ended};
 pub use self::declared::{is_superseded, loss_of_surviving};
 pub(crate) use self::forecast::{Discard, Forecast};

@@ -9,13 +9,14 @@ use quorate_attest::reading::ClusterReadings;
 use tokio::sync::watch;
 
 use crate::log::trust::View;
-use crate::reading::Readings;
+use crate::reading::{ChainSight, Readings};
 
 /// Empty until the agent has started: adapters are built earlier, to check the configuration.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct AgentState {
     log: Arc<OnceLock<(watch::Receiver<View>, PathBuf)>>,
     readings: Arc<OnceLock<Readings>>,
+    chain: Arc<watch::Sender<ChainSight>>,
 }
 
 const NOT_RUNNING: &str = "the agent is not running";
@@ -47,6 +48,11 @@ impl AgentState {
     /// Returns the running agent's readings.
     pub(crate) fn readings(&self) -> Option<&Readings> {
         self.readings.get()
+    }
+
+    /// Returns the newest sight of the chain, which is empty for any other system.
+    pub(crate) fn chain(&self) -> &watch::Sender<ChainSight> {
+        &self.chain
     }
 
     /// Fetches the readings of every member whose data no vote has given up.

@@ -181,6 +181,19 @@ async fn a_ban_that_is_not_in_force_is_not_applied() {
 }
 
 #[tokio::test]
+async fn under_version_3_a_relayed_ban_is_in_force_and_a_failed_one_is_not() {
+    for (answer, count) in [(Answer::Applied, 1), (Answer::Failed, 0)] {
+        let mut site = Site::new(Version::V3);
+        let index = site.decide(Kind::BanPeer, "peer:x");
+        for agent in ["n2", "n3"] {
+            over_with(&mut site.world, 1, index, agent, (answer, Effect::Ineffective));
+        }
+        site.after(1).await;
+        assert_eq!(site.executed().len(), count, "{answer}");
+    }
+}
+
+#[tokio::test]
 async fn under_version_1_only_executors_apply_a_ban() {
     let mut site = Site::new(Version::V1);
     site.execute(1, Kind::BanPeer, "peer:x");

@@ -1,5 +1,6 @@
 //! The real monitor votes only on its own evidence.
 
+mod chain;
 mod offences;
 
 use std::collections::BTreeMap;

@@ -135,8 +135,9 @@ impl Poller {
             return Attempt::Failed { why: None, is_stopped: false };
         };
         let why = match timeout(self.deadline * 2, reader.read_running(self.deadline)).await {
-            Ok(Ok(reading)) => {
+            Ok(Ok(mut reading)) => {
                 *disk = Disk::Unread;
+                self.adapters.agent().chain().borrow().raise_alarms(&mut reading);
                 return Attempt::Running(reading);
             }
             Ok(Err(why)) => why,

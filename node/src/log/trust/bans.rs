@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::charter::Version;
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, ProposalId, Word};
 use quorate_attest::leaf::{Decision, Leaf, Outcome};
@@ -40,7 +41,7 @@ pub(crate) struct BanDecision {
 enum CombinedOutcome {
     /// No executor has reported a change, so the decision may still be void or cancelled.
     Nothing,
-    /// A ban was effective, or an unban was attempted.
+    /// A ban was put in force, or an unban was attempted.
     Counts,
     /// A ban was harmful, so it is rolled back.
     RolledBack,
@@ -50,6 +51,11 @@ impl BanDecision {
     /// Returns whether this is a ban that has not expired at `now`.
     pub(crate) fn bans_at(&self, now: LogTime) -> bool {
         self.action.kind == Kind::BanPeer && now < self.expires
+    }
+
+    /// Returns whether an executor has reported harm.
+    pub(crate) fn was_harmful(&self) -> bool {
+        self.result == CombinedOutcome::RolledBack
     }
 
     fn is_on(&self, cluster: &ClusterId, target: &Word) -> bool {
@@ -70,7 +76,7 @@ impl Bans {
         if let Leaf::Decision(decision) = leaf {
             self.decided(decision);
         } else if let Leaf::Outcome(outcome) = leaf {
-            self.reported(outcome);
+            self.reported(outcome, history.charter().version());
         }
     }
 
@@ -108,7 +114,7 @@ impl Bans {
         });
     }
 
-    fn reported(&mut self, outcome: &Outcome) {
+    fn reported(&mut self, outcome: &Outcome, version: Version) {
         let report = &outcome.report.statement;
         let Some(at) = self.0.iter().rposition(|it| it.proposal == report.proposal) else { return };
         let known = &mut Arc::make_mut(&mut self.0)[at];
@@ -117,12 +123,20 @@ impl Bans {
             if counts { CombinedOutcome::Counts } else { CombinedOutcome::Nothing }
         } else if report.effect == Effect::Harmful && !mutant::is("harmful-ban-reapplied") {
             CombinedOutcome::RolledBack
-        } else if report.effect == Effect::Effective {
+        } else if report.puts_ban_in_force(version) {
             CombinedOutcome::Counts
         } else {
             CombinedOutcome::Nothing
         };
         known.result = known.result.max(result);
+    }
+
+    /// Returns the decisions of `cluster`, whatever came of them. Some may have expired.
+    pub(crate) fn of<'a>(
+        &'a self,
+        cluster: &'a ClusterId,
+    ) -> impl Iterator<Item = &'a BanDecision> {
+        self.0.iter().filter(move |it| it.cluster == *cluster)
     }
 
     /// Returns the newest ban or unban of `target` that took effect and was not rolled back.

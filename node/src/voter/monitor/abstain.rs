@@ -26,6 +26,10 @@ impl Abstentions {
         }
     }
 
+    pub(super) fn has(&self, proposal: &ProposalId) -> bool {
+        self.0.contains_key(proposal)
+    }
+
     pub(super) fn times_mut(&mut self) -> impl Iterator<Item = &mut LogTime> {
         self.0.values_mut().map(|(_, at)| at)
     }

@@ -15,8 +15,9 @@ use super::{
     AdapterVerdict, CallResult, CallState, Monitor, MonitorHalt, MonitorState, VoteProgress, beside,
 };
 use crate::action::Action;
+use crate::adapters::OFFENCES_FILE;
 use crate::log::quorum::{Asked, Stage};
-use crate::voter::vote::{Abstains, Ballot, BanCase, GuardError, VoteContext};
+use crate::voter::vote::{Abstains, Ballot, BanCase, GuardError, OffenceFile, VoteContext};
 
 /// The pause after a vote could not be recorded.
 const RETRY: Duration = Duration::from_secs(1);
@@ -155,10 +156,17 @@ impl Monitor {
     ) {
         let (adapters, tell) = (self.adapters.clone(), tell.clone());
         let (id, proposal) = (proposal.id(), proposal.clone());
-        let case = self.ban_case(&proposal);
+        let offences = if proposal.kind == Kind::BanPeer { self.offences() } else { None };
+        let case =
+            self.adapters.evidence().zip(offences.clone()).map(|(check, offences)| BanCase {
+                proposal: proposal.clone(),
+                check: Arc::clone(check),
+                quorum: Arc::clone(&self.quorum),
+                offences,
+            });
         let is_target = proposal.target_member().as_ref() == Some(&self.member);
         beside(async move {
-            let inquiry = Inquiry { adapters, proposal, action, charter };
+            let inquiry = Inquiry { adapters, proposal, action, charter, offences };
             let judged = match case {
                 Some(case) => inquiry.by_evidence(case, is_target).await,
                 None => inquiry.by_adapter().await,
@@ -168,17 +176,14 @@ impl Monitor {
         });
     }
 
-    /// Returns the case of a ban, if this agent has an `[evidence]` table.
-    fn ban_case(&self, proposal: &Proposal) -> Option<BanCase> {
-        let check = self.adapters.evidence().filter(|_| proposal.kind == Kind::BanPeer)?;
+    /// Returns the offences that this agent has voted on, unless it has no data directory.
+    pub(super) fn offences(&self) -> Option<OffenceFile> {
+        let path = match self.adapters.evidence() {
+            Some(check) => check.offences().to_owned(),
+            None => self.adapters.agent().data_dir().ok()?.join(OFFENCES_FILE),
+        };
         let history = self.view.borrow().history()?.clone();
-        Some(BanCase {
-            proposal: proposal.clone(),
-            check: Arc::clone(check),
-            quorum: Arc::clone(&self.quorum),
-            history,
-            now: self.clock.now(),
-        })
+        Some(OffenceFile { path, history, now: self.clock.now() })
     }
 
     /// Votes on a proposal that an adapter has evaluated, if it is still open.

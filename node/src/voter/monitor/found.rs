@@ -4,9 +4,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{AgentLine, Charter};
 use quorate_attest::history::History;
-use quorate_attest::id::Word;
+use quorate_attest::id::{MemberId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
@@ -73,6 +73,10 @@ impl Monitor {
         }
         let charter = history.charter();
         let mut sought = self.shelf.sought(charter, &self.cluster);
+        // An enforcer has no part in consensus, and its view of it may trail.
+        if charter.enforcers(&self.cluster).contains(&self.member) {
+            sought.retain(|kind| *kind != Kind::ForceViewChange);
+        }
         state.found.retain(|(kind, _), _| sought.contains(kind));
         sought.retain(|kind| state.look_at.get(kind).is_none_or(|at| now >= *at));
         let Some(line) = charter.cluster(&self.cluster).filter(|_| !sought.is_empty()) else {
@@ -181,7 +185,18 @@ impl Monitor {
 
     /// How long this agent waits for those before it.
     pub(super) fn stagger(&self, charter: &Charter) -> Span {
-        let before = charter.agents(&self.cluster).filter(|line| *line.key.name() < self.name);
-        Span::from_millis(STAGGER.get().saturating_mul(before.count() as u64))
+        self.stagger_without(charter, None)
+    }
+
+    /// The same, if the agent of `absent` takes no turn. Enforcers' agents come last.
+    pub(super) fn stagger_without(&self, charter: &Charter, absent: Option<&MemberId>) -> Span {
+        let enforcers = charter.enforcers(&self.cluster);
+        let own = (enforcers.contains(&self.member), &self.name);
+        let is_before = |line: &&AgentLine| {
+            Some(&line.member) != absent
+                && (enforcers.contains(&line.member), line.key.name()) < own
+        };
+        let before = charter.agents(&self.cluster).filter(is_before).count();
+        Span::from_millis(STAGGER.get().saturating_mul(before as u64))
     }
 }

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use quorate_attest::id::AdapterName;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::remediation::Kind;
 use tokio::time::timeout;
 
 use crate::action::{Action, Adapter, plan_of};
 use crate::adapters::Adapters;
-use crate::voter::vote::{BanCase, is_evident};
+use crate::voter::vote::{BanCase, OffenceFile, proven_by_adapter};
 
 /// The time that an adapter may take to evaluate a proposal.
 const MEASURE: Duration = Duration::from_secs(5);
@@ -23,6 +24,8 @@ pub(super) struct Inquiry {
     pub(super) action: Action,
     /// The adapter that the charter names.
     pub(super) charter: AdapterName,
+    /// For a ban, the offences that this agent has voted on.
+    pub(super) offences: Option<OffenceFile>,
 }
 
 impl Inquiry {
@@ -33,17 +36,22 @@ impl Inquiry {
         if !adapter.describe().judges.contains(&action.kind) {
             return Err(format!("its adapter does not judge {}", action.kind));
         }
-        within(MEASURE, async {
-            if !is_evident(&*adapter, proposal, action, MEASURE).await {
-                return Err(format!(
-                    "its adapter verifies no evidence against {}",
-                    proposal.target
-                ));
-            }
+        let offence = within(MEASURE, async {
+            // One accuser is never enough for a ban.
+            let offence = if action.kind == Kind::BanPeer {
+                let offences = self.offences.as_ref();
+                Some(proven_by_adapter(&*adapter, (proposal, action), offences, MEASURE).await?)
+            } else {
+                None
+            };
             let needed = adapter.is_needed(action, MEASURE);
-            tokio::try_join!(needed, self.preconditions()).map(drop)
+            tokio::try_join!(needed, self.preconditions()).map(|_| offence)
         })
-        .await
+        .await?;
+        match offence.zip(self.offences.clone()) {
+            Some((offence, offences)) => offences.record(proposal.clone(), offence).await,
+            None => Ok(()),
+        }
     }
 
     /// Approves a ban if its evidence proves a new offence and the adapter can enforce it.
@@ -54,7 +62,10 @@ impl Inquiry {
             Ok(offence) => offence,
             // A relay's adapter has a check of its own for peers that are not members.
             Err(why) if self.proposal.target_member().is_none() => {
-                return self.by_adapter().await.map_err(|_| why);
+                let verifies =
+                    self.adapter().is_ok_and(|it| it.describe().judges.contains(&Kind::BanPeer));
+                let explain = |own: String| if verifies { format!("{own}; {why}") } else { why };
+                return self.by_adapter().await.map_err(explain);
             }
             Err(why) => return Err(why),
         };

@@ -7,6 +7,8 @@ mod abstain;
 mod automatic;
 mod ballots;
 mod candidates;
+mod chain;
+mod conflicts;
 mod found;
 mod guard_health;
 mod inquiry;
@@ -181,6 +183,8 @@ struct MonitorState {
     look_at: BTreeMap<Kind, LogTime>,
     steps: Steps,
     voters: voters::OutsideVoters,
+    chain_facts: chain::ChainFacts,
+    accusations: conflicts::Accusations,
     /// Whether the own member was still starting at its last failed probe.
     is_starting: bool,
 }
@@ -222,8 +226,11 @@ impl Monitor {
             look_at: BTreeMap::new(),
             steps: Steps::default(),
             voters: voters::OutsideVoters::new(),
+            chain_facts: chain::ChainFacts::default(),
+            accusations: conflicts::Accusations::default(),
             is_starting: false,
         };
+        let _following = self.follow_chain();
         let mut round = tokio::time::interval(self.interval);
         round.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         // The agent has checked its guard at start.
@@ -239,6 +246,7 @@ impl Monitor {
                     self.follow_clock(&mut state);
                     self.ask(&mut state, &tell);
                     self.read_voters(&mut state.voters, &tell);
+                    self.refresh_chain_facts(&mut state.chain_facts);
                     self.look_around(&mut state, &tell);
                     self.publish(&mut state, &tell).await?;
                 }
@@ -311,6 +319,7 @@ impl Monitor {
                         self.open_what_is_agreed(state, tell);
                         self.open_what_is_found(state, tell);
                         self.open_what_is_signalled(state, tell);
+                        self.submit_conflicts(state);
                     }
                     Err(asked) => tracing::debug!(%asked, "no proposals"),
                 }

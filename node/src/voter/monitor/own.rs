@@ -61,6 +61,7 @@ impl Monitor {
             if is_idle && runs && history.charter().is_v3() {
                 facts.extend(format!("{IDLE_FACT} {}", self.member).parse::<Fact>().ok());
             }
+            facts.extend(state.chain_facts.facts().filter(|_| history.charter().is_v3()));
             if let open @ 1.. = view.differences().len() {
                 facts.extend(format!("{UNSETTLED_FACT} {open}").parse::<Fact>().ok());
             }

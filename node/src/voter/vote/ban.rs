@@ -1,16 +1,17 @@
-//! An observer's decision on a ban whose evidence it verifies with its `[evidence]` table.
+//! An observer's decision on a ban, whose evidence its `[evidence]` table or its adapter verifies.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::history::History;
+use quorate_attest::id::ProposalId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::remediation::Kind;
 use quorate_proto::blocking;
 
-use super::offences::Offences;
-use crate::action::{Action, Adapter, ConditionResult};
+use super::offences::{Named, Offences};
+use crate::action::{Action, Adapter};
 use crate::adapters::EvidenceCheck;
 use crate::log::quorum::Quorum;
 use crate::remediations::ban::evidence::Offence;
@@ -18,38 +19,63 @@ use crate::remediations::ban::evidence::Offence;
 /// The time for verifying one piece of evidence.
 const VERIFY: Duration = Duration::from_secs(5);
 
+/// The offences that this observer has voted on.
+#[derive(Debug, Clone)]
+pub(crate) struct OffenceFile {
+    pub(crate) path: PathBuf,
+    /// The verified log when the check began.
+    pub(crate) history: History,
+    pub(crate) now: LogTime,
+}
+
+impl OffenceFile {
+    /// Refuses an offence that a proposal other than `own` has spent, or still may.
+    pub(crate) async fn check(
+        &self,
+        offence: Named<'_>,
+        own: Option<ProposalId>,
+    ) -> Result<(), String> {
+        let path = self.path.clone();
+        on_disk(move || Offences::read(&path)).await?.check((offence, own), &self.history, self.now)
+    }
+
+    /// Records that `proposal` is approved for `offence`. Call it before the vote is signed.
+    pub(crate) async fn record(self, proposal: Proposal, offence: String) -> Result<(), String> {
+        let Self { path, history, .. } = self;
+        on_disk(move || Offences::read(&path)?.record((&proposal, &offence), &history)).await
+    }
+}
+
 /// A ban proposal, and what the observer needs to verify its evidence.
 #[derive(Debug)]
 pub(crate) struct BanCase {
     pub(crate) proposal: Proposal,
     pub(crate) check: Arc<EvidenceCheck>,
     pub(crate) quorum: Arc<dyn Quorum>,
-    /// The verified log when the check began.
-    pub(crate) history: History,
-    pub(crate) now: LogTime,
+    pub(crate) offences: OffenceFile,
 }
 
 impl BanCase {
     /// Returns an offence that the proposal's evidence proves and that has led to no ban, or the reason
     /// why the last piece of evidence does not count.
     pub(crate) async fn offence(&self) -> Result<Offence, String> {
-        let Self { proposal, check, quorum, history, now } = self;
-        let proposer = history.charter().agent(&proposal.proposer).map(|line| line.member.clone());
+        let Self { proposal, check, quorum, offences } = self;
+        let Proposal { cluster, target, .. } = proposal;
+        let proposer = offences.history.charter().agent(&proposal.proposer);
+        let proposer = proposer.map(|line| line.member.clone());
         if proposer.is_some() && proposer == proposal.target_member() {
             // It could spend the evidence on a ban of one millisecond.
             return Err("the target's own agent opened it".to_owned());
         }
-        let path = check.offences().to_owned();
-        let offences = on_disk(move || Offences::read(&path)).await?;
-        let mut why = format!("it names no evidence against {}", proposal.target);
+        let mut why = format!("it names no evidence against {target}");
         for digest in &proposal.evidence {
             let content = quorum.evidence(digest).await;
-            let verified =
-                check.verify(&proposal.target, (digest, content.as_deref()), VERIFY).await;
-            let is_new = |offence: Offence| {
-                offences.check((proposal, &offence.id), history, *now).map(|()| offence)
+            let judged = async {
+                let offence = check.verify(target, (digest, content.as_deref()), VERIFY).await?;
+                offences.check((cluster, target, offence.id.as_str()), Some(proposal.id())).await?;
+                Ok::<Offence, String>(offence)
             };
-            match verified.and_then(is_new) {
+            match judged.await {
                 Ok(offence) => return Ok(offence),
                 Err(refused) => why = refused,
             }
@@ -59,12 +85,9 @@ impl BanCase {
 
     /// Records that the proposal is approved for `offence`. Call it before the vote is signed.
     pub(crate) async fn approve(self, offence: Offence) -> Result<(), String> {
-        let Self { proposal, check, history, .. } = self;
+        let Self { proposal, offences, .. } = self;
         tracing::info!(proposal = %proposal.id(), detail = offence.detail, "verified the evidence");
-        on_disk(move || {
-            Offences::read(check.offences())?.record((&proposal, &offence.id), &history)
-        })
-        .await
+        offences.record(proposal, offence.id).await
     }
 }
 
@@ -74,21 +97,29 @@ async fn on_disk<T: Send + 'static>(
     blocking::run(work).await.map_err(|why| why.to_string())?
 }
 
-/// Returns whether an adapter's preconditions alone may decide the vote on `proposal`. For a ban, the adapter must have
-/// verified evidence that the proposal names; one accuser is never enough.
-pub(crate) async fn is_evident(
+/// Returns the id of an offence that `adapter` verifies in the proposal's evidence and that has led to
+/// no ban. The id is the evidence's digest.
+pub(crate) async fn proven_by_adapter(
     adapter: &dyn Adapter,
-    proposal: &Proposal,
-    action: &Action,
+    (proposal, action): (&Proposal, &Action),
+    offences: Option<&OffenceFile>,
     within: Duration,
-) -> bool {
-    if action.kind != Kind::BanPeer {
-        return true;
+) -> Result<String, String> {
+    let Proposal { cluster, target, .. } = proposal;
+    let mut why = format!("its adapter verifies no evidence against {target}");
+    for digest in &proposal.evidence {
+        let evidence = adapter.evidence(action, std::slice::from_ref(digest), within).await;
+        tracing::debug!(proposal = %proposal.id(), held = ?evidence.held, fact = evidence.fact, "evidence");
+        if !evidence.holds() {
+            continue;
+        }
+        let id = digest.to_string();
+        let Some(offences) = offences else { return Ok(id) };
+        let checked = offences.check((cluster, target, id.as_str()), Some(proposal.id())).await;
+        match checked {
+            Ok(()) => return Ok(id),
+            Err(spent) => why = spent,
+        }
     }
-    let verifying = adapter.evidence(action, &proposal.evidence, within);
-    let Ok(evidence) = quorate_proto::resolve::timeout(within, verifying).await else {
-        return false;
-    };
-    tracing::debug!(proposal = %proposal.id(), held = ?evidence.held, fact = evidence.fact, "evidence");
-    evidence.held == ConditionResult::Yes
+    Err(why)
 }

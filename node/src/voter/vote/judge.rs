@@ -332,7 +332,7 @@ impl VoteContext<'_> {
             return Err(Abstains::NotInForce { why: why.into() });
         }
         let dead = self.history.tombstoned(self.cluster);
-        let live = charter.members(self.cluster).filter(|line| !dead.contains(&line.member));
+        let live = charter.quorum_members(self.cluster).filter(|line| !dead.contains(&line.member));
         let live: Vec<&MemberId> = live.map(|line| &line.member).collect();
         let answers = |other: &MemberId| self.liveness.view(other, self.now) == MemberView::Up;
         let others = live.iter().filter(|other| **other != member && answers(other)).count();

@@ -8,7 +8,7 @@ mod judge;
 mod offences;
 
 pub use self::abstention::Abstention;
-pub(crate) use self::ban::{BanCase, is_evident};
+pub(crate) use self::ban::{BanCase, OffenceFile, proven_by_adapter};
 pub use self::guard::{GUARD_DIR, Guard, GuardError};
 pub use self::judge::{Abstains, Ballot, VoteContext};
 

@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_attest::history::{End, History};
-use quorate_attest::id::{Digest, ProposalId};
+use quorate_attest::id::{ClusterId, Digest, ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_proto::file::{self, Replace};
@@ -37,6 +37,9 @@ struct Entry {
     last_decision: Option<u64>,
 }
 
+/// An offence: its cluster, its target, and its id among that target's offences.
+pub(super) type Named<'a> = (&'a ClusterId, &'a Word, &'a str);
+
 /// The content of the file.
 #[derive(Debug)]
 pub(super) struct Offences {
@@ -63,18 +66,16 @@ impl Offences {
         }
     }
 
-    /// Refuses `proposal` if another one for the same offence was decided, or still may be.
+    /// Refuses `offence` if a proposal for it other than `own` was decided, or still may be.
     pub(super) fn check(
         &self,
-        (proposal, offence): (&Proposal, &str),
+        (offence, own): (Named<'_>, Option<ProposalId>),
         history: &History,
         now: LogTime,
     ) -> Result<(), String> {
-        let new = Entry::of(proposal, offence, history);
-        let mut others = self.entries.iter().filter(|entry| entry.proposal != new.proposal);
-        let Some(earlier) = others.find(|entry| entry.offence == new.offence) else {
-            return Ok(());
-        };
+        let (digest, own) = (digest_of(offence), own.map(|id| id.to_string()));
+        let mut others = self.entries.iter().filter(|entry| Some(&entry.proposal) != own.as_ref());
+        let Some(earlier) = others.find(|entry| entry.offence == digest) else { return Ok(()) };
         let id = earlier.proposal.parse::<ProposalId>().ok();
         let short = earlier.proposal.trim_start_matches("sha256:");
         let was_decided = match id.and_then(|id| history.ended(&id)).map(|ended| ended.end) {
@@ -86,7 +87,7 @@ impl Offences {
             // The log has forgotten the proposal. If it was decided, it changed the target's newest
             // decision.
             None => {
-                new.last_decision != earlier.last_decision
+                last_decision(offence, history) != earlier.last_decision
                     || now.get() - earlier.expires_ms > REMEMBERED.get()
             }
         };
@@ -121,12 +122,20 @@ impl Offences {
 
 impl Entry {
     fn of(proposal: &Proposal, offence: &str, history: &History) -> Self {
-        let Proposal { cluster, target, .. } = proposal;
+        let offence = (&proposal.cluster, &proposal.target, offence);
         Self {
-            offence: Digest::of(format!("{cluster}\n{target}\n{offence}").as_bytes()).to_string(),
+            offence: digest_of(offence),
             proposal: proposal.id().to_string(),
             expires_ms: proposal.expires.get(),
-            last_decision: history.last_on(cluster, target).map(|last| last.number.get()),
+            last_decision: last_decision(offence, history),
         }
     }
+}
+
+fn digest_of((cluster, target, id): Named<'_>) -> String {
+    Digest::of(format!("{cluster}\n{target}\n{id}").as_bytes()).to_string()
+}
+
+fn last_decision((cluster, target, _): Named<'_>, history: &History) -> Option<u64> {
+    history.last_on(cluster, target).map(|last| last.number.get())
 }

@@ -92,6 +92,7 @@ pub(crate) fn prepared(kind: Kind, target: &str) -> Prepared {
 pub(crate) mod adapter;
 pub(crate) mod decided_action;
 pub(crate) mod fake;
+pub(crate) mod fake_chain;
 pub(crate) mod forks;
 pub(crate) mod outcomes;
 pub(crate) mod program;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe, Report};
-use quorate_attest::id::{ClusterId, Nonce, ProposalId};
+use quorate_attest::id::{ClusterId, Digest, Nonce, ProposalId, Word};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
@@ -39,6 +39,10 @@ pub(crate) struct FakeState {
     pub(crate) replicated: usize,
     pub(crate) opened: Vec<Proposal>,
     pub(crate) open: Vec<OpenProposal>,
+    /// How often the open proposals were asked for, which a monitor does once in each round.
+    pub(crate) listings: usize,
+    /// The submitted evidence, with its target.
+    pub(crate) submitted: Vec<(String, Vec<u8>)>,
     pub(crate) facts: Vec<PeerFact>,
     pub(crate) certificate: Vec<u8>,
     /// Records that were handed in, and to whom.
@@ -188,7 +192,20 @@ impl Quorum for StandIn {
     }
 
     async fn proposals(&self, _: &ClusterId) -> Result<Vec<OpenProposal>, Asked> {
-        Ok(self.answer().await?.open.clone())
+        let mut told = self.answer().await?;
+        told.listings += 1;
+        Ok(told.open.clone())
+    }
+
+    async fn submit_evidence(
+        &self,
+        _: &ClusterId,
+        target: &Word,
+        evidence: &[u8],
+        _: &str,
+    ) -> Result<ProposalId, Asked> {
+        self.answer().await?.submitted.push((target.to_string(), evidence.to_vec()));
+        Ok(ProposalId(Digest::of(evidence)))
     }
 
     async fn facts(&self, _: &ClusterId) -> Result<Vec<PeerFact>, Asked> {

@@ -13,6 +13,7 @@ use tempfile::TempDir;
 use super::watchman_verifying;
 use crate::common::name;
 use crate::common::program::script;
+use crate::common::stage::FORGED;
 use crate::common::world::World;
 use crate::named::evidence::configured;
 
@@ -85,6 +86,20 @@ async fn an_offence_is_spent_by_a_decided_ban_and_stays_spent() {
     assert!(observer.world.history.ended(&first.id()).is_none());
     let (later, other) = (observer.ban("member:n4", "a c"), observer.ban("member:n3", "a b"));
     observer.assert_abstains(&later, "replayed").await;
+    assert_eq!(observer.judge(&other).await, Ok(()), "another target's offence");
+}
+
+#[tokio::test]
+async fn evidence_that_the_adapter_verifies_bans_once_too() {
+    let mut observer = Observer::new();
+    script(observer.directory.path(), "hook", r#"echo '{"proven": false}'"#);
+    let forged = std::str::from_utf8(FORGED).expect("text");
+    let first = observer.ban("peer:x", forged);
+    assert_eq!(observer.judge(&first).await, Ok(()));
+    observer.world.decide(&first, None);
+    observer.pass_a_day();
+    let (again, other) = (observer.ban("peer:x", forged), observer.ban("peer:y", forged));
+    observer.assert_abstains(&again, "replayed").await;
     assert_eq!(observer.judge(&other).await, Ok(()), "another target's offence");
 }
 

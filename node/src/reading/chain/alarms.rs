@@ -1,0 +1,110 @@
+//! The alarms of a chain: a stall, and conflicting signatures.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject, Reading};
+
+use super::ChainSight;
+use crate::action::chain::ValidatorName;
+
+/// The next step for a validator outside the charter. For a member, the coordinators add their own.
+const TELL_OPERATOR: &str = "ask its operator to find and stop the second signer";
+
+impl ChainSight {
+    /// Adds the alarms to the reading of the running member.
+    pub(crate) fn raise_alarms(&self, reading: &mut Reading) {
+        // A node that lags knows nothing about the newest block.
+        if let Some(why) = self.stall.as_ref().filter(|_| reading.participating != Some(false)) {
+            reading.alarms.push(Alarm::new(AlarmKind::Stalled, AlarmSubject::Cluster, why));
+        }
+        let mut heights: BTreeMap<(&ValidatorName, bool), BTreeSet<u64>> = BTreeMap::new();
+        for conflict in self.conflicts.iter() {
+            let key = (&conflict.signer, conflict.evidence.is_some());
+            heights.entry(key).or_default().insert(conflict.height);
+        }
+        for ((signer, are_votes), heights) in heights {
+            reading.alarms.extend(conflict_alarm(signer, are_votes, &heights));
+        }
+    }
+}
+
+/// The text has no count, because each change of it is sent at once.
+fn conflict_alarm(
+    signer: &ValidatorName,
+    are_votes: bool,
+    heights: &BTreeSet<u64>,
+) -> Option<Alarm> {
+    let (first, is_repeated) = (heights.first()?, heights.len() > 1);
+    let later = if is_repeated { " and later" } else { "" };
+    let (kind, fact) = if are_votes {
+        (AlarmKind::DoubleSign, format!("two conflicting votes at height {first}{later}"))
+    } else {
+        let restart = if is_repeated {
+            "which one restart does not explain"
+        } else {
+            "which is harmless if the validator had just restarted"
+        };
+        (AlarmKind::DoubleProposal, format!("two proposals at height {first}{later}, {restart}"))
+    };
+    Some(match signer {
+        ValidatorName::Member(member) => {
+            Alarm::new(kind, AlarmSubject::Member(member.clone()), fact)
+        }
+        ValidatorName::Foreign(key) => {
+            let when = if are_votes || is_repeated { "" } else { "otherwise " };
+            let text = format!("{fact}; {when}{TELL_OPERATOR}");
+            Alarm::new(kind, AlarmSubject::Validator(key.clone()), text)
+        }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use crate::action::chain::Conflict;
+
+    fn lines(sight: &ChainSight, participating: Option<bool>) -> Vec<String> {
+        let mut reading = Reading::default();
+        reading.participating = participating;
+        sight.raise_alarms(&mut reading);
+        reading.alarms.iter().map(|it| format!("{} {}: {}", it.kind, it.subject, it.text)).collect()
+    }
+
+    #[test]
+    fn a_node_that_lags_reports_no_stall() {
+        let sight = ChainSight { stall: Some("n3 is missing".to_owned()), ..ChainSight::default() };
+        assert_eq!(lines(&sight, Some(true)), ["stalled cluster: n3 is missing"]);
+        assert_eq!(lines(&sight, None), ["stalled cluster: n3 is missing"]);
+        assert!(lines(&sight, Some(false)).is_empty());
+    }
+
+    #[test]
+    fn conflicts_raise_one_alarm_for_each_signer_and_kind() {
+        let member = |name: &str| ValidatorName::Member(name.parse().unwrap());
+        let conflict = |signer, height, are_votes: bool| Conflict {
+            signer,
+            height,
+            evidence: are_votes.then(|| b"two votes".to_vec()),
+        };
+        let conflicts = Arc::new(vec![
+            conflict(member("n4"), 9, true),
+            conflict(member("n4"), 7, true),
+            conflict(member("n4"), 7, false),
+            conflict(member("n4"), 11, false),
+            conflict(ValidatorName::Foreign("02ab".parse().unwrap()), 5, false),
+        ]);
+        assert_eq!(
+            lines(&ChainSight { conflicts, ..ChainSight::default() }, Some(false)),
+            [
+                "double-proposal member:n4: two proposals at height 7 and later, which one restart \
+                 does not explain",
+                "double-sign member:n4: two conflicting votes at height 7 and later",
+                "double-proposal validator:02ab: two proposals at height 5, which is harmless if \
+                 the validator had just restarted; otherwise ask its operator to find and stop the \
+                 second signer",
+            ]
+        );
+    }
+}

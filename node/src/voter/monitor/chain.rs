@@ -1,0 +1,108 @@
+//! Follows a chain, and reports its voting power and the node's peer minimum for the floors.
+
+use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use quorate_attest::agent_statement::Fact;
+use quorate_attest::chain_facts::{PeerMinimum, VotingPower};
+use quorate_attest::id::{MemberId, Word};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+use super::Monitor;
+use crate::action::chain::{ChainState, Peer, Validator};
+use crate::reading::{Readings, follow_chain};
+
+/// The shortest time between two changes of the facts, each of which is replicated.
+const REFRESH: Duration = Duration::from_secs(3);
+/// A validator participates until it has missed this many blocks, and those of [`MISSED_TIME`].
+const MISSED_BLOCKS: u64 = 5;
+const MISSED_TIME: Duration = Duration::from_secs(5);
+
+/// The newest facts. They stay while the node is down or lags: without them, the floor would count
+/// members instead of power.
+#[derive(Debug, Default)]
+pub(super) struct ChainFacts {
+    power: Vec<Fact>,
+    peers: Vec<Fact>,
+    next: Option<Instant>,
+}
+
+impl ChainFacts {
+    pub(super) fn facts(&self) -> impl Iterator<Item = Fact> {
+        self.power.iter().chain(&self.peers).cloned()
+    }
+}
+
+impl Monitor {
+    /// Keeps the agent's sight of the chain current until the result is dropped.
+    pub(super) fn follow_chain(&self) -> JoinSet<()> {
+        let (mut task, adapters) = (JoinSet::new(), self.adapters.clone());
+        if adapters.chain().is_some() {
+            task.spawn(async move {
+                let (agent, Some(chain)) = (adapters.agent(), adapters.chain()) else { return };
+                follow_chain(chain, agent.readings(), agent.chain()).await;
+            });
+        }
+        task
+    }
+
+    pub(super) fn refresh_chain_facts(&self, facts: &mut ChainFacts) {
+        let (agent, view) = (self.adapters.agent(), self.view.borrow().clone());
+        let state = agent.chain().borrow().state.clone();
+        let (Some(state), Some(chain), Some(history)) =
+            (state, self.adapters.chain(), view.history())
+        else {
+            return;
+        };
+        if facts.next.is_some_and(|next| Instant::now() < next) {
+            return;
+        }
+        facts.next = Some(Instant::now() + REFRESH);
+        let charter = history.charter();
+        if !state.validators.is_empty() && !agent.readings().is_some_and(Readings::is_idle) {
+            let members = charter.members(&self.cluster).map(|line| line.member.clone()).collect();
+            facts.power = power(&state, members, chain.votes_show_within(&state)).facts();
+        }
+        // A banned peer stays in the node's list until its connection times out.
+        let bans = view.bans().in_force(&self.cluster, self.clock.now());
+        let banned: Vec<&Word> = bans.into_iter().map(|ban| &ban.action.target).collect();
+        let members: BTreeSet<MemberId> =
+            banned.iter().filter_map(|it| charter.member_named(&self.cluster, it)).collect();
+        let is_banned = |peer: &Peer| {
+            let address = format!("peer:{}", peer.address.to_canonical());
+            peer.member.as_ref().is_some_and(|member| members.contains(member))
+                || banned.iter().any(|target| target.as_str() == address)
+        };
+        facts.peers = peer_minimum(&state, is_banned).map(|it| it.facts()).unwrap_or_default();
+    }
+}
+
+/// Weighs the validator set. `shown_within` is the adapter's `votes_show_within`.
+fn power(state: &ChainState, mut members: BTreeSet<MemberId>, shown_within: u64) -> VotingPower {
+    // A member that is not in the set could be any validator that the adapter cannot name.
+    if state.validators.iter().any(|it| it.name.member().is_none()) {
+        members.retain(|member| state.validator(member).is_some());
+    }
+    let in_time = MISSED_TIME.as_millis() / state.block_time.as_millis().max(1);
+    let missed_max = u64::try_from(in_time).unwrap_or(0).max(MISSED_BLOCKS).max(shown_within);
+    let mut power = VotingPower::new(members.iter().cloned());
+    for Validator { name, power: weight, voted } in &state.validators {
+        let member = name.member().filter(|member| members.contains(*member));
+        // Where the node cannot tell, only a member has an agent that can.
+        let participates = voted
+            .map_or(member.is_some(), |voted| state.height.saturating_sub(voted) <= missed_max);
+        power.add(member, *weight, participates);
+    }
+    power
+}
+
+fn peer_minimum(state: &ChainState, is_banned: impl Fn(&Peer) -> bool) -> Option<PeerMinimum> {
+    let minimum = state.peer_minimum.as_ref()?;
+    let peers = state.peers.iter().filter(|peer| !is_banned(peer));
+    let local = std::iter::repeat_n((IpAddr::from(Ipv4Addr::LOCALHOST), None), minimum.local);
+    let peers: Vec<_> =
+        peers.map(|peer| (peer.address, peer.member.clone())).chain(local).collect();
+    PeerMinimum::new(minimum.setting, minimum.count, &peers)
+}
