@@ -11,6 +11,7 @@ use quorate_attest::history::Orders;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::record::record_of;
@@ -91,6 +92,7 @@ impl Executor {
                     versions.check(&order.action, &mut prepared.preconditions);
                 }
                 Box::pin(self.check_cluster(order, &*adapter, (&mut prepared, measured))).await?;
+                prepared.witness = prepared.witness.merged(&self.chain_before_ban(order).await);
                 Ok(prepared)
             }
             Err(_) => Err(waits("the adapter's measurement timed out")),
@@ -277,9 +279,12 @@ impl Executor {
 
     /// Verifies the effect against the witness taken before.
     pub(super) async fn measure(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {
-        let ended = self.clock.now();
+        let (ended, began) = (self.clock.now(), Instant::now());
         let verdict = self.ask_adapter(order, prepared).await;
-        Box::pin(self.judge_cluster((order, &prepared.witness), verdict, ended)).await
+        let verdict =
+            Box::pin(self.judge_cluster((order, &prepared.witness), verdict, ended)).await;
+        let window = self.deadlines.verify.saturating_sub(began.elapsed());
+        Box::pin(self.judge_ban((order, &prepared.witness), verdict, window)).await
     }
 
     async fn ask_adapter(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {

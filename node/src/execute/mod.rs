@@ -313,7 +313,7 @@ impl Executor {
     ) -> Result<Settled, Halt> {
         match self.claim(order, None).await? {
             // An agent without a claim has never started the action, under any journal.
-            ClaimResult::Start => self.decline(order, answer, &Witness::default(), why).await,
+            ClaimResult::Start => self.leave_untouched(order, answer, why).await,
             ClaimResult::Declined(declined) if UNCLAIMED.contains(&declined.reason.as_str()) => {
                 self.decline(order, answer, &Witness::default(), why).await
             }

@@ -7,10 +7,12 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::history::Orders;
 use quorate_attest::id::Nonce;
 use quorate_attest::mutant;
+use quorate_attest::remediation::Kind;
 use tokio_util::sync::CancellationToken;
 
 use super::judge::StartCheck;
 use super::report::{Outcome, OutcomeTexts, report_of};
+use super::verdict::is_enforced;
 use super::{ClaimResult, Executor, Halt, Settled, VerifiedDecision};
 use crate::action::{Execution, Prepared, Verdict, Witness};
 use crate::host::orphan::kill_orphans;
@@ -86,6 +88,9 @@ impl Executor {
         let kind = prepared.action.kind;
         let goes_on = self.adapters.of(kind).is_ok_and(|adapter| adapter.goes_on(kind));
         let (answer, unanswered) = match verdict.effect {
+            Effect::Ineffective if is_enforced(verdict) => {
+                (Answer::AlreadyApplied, "found started, and in place")
+            }
             Effect::Ineffective if goes_on => {
                 (Answer::Unknown, "it has not answered, and may still be at work")
             }
@@ -165,15 +170,17 @@ impl Executor {
     /// |--|--|--|
     /// | the same | `Started`, `Unknown` | it is probed |
     /// | the same | `Done` | it is answered from the journal |
-    /// | rollback, action | `Done`, nothing was started | it is declined: there is nothing to undo |
+    /// | rollback, action | `Done`, nothing was started | nothing: there is nothing to undo |
     /// | rollback, action | `Done`, else | the rollback is executed |
+    /// | rollback, a ban (rules version 3) | not `Done` | the rollback is executed |
     /// | any other | | nothing here can tell: unknown for good |
     ///
-    /// * *no-double-execution*: one arm has an effect. It is reached while no entry of a rollback went
+    /// * *no-double-execution*: only a rollback has an effect. It is reached while no entry of a rollback went
     ///   beyond `accepted` here, and on a claim that no process of this agent held before; after it
     ///   there is such an entry, and every later order finds that one.
     /// * *single-effect*: a rollback is ordered when everybody has answered for the action. A journal
-    ///   that has not finished the action then is behind its own agent and starts nothing.
+    ///   that has not finished the action then is behind its own agent and starts nothing. A ban's
+    ///   follows the first report of harm, so it begins once nothing of the ban can still run here.
     /// * *Unknown is resolved by probing*, each under what was ordered when it started and against
     ///   the witness from before it. `Accepted` is never begun.
     pub(super) async fn go_on(
@@ -182,7 +189,16 @@ impl Executor {
         begun: &Entry,
         may: StartCheck,
     ) -> Result<Settled, Halt> {
-        let goes = Continuation::from(order.orders, begun);
+        let is_unfinished = begun.orders == Orders::Action && begun.phase != Phase::Done;
+        let goes = if is_unfinished && begun.prepared.is_some() && self.lifts_ban(order) {
+            if let Some(why) = self.original_may_act(order, begun) {
+                return Ok(Settled::Waits(why));
+            }
+            kill_orphans(&begun.proposal);
+            Continuation::Back
+        } else {
+            Continuation::from(order.orders, begun)
+        };
         match (self.claim(order, begun.prepared.clone()).await?, goes) {
             (ClaimResult::Start, _) => {}
             // To probe and to report may be done twice, and at any time. The machine says "held" of
@@ -213,15 +229,45 @@ impl Executor {
             }
             (Continuation::Back, Some(report)) if report.is_untouched() => {
                 let why = "nothing of it was started here";
-                self.decline(order, Answer::RefusedPrecondition, &Witness::default(), why).await
+                self.leave_untouched(order, Answer::RefusedPrecondition, why).await
             }
-            (Continuation::Back, Some(_)) => {
-                self.roll_back(order, begun.prepared.clone(), may).await
+            (Continuation::Back, None) if begun.phase == Phase::Done => {
+                self.cannot_tell(order).await
             }
-            (Continuation::Answer | Continuation::Back, None) | (Continuation::Nowhere, _) => {
+            (Continuation::Back, _) => self.roll_back(order, begun.prepared.clone(), may).await,
+            (Continuation::Answer, None) | (Continuation::Nowhere, _) => {
                 self.cannot_tell(order).await
             }
         }
+    }
+
+    /// Returns whether `order` is the rollback of a ban, which waits for no other executor's verdict.
+    fn lifts_ban(&self, order: &VerifiedDecision) -> bool {
+        order.orders == Orders::Rollback
+            && order.action.kind == Kind::BanPeer
+            && self.view.borrow().history().is_some_and(|history| history.charter().is_v3())
+    }
+
+    /// Declines a claimed order. The floors count a ban until every executor has found it lifted, so its
+    /// rollback is confirmed instead if this host measurably lacks the ban.
+    pub(super) async fn leave_untouched(
+        &self,
+        order: &VerifiedDecision,
+        answer: Answer,
+        why: &str,
+    ) -> Result<Settled, Halt> {
+        if self.lifts_ban(order)
+            && let Ok(prepared) = Box::pin(self.prepare(order)).await
+            && prepared.why_not().is_none()
+        {
+            let verdict = Box::pin(self.measure(order, &prepared)).await;
+            if verdict.effect == Effect::Effective {
+                let found = Execution::new(Answer::AlreadyApplied, "the ban was not applied here");
+                let outcome = Outcome::measured(&found, &prepared.witness, Some(&verdict), None);
+                return self.settle(order, outcome).await;
+            }
+        }
+        self.decline(order, answer, &Witness::default(), why).await
     }
 
     /// Executes the planned rollback after harm, against the witness of the harmful action.
@@ -250,7 +296,7 @@ enum Continuation {
     Probe,
     /// The same is done.
     Answer,
-    /// The action is done, and its rollback is ordered for the first time.
+    /// The action's rollback is ordered for the first time.
     Back,
     /// It ended without this journal, or this journal is behind what the log says of its agent.
     Nowhere,

@@ -8,7 +8,8 @@
 //! decision certified after their answer can run concurrently with the undo.
 //!
 //! Under rules version 2 a ban covers the whole cluster, so another agent's decision never drops
-//! its undo: an unban makes it due at once, and a later ban postpones it.
+//! its undo: an unban makes it due at once, and a later ban postpones it. Under version 3 a report of
+//! harm makes it due too, on a host that the rollback has missed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -80,6 +81,16 @@ fn replaced_by<'a>(view: &'a View, undo: &ArmedUndo) -> Option<&'a BanDecision> 
     newest.filter(|newest| is_cluster_wide(view, undo) && newest.token > undo.token)
 }
 
+/// Returns whether `undo` ends a harmful ban for which no rollback can come any more.
+fn was_harmful(view: &View, undo: &ArmedUndo) -> bool {
+    let is_over = view.history().is_some_and(|history| {
+        let slot = history.cluster(&undo.cluster).and_then(ClusterHistory::slot);
+        history.charter().is_v3() && slot.is_none()
+    });
+    is_over
+        && view.bans().of(&undo.cluster).any(|it| it.proposal == undo.proposal && it.was_harmful())
+}
+
 /// Decides from the log. Without a fresh head, other agents' actions are unknown.
 fn by_log(view: &View, undo: &ArmedUndo, now: LogTime) -> Due {
     let Some(history) = view.history() else { return Due::Wait };
@@ -120,7 +131,7 @@ fn by_journal(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) ->
     if !is_cluster_wide(view, undo) && of_cluster().any(changed_later) {
         return Due::Drop;
     }
-    let is_early = now < undo.due && replaced_by(view, undo).is_none();
+    let is_early = now < undo.due && replaced_by(view, undo).is_none() && !was_harmful(view, undo);
     if is_early || of_cluster().any(|entry| entry.phase.is_under_way()) {
         return Due::Wait;
     }

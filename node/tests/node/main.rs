@@ -5,6 +5,7 @@ mod agent;
 mod amend;
 mod ban_list;
 mod byzantine;
+mod chain_ban;
 mod common;
 mod config;
 mod crash;

@@ -3,6 +3,7 @@
 //! An action is effective only if at most one member writes, the cluster serves if it did or was to,
 //! and the loss is within the voted one. Every verdict states the loss, or that it was not measured.
 
+mod ban;
 mod baseline;
 mod judge;
 
@@ -17,6 +18,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
 use tokio::time::Instant;
 
+pub(super) use self::ban::is_enforced;
 pub(super) use self::baseline::Baseline;
 use self::baseline::LIVE;
 use self::judge::{Findings, Judge};
