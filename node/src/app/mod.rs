@@ -13,6 +13,7 @@ mod hindrances;
 mod inspect;
 mod offline;
 mod parts;
+mod peer_minimum;
 mod probes;
 mod pulse;
 mod reload;

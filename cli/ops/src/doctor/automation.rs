@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 use quorate_node::playbook::Playbook;
 use quorate_proto::pb::v1::{AutomationBar, ClusterStatus, MemberState, MemberStatus};
 
-use super::clusters::{is_in_service, participates};
+use super::clusters::{participates, quorum_members};
 use super::report::{Findings, Outcome};
 use super::survey::Survey;
 use crate::amendment;
@@ -68,7 +68,7 @@ fn votes(charter: &Charter, cluster: &ClusterId, findings: &mut Findings) {
         Electorate::of(charter, cluster, Kind::Failover, Some(lost), &BTreeSet::new())
             .is_some_and(|electorate| electorate.tally(&voters, &none, &none).is_won())
     };
-    let members = charter.members(cluster).map(|line| &line.member);
+    let members = charter.quorum_members(cluster).map(|line| &line.member);
     let short: Vec<&str> = members.filter(|it| !is_approved(it)).map(MemberId::as_str).collect();
     if !short.is_empty() {
         let message = format!(
@@ -89,8 +89,7 @@ fn floors(
     cluster: &ClusterStatus,
     findings: &mut Findings,
 ) {
-    let members: Vec<&MemberStatus> =
-        cluster.members.iter().filter(|it| is_in_service(it)).collect();
+    let members = quorum_members(charter, cluster);
     let is_out = |it: &&MemberStatus| {
         it.health() != MemberState::Unspecified && !participates(survey, cluster, it)
     };

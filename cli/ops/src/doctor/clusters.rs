@@ -68,6 +68,16 @@ pub(super) fn is_in_service(member: &MemberStatus) -> bool {
     member.tombstoned_by.is_empty() && !member.removed
 }
 
+/// Returns the members in service that form the cluster's quorum: all but the enforcers.
+pub(super) fn quorum_members<'a>(
+    charter: &Charter,
+    cluster: &'a ClusterStatus,
+) -> Vec<&'a MemberStatus> {
+    let enforcers = cluster.name.parse().map(|name| charter.enforcers(&name)).unwrap_or_default();
+    let enforces = |member: &MemberStatus| enforcers.iter().any(|it| it.as_str() == member.member);
+    cluster.members.iter().filter(|it| is_in_service(it) && !enforces(it)).collect()
+}
+
 /// Returns whether `member` counts for the floors: it is up, and no reading says that it is idle.
 pub(super) fn participates(
     survey: &Survey,
@@ -86,8 +96,8 @@ pub(super) fn count(
     charter: &Charter,
     cluster: &ClusterStatus,
 ) -> (usize, usize, Option<usize>) {
-    let serving = || cluster.members.iter().filter(|member| is_in_service(member));
-    let size = serving().count();
+    let members = quorum_members(charter, cluster);
+    let (size, serving) = (members.len(), || members.iter().copied());
     let kind = cluster.name.parse().ok().map(|name| charter.quorum_kind(&name));
     let needed = kind.map_or(size, |kind| kind.of(size));
     let up = serving().filter(|member| participates(survey, cluster, member)).count();
@@ -102,11 +112,12 @@ async fn health(
     cluster: &ClusterStatus,
     findings: &mut Findings,
 ) {
-    let (size, needed, up) = count(survey, charter, cluster);
+    let (_, needed, up) = count(survey, charter, cluster);
     let missing = cluster.members.iter().filter(|it| !it.removed && it.health() != MemberState::Up);
     let missing: Vec<&str> = missing.map(|member| member.member.as_str()).collect();
     let (result, consequence) = match up {
         _ if missing.is_empty() && up.is_none_or(|up| up >= needed) => {
+            let size = cluster.members.iter().filter(|it| is_in_service(it)).count();
             return findings.pass("members", &cluster.name, format!("all {size} members are up"));
         }
         None => (Outcome::Unknown, "it is unknown whether the cluster has a quorum"),

@@ -65,7 +65,7 @@ pub(super) fn tolerance(
     for line in &charter.cluster {
         let name = line.name.as_str();
         let in_cluster = |tolerance| Tolerance { cluster: Some(name.to_owned()), ..tolerance };
-        let size = charter.members(&line.name).count();
+        let size = charter.quorum_members(&line.name).count();
         let status = survey.status().and_then(|it| it.clusters.iter().find(|it| it.name == name));
         let unseen = (size, charter.quorum_kind(&line.name).of(size), None);
         let counts = status.map_or(unseen, |status| clusters::count(survey, charter, status));
@@ -103,7 +103,8 @@ fn domains(charter: &Charter, operators_needed: usize, findings: &mut Findings) 
     let operators = charter.operator.iter().map(|line| line.domain.as_ref().map(|it| it.as_str()));
     report(operators.collect(), operators_needed, "operators".to_owned());
     for name in charter.cluster.iter().map(|line| &line.name) {
-        let members = charter.members(name).map(|line| line.domain.as_ref().map(|it| it.as_str()));
+        let members =
+            charter.quorum_members(name).map(|line| line.domain.as_ref().map(|it| it.as_str()));
         let members: Vec<_> = members.collect();
         let needed = charter.quorum_kind(name).of(members.len());
         report(members, needed, format!("members of {name}"));

@@ -39,6 +39,7 @@ pub const CHECKS: &[&str] = &[
     "members",
     "participation",
     "pause",
+    "peer-minimum",
     "playbooks",
     "position",
     "programs",
