@@ -5,6 +5,7 @@
 //! `StartCheck` for the gate.
 
 mod address;
+mod chain_recipe;
 mod fence;
 mod flags;
 mod member;
@@ -17,6 +18,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use self::address::{HostPort, parse_host};
+pub use self::chain_recipe::ChainRecipe;
 pub use self::fence::Device;
 pub use self::flags::{FlagError, Flags};
 pub use self::member::{Access, Auth, BackupStore, Identity, Start, SystemMember, Validator};
@@ -68,6 +70,8 @@ pub struct Profile {
     pub declaration: Option<Declaration>,
     /// Its throw-away members, for `quorate system test`.
     pub test: Option<TestRecipe>,
+    /// The same for a chain, which has other checks.
+    pub chain_test: Option<&'static dyn ChainRecipe>,
     /// The gate's checks of a start command.
     pub(crate) start: Option<Box<dyn StartCheck>>,
     /// Builds the members' replication from the table, so that a fence can ask for their roles.

@@ -16,6 +16,7 @@ mod consensus_log;
 mod database;
 pub(crate) mod evidence;
 pub(super) mod init;
+mod lab;
 mod leveldb;
 mod neo_go;
 pub(super) mod profile;
