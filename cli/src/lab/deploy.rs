@@ -24,11 +24,13 @@ pub(crate) enum Layout {
 /// The time limit of a first start that copies data to the other members.
 const FIRST_START: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(500);
+/// The file to which `init` sends a member's output.
+pub(super) const MEMBER_LOG: &str = "/etc/quorate/agent/data/member.log";
 /// The shell's exit code for a program that does not exist.
 const NOT_FOUND: i32 = 127;
 
 /// Runs `job` for all hosts at once.
-fn on_each(hosts: &[Host], job: impl Fn(Host) -> Result<()> + Sync) -> Result<()> {
+pub(super) fn on_each(hosts: &[Host], job: impl Fn(Host) -> Result<()> + Sync) -> Result<()> {
     thread::scope(|scope| {
         let jobs: Vec<_> = hosts.iter().map(|host| scope.spawn(|| job(*host))).collect();
         jobs.into_iter()
@@ -81,31 +83,44 @@ impl Site {
             }
         };
         on_each(&self.hosts(), |host| self.prepare(host))?;
-        self.init(&members, &coordinators)?;
-        for (id, host) in (1..).zip(&coordinators) {
+        self.guard(&members, &coordinators, &[])?;
+        self.await_service(&members)
+    }
+
+    /// Installs Quorate on prepared hosts, and starts it and the members. `flags` are further ones of `init`.
+    pub(super) fn guard(
+        &self,
+        members: &[Host],
+        coordinators: &[Host],
+        flags: &[String],
+    ) -> Result<()> {
+        self.init(members, coordinators, flags)?;
+        for (id, host) in (1..).zip(coordinators) {
             self.must(
                 *host,
                 &format!("mv {DEPLOYMENT}/coordinator-{id} /etc/quorate/coordinator"),
             )?;
         }
-        for (member, host) in MEMBERS.iter().zip(&members) {
+        for host in members {
+            let member = self.member(*host).unwrap_or_default();
             self.must(*host, &format!("mv {DEPLOYMENT}/agent-{member} /etc/quorate/agent"))?;
         }
         on_each(&self.hosts(), |host| self.start_daemons(host))?;
-        self.start_members(&members)?;
-        self.await_service(&members)
+        self.start_members(members)
     }
 
     /// Runs `init`, and has the operators sign its charter with shorter times.
-    fn init(&self, members: &[Host], coordinators: &[Host]) -> Result<()> {
+    fn init(&self, members: &[Host], coordinators: &[Host], flags: &[String]) -> Result<()> {
         let here = Host::WORKSTATION;
         if let Some((path, text)) = self.subject.file_for_init() {
             self.write_file(here, &path, &text)?;
         }
         let port = self.subject.port();
-        let member =
-            |(name, host): (&&str, &Host)| format!("{name}={}:{port}", self.address(*host));
-        let members: Vec<String> = MEMBERS.iter().zip(members).map(member).collect();
+        let member = |host: &Host| {
+            format!("{}={}:{port}", self.member(*host).unwrap_or_default(), self.address(*host))
+        };
+        let members: Vec<String> = members.iter().map(member).collect();
+        let flags = [self.subject.flags(), flags.to_vec()].concat();
         let hosts: Vec<String> =
             coordinators.iter().map(|it| self.address(*it).to_string()).collect();
         self.must(
@@ -116,7 +131,7 @@ impl Site {
                 OPERATORS.join(","),
                 hosts.join(","),
                 members.join(","),
-                shell::command(self.subject.flags()),
+                shell::command(flags),
             ),
         )?;
         let show = format!("quorate charter show --file {DEPLOYMENT}/charter.leaf --text");
@@ -137,8 +152,7 @@ impl Site {
             if output.is_success() {
                 return Ok(());
             }
-            let log =
-                self.read_file(host, "/etc/quorate/agent/data/member.log").unwrap_or_default();
+            let log = self.read_file(host, MEMBER_LOG).unwrap_or_default();
             let last: Vec<&str> = log.lines().rev().take(5).collect();
             let last = last.into_iter().rev().collect::<Vec<_>>().join("\n");
             let why = format!("`{command}` {}\n{last}", output.summary());

@@ -9,7 +9,7 @@ use quorate_proto::shell;
 use super::process::{self, FirstProcess, Output};
 use super::sandbox::HOME;
 use super::subject::Step;
-use super::{DEPLOYMENT, Daemon, MEMBERS, Result, SHARED, Site, failed};
+use super::{DEPLOYMENT, Daemon, Result, SHARED, Site, failed};
 
 /// The time limit of a command that must succeed.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
@@ -102,7 +102,7 @@ impl Site {
     }
 
     pub(super) fn add_machine(&self, member: Option<&str>, like: Option<Host>) -> Result<Host> {
-        let known = |name| MEMBERS.into_iter().find(|it| *it == name).ok_or(name);
+        let known = |name| self.subject.members().into_iter().find(|it| *it == name).ok_or(name);
         let member = member.map(known).transpose();
         let member = member.map_err(|name| failed("add a host", format!("{name} is no member")))?;
         let mut rack = self.rack.blocking_lock();

@@ -60,6 +60,13 @@ impl Site {
         !self.member_processes(host).is_empty()
     }
 
+    /// Returns the id of the running process that the member's pid file names.
+    pub(crate) fn member_pid(&self, host: Host) -> Option<u32> {
+        let named = self.read_file(host, PID_FILE).ok()?;
+        let pid = named.split_whitespace().next()?.parse().ok()?;
+        self.member_processes(host).contains(&pid).then_some(pid)
+    }
+
     /// Signals the member's processes, and those that they start meanwhile.
     fn signal_member(&self, host: Host, signal: &str) -> Vec<u32> {
         let mut signalled = Vec::new();

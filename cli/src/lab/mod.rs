@@ -6,6 +6,7 @@
 //!
 //! All calls block, and may come from several threads.
 
+mod chain;
 mod clients;
 mod daemons;
 mod deploy;
@@ -32,6 +33,7 @@ use std::thread::{self, JoinHandle};
 use quorate_ops::failure::{Failure, LocalReason};
 use tokio::sync::Mutex;
 
+pub(crate) use self::chain::{Sentries, Topology, VALIDATORS, WireFault};
 use self::clients::Clients;
 pub(crate) use self::clients::{Write, WriteResult};
 pub(crate) use self::daemons::Daemon;
@@ -106,7 +108,13 @@ pub(crate) fn check(subject: &Subject) -> Result<()> {
     let lab = Lab::create(subject)?;
     let mut first = lab.add_bridge(0).and_then(|()| lab.add_machine(None, None));
     first = first.and_then(|host| lab.must(host, "quorate --version").map(|_| host));
-    first.map(drop).map_err(|failure| failure.help(REQUIREMENTS))
+    let host = first.map_err(|failure| failure.help(REQUIREMENTS))?;
+    if subject.chain().is_some() {
+        let help =
+            "a chain's bans and faults need a kernel with nftables; run `modprobe nf_tables`";
+        lab.must(host, "nft add table ip lab").map_err(|failure| failure.help(help))?;
+    }
+    Ok(())
 }
 
 const REQUIREMENTS: &str = "a test needs Linux 5.11 or later with user namespaces, overlayfs, veth and \
@@ -119,7 +127,8 @@ impl Lab {
         let data = MEMBERS.map(|member| PathBuf::from(subject.data(member)));
         let needed = [process::search_path(), subject.temporary_files()].concat();
         let create = || {
-            let sandbox = Sandbox::create(View::survey(&data, &needed)?)?;
+            let sandbox =
+                Sandbox::create(View::survey(&data, &needed)?, subject.chain().is_some())?;
             let site = Arc::new(Site {
                 subject: subject.clone(),
                 rack: Mutex::default(),
@@ -145,8 +154,26 @@ impl Lab {
     /// a first write. The hosts 1 to 3 have the members, and dedicated coordinators the hosts 4 to 6. The
     /// clients are paused. If it fails and `keeps_logs`, the failure names a folder with the logs.
     pub(crate) fn deploy(subject: &Subject, layout: Layout, keeps_logs: bool) -> Result<Self> {
+        Self::set_up(subject, keeps_logs, |site| site.install(layout))
+    }
+
+    /// Starts a chain, guarded by what `init` writes, and waits until every validator has a block. The
+    /// first three validators' hosts have the coordinators.
+    pub(crate) fn deploy_chain(
+        subject: &Subject,
+        topology: Topology,
+        keeps_logs: bool,
+    ) -> Result<Self> {
+        Self::set_up(subject, keeps_logs, |site| site.install_chain(topology))
+    }
+
+    fn set_up(
+        subject: &Subject,
+        keeps_logs: bool,
+        install: impl FnOnce(&Site) -> Result<()>,
+    ) -> Result<Self> {
         let lab = Self::create(subject)?;
-        let Err(failure) = lab.install(layout) else { return Ok(lab) };
+        let Err(failure) = install(&lab.site) else { return Ok(lab) };
         if !keeps_logs {
             return Err(failure);
         }

@@ -3,7 +3,8 @@
 //! The lab has a user namespace in which the caller is root, a network namespace for the bridges, and a
 //! file system in memory. Its first process ends with its standard input, so with the caller, and takes
 //! all of that with it. Commands on a host run in a second user namespace below the first, as an ordinary
-//! user without capabilities: they can change no mount and no route.
+//! user without capabilities: they can change no mount and no route. On a chain's hosts they stay in the
+//! first, with only the capability to change their own host's network, which a ban needs.
 
 use std::ffi::OsStr;
 use std::fmt::Write as _;
@@ -33,6 +34,9 @@ const COMMON: [(&str, &str); 4] =
 const USER: u32 = 1000;
 pub(super) const HOME: &str = "/lab/home";
 const MOUNT_ALL: &str = "mount --no-mtab --internal-only --no-canonicalize --all --fstab";
+/// The words that leave the lab's root with `CAP_NET_ADMIN` alone, for good.
+const ONLY_NETWORK: &str = "setpriv --no-new-privs --securebits=+noroot,+noroot_locked \
+    --bounding-set=-all,+net_admin --inh-caps=-all,+net_admin --ambient-caps=+net_admin";
 
 /// One lab's namespaces. Dropping it ends every process in them, and frees the disks.
 #[derive(Debug)]
@@ -43,6 +47,8 @@ pub(super) struct Sandbox {
     shown: Vec<(PathBuf, PathBuf)>,
     /// The words that close the descriptors which the caller has passed to this process.
     closing: Vec<String>,
+    /// Whether commands may change their host's firewall.
+    has_firewalls: bool,
 }
 
 /// Formats a line of an `fstab`.
@@ -74,7 +80,7 @@ fn below(directory: &Path, absolute: &Path) -> PathBuf {
 
 impl Sandbox {
     /// Creates the namespaces, and mounts what `view` shows.
-    pub(super) fn create(view: View) -> io::Result<Self> {
+    pub(super) fn create(view: View, has_firewalls: bool) -> io::Result<Self> {
         let script = format!(
             "mount --no-mtab -t tmpfs -o mode=0700,nosuid,nodev lab {BASE} && \
              exec unshare --user --map-user={USER} --map-group={USER} \
@@ -84,7 +90,7 @@ impl Sandbox {
         unshare.args(["--user", "--map-root-user", "--net", "--mount", "--pid", "--fork"]);
         let first = FirstProcess::start(unshare.args(["--kill-child", "sh", "-c", &script]))?;
         let closing = process::without_descriptors();
-        let mut sandbox = Self { first, view, shown: Vec::new(), closing };
+        let mut sandbox = Self { first, view, shown: Vec::new(), closing, has_firewalls };
         for folder in COMMON.iter().map(|(name, _)| *name).chain(["empty", "hosts", "real", "view"])
         {
             fs::create_dir(sandbox.path(folder))?;
@@ -240,8 +246,12 @@ impl Sandbox {
         nsenter.args(&self.closing);
         nsenter.args(["nsenter", &format!("--target={pid}"), "--preserve-credentials"]);
         nsenter.args(["--mount", "--net", "--pid", "--uts", "--ipc"]);
-        nsenter.arg(format!("--user=/proc/{}/ns/user", self.first.pid));
         nsenter.args([format!("--root={root}"), format!("--wd={root}{directory}")]);
+        if self.has_firewalls {
+            nsenter.args(ONLY_NETWORK.split(' '));
+        } else {
+            nsenter.arg(format!("--user=/proc/{}/ns/user", self.first.pid));
+        }
         nsenter
     }
 

@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 
-use quorate_node::profile::{Profile, TestRecipe};
+use quorate_node::profile::{ChainRecipe, Profile, TestRecipe};
 use quorate_node::systems;
 use quorate_node::systems::file::{Script, SystemFile, TestCommands, Values};
 use quorate_ops::failure::{Failure, LocalReason};
 
 use super::view::TEMPORARY;
-use super::{BACKUPS, CLUSTER, Result, SHARED, fence};
+use super::{BACKUPS, CLUSTER, MEMBERS, Result, SHARED, chain, fence};
 
 /// The port of a member whose file names none.
 const PORT_DEFAULT: u16 = 7000;
@@ -25,6 +25,7 @@ pub(super) enum Step {
 #[derive(Debug, Clone)]
 enum Source {
     BuiltIn(&'static Profile, &'static TestRecipe),
+    Chain(&'static Profile, &'static dyn ChainRecipe),
     /// A file, and its settings for throw-away members.
     File(Box<SystemFile>, toml::Table),
 }
@@ -33,7 +34,8 @@ enum Source {
 #[derive(Debug, Clone)]
 pub(crate) struct Subject {
     source: Source,
-    commands: TestCommands,
+    /// A chain has no clients, and so none.
+    commands: Option<TestCommands>,
 }
 
 /// Makes a data directory absolute. One in the agent's folder could not be prepared before that exists.
@@ -47,15 +49,22 @@ fn invalid(why: impl ToString) -> Failure {
 
 impl Subject {
     /// Loads the system file at `argument`, or else the built-in system or shipped file of that name.
+    /// A chain also goes by the name of its program.
     pub(crate) fn load(argument: &str) -> Result<Self> {
+        let mut chains = systems::profiles().filter_map(|it| Some((it, it.chain_test?)));
+        let found = chains.find(|(it, recipe)| it.name == argument || recipe.program() == argument);
+        if let Some((profile, recipe)) = found.filter(|_| !Path::new(argument).is_file()) {
+            return Ok(Self { source: Source::Chain(profile, recipe), commands: None });
+        }
         let profile = systems::profile(argument).filter(|_| !Path::new(argument).is_file());
         if let Some((profile, recipe)) = profile.and_then(|it| Some((it, it.test.as_ref()?))) {
             let commands = TestCommands::parse(argument, &recipe.commands).map_err(invalid)?;
-            return Ok(Self { source: Source::BuiltIn(profile, recipe), commands });
+            return Ok(Self { source: Source::BuiltIn(profile, recipe), commands: Some(commands) });
         }
         let file = SystemFile::load(argument).map_err(|why| {
-            let built_in = systems::profiles().filter(|it| it.test.is_some()).map(|it| &*it.name);
-            let names = built_in.collect::<Vec<_>>().join(", ");
+            let built_in =
+                systems::profiles().filter(|it| it.test.is_some() || it.chain_test.is_some());
+            let names = built_in.map(|it| &*it.name).collect::<Vec<_>>().join(", ");
             let mut failure = invalid(why);
             let help = format!("the built-in systems that can be tested are {names}");
             failure.help = (!Path::new(argument).exists()).then_some(help);
@@ -73,12 +82,12 @@ impl Subject {
         if let Some(toml::Value::String(data)) = settings.get_mut("data") {
             *data = anchor(data);
         }
-        Ok(Self { source: Source::File(Box::new(file), settings), commands })
+        Ok(Self { source: Source::File(Box::new(file), settings), commands: Some(commands) })
     }
 
     pub(crate) fn name(&self) -> &str {
         match &self.source {
-            Source::BuiltIn(profile, _) => &profile.name,
+            Source::BuiltIn(profile, _) | Source::Chain(profile, _) => &profile.name,
             Source::File(file, _) => &file.name,
         }
     }
@@ -86,14 +95,30 @@ impl Subject {
     /// Returns its file, unless it is built in.
     pub(crate) fn file(&self) -> Option<&SystemFile> {
         match &self.source {
-            Source::BuiltIn(..) => None,
+            Source::BuiltIn(..) | Source::Chain(..) => None,
             Source::File(file, _) => Some(file),
         }
     }
 
+    /// Returns its recipe, if it is a chain.
+    pub(crate) fn chain(&self) -> Option<&'static dyn ChainRecipe> {
+        match self.source {
+            Source::Chain(_, recipe) => Some(recipe),
+            Source::BuiltIn(..) | Source::File(..) => None,
+        }
+    }
+
+    /// Returns the names that its members can have.
+    pub(super) fn members(&self) -> Vec<&'static str> {
+        if self.chain().is_none() {
+            return MEMBERS.to_vec();
+        }
+        chain::VALIDATORS.into_iter().chain(chain::SENTRIES).collect()
+    }
+
     fn profile(&self) -> Option<&'static Profile> {
         match self.source {
-            Source::BuiltIn(profile, _) => Some(profile),
+            Source::BuiltIn(profile, _) | Source::Chain(profile, _) => Some(profile),
             Source::File(..) => None,
         }
     }
@@ -122,29 +147,35 @@ impl Subject {
     pub(super) fn data(&self, member: &str) -> String {
         match &self.source {
             Source::BuiltIn(_, recipe) => recipe.data.to_owned(),
+            // Its nodes keep their files in the shared folder, where `init` reads them.
+            Source::Chain(..) => anchor("data"),
             Source::File(file, _) => anchor(&file.data(&Values::new(CLUSTER, member))),
         }
     }
 
     pub(super) fn script(&self, step: Step) -> Option<&Script> {
+        let commands = self.commands.as_ref()?;
         match step {
-            Step::Create => self.commands.create.as_ref(),
-            Step::Setup => self.commands.setup.as_ref(),
-            Step::Write => Some(&self.commands.write),
-            Step::Read => Some(&self.commands.read),
+            Step::Create => commands.create.as_ref(),
+            Step::Setup => commands.setup.as_ref(),
+            Step::Write => Some(&commands.write),
+            Step::Read => Some(&commands.read),
         }
     }
 
     /// Returns the path and the text of the file that `init` reads.
     pub(super) fn file_for_init(&self) -> Option<(String, String)> {
         match &self.source {
-            Source::BuiltIn(..) => None,
+            Source::BuiltIn(..) | Source::Chain(..) => None,
             Source::File(_, it) => Some((format!("{SHARED}/system.toml"), it.to_string())),
         }
     }
 
     /// Returns the flags of `init` that describe the system.
     pub(super) fn flags(&self) -> Vec<String> {
+        if let Source::Chain(profile, recipe) = self.source {
+            return [vec![format!("--adapter={}", profile.name)], recipe.flags()].concat();
+        }
         let mut flags = Vec::new();
         if let Source::BuiltIn(profile, recipe) = self.source {
             flags.push(format!("--adapter={}", profile.name));
@@ -170,6 +201,9 @@ impl Subject {
         };
         match &self.source {
             Source::BuiltIn(_, recipe) => recipe.programs.clone(),
+            Source::Chain(_, recipe) => {
+                [recipe.program()].into_iter().chain(chain::TOOLS).map(str::to_owned).collect()
+            }
             Source::File(file, settings) => first(&file.text, settings).into_iter().collect(),
         }
     }

@@ -4,21 +4,23 @@ mod export;
 mod faults;
 mod positions;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 
 use super::checker::{self, Keys, Period, Records, Write};
-use super::event::Event;
+use super::checks::{self, Sequence};
+use super::event::{Event, Traits};
 use super::log::Log;
 use super::operator::{Goal, Operator};
 use super::printed::gist;
-use super::report::Gaps;
+use super::report::{EventKind, Gaps};
 use super::step::{History, Step, Verb};
 use super::testbed::{COMMAND_MAX, Disk, Testbed};
 use super::violation::{Checked, Requirement, Violation};
+use super::{Engine, draw};
 use crate::lab::{DEPLOYMENT, Host, Layout, Subject, WriteResult};
 use crate::output::time::{ms_of, now_ms};
 
@@ -51,12 +53,32 @@ pub(super) struct Trial<'a> {
     /// The hosts whose members were suspended, and cannot be read.
     hung: Vec<Host>,
     /// The steps and requirements left out since the last result.
-    pub gaps: Gaps,
+    gaps: Gaps,
 }
 
-impl<'a> Trial<'a> {
+impl<'a> Engine<'a> for Trial<'a> {
+    type Verb = Verb;
+
+    fn checks(subject: &Subject) -> Vec<&'static Sequence> {
+        checks::sequences(Traits::of(subject)).to_vec()
+    }
+
+    fn draw(subject: &Subject, seed: u64) -> Result<History, String> {
+        draw::history(seed, Traits::of(subject))
+    }
+
+    fn admit(subject: &Subject, history: &History) -> Result<(), String> {
+        let backs_up = history.0.iter().any(|step| step.verb == Verb::BackupData);
+        let obstacle = Event::DataBackup.obstacle(Traits::of(subject)).filter(|_| backs_up);
+        obstacle.map_or(Ok(()), |why| Err(format!("leave out backup-data, because {why}")))
+    }
+
+    fn event_kinds(subject: &Subject) -> Vec<EventKind> {
+        Event::ALL.map(|(event, name)| (name, event.obstacle(Traits::of(subject)))).to_vec()
+    }
+
     /// Deploys a cluster with the layout that `history` names, or else on shared hosts.
-    pub(super) fn begin(
+    fn begin(
         subject: &'a Subject,
         history: &History,
         limit: Duration,
@@ -86,7 +108,7 @@ impl<'a> Trial<'a> {
     }
 
     /// Runs the steps of `history`, and has the operator deal with any fault that they leave.
-    pub(super) fn run(&mut self, history: &History) -> Checked {
+    fn run(&mut self, history: &History) -> Checked {
         for step in &history.0 {
             self.testbed.lab.note(format_args!("step: {step}"));
             self.step(step)?;
@@ -95,24 +117,29 @@ impl<'a> Trial<'a> {
     }
 
     /// Stops the clients, and checks their last writes.
-    pub(super) fn finish(&mut self) -> Checked {
+    fn finish(&mut self) -> Checked {
         self.testbed.lab.pause_clients();
         self.recover(Goal::Serving)
     }
 
-    /// Returns the kinds of event that have happened.
-    pub(super) fn events(&self) -> BTreeSet<Event> {
+    fn events(&self) -> Vec<&'static str> {
         let mut events = self.testbed.events.clone();
         events.extend((self.log.count(Kind::Failover) > 0).then_some(Event::Failover));
         events.extend((self.log.disasters() > 1).then_some(Event::EarlierDisaster));
-        events
+        let happened = Event::ALL.into_iter().filter(|(event, _)| events.contains(event));
+        happened.map(|(_, name)| name).collect()
     }
 
-    /// Copies the logs of all hosts to a folder that outlasts the lab.
-    pub(super) fn keep_logs(&self) -> Option<PathBuf> {
+    fn take_gaps(&mut self) -> Gaps {
+        std::mem::take(&mut self.gaps)
+    }
+
+    fn keep_logs(&self) -> Option<PathBuf> {
         self.testbed.lab.keep_logs().ok()
     }
+}
 
+impl Trial<'_> {
     fn step(&mut self, step: &Step) -> Checked {
         match step.verb {
             Verb::Shared | Verb::Dedicated => Ok(()),

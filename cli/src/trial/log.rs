@@ -30,8 +30,8 @@ impl Log {
         Ok(Self { first_charter: signed.statement.id(), actions: BTreeMap::new() })
     }
 
-    /// Verifies `export` and adds its decisions.
-    pub(super) fn add(&mut self, export: &str) -> Checked {
+    /// Verifies `export` and returns its leaves.
+    pub(super) fn verify(&self, export: &str) -> Checked<Vec<Leaf>> {
         let (root, name) = (Root::Pinned(self.first_charter), Path::new("the exported log"));
         let mut leaves = Vec::new();
         audit::verify_export(export.as_bytes(), &[], name, root, |_, leaf| {
@@ -40,6 +40,12 @@ impl Log {
         .map_err(|why| {
             Violation::new(Requirement::SignedLog, format!("the log does not verify: {why}"))
         })?;
+        Ok(leaves)
+    }
+
+    /// Verifies `export` and adds its decisions.
+    pub(super) fn add(&mut self, export: &str) -> Checked {
+        let leaves = self.verify(export)?;
         // An outcome names its decision by number, and may be of a later incarnation.
         let mut tokens = BTreeMap::new();
         for leaf in &leaves {

@@ -3,7 +3,9 @@
 //! A history is a list of [`step`]s: one of the fixed [`checks`], one that [`draw`] makes from a seed,
 //! or the user's. The [`engine`] injects its faults, the [`operator`] runs the commands that Quorate
 //! prints, and the [`checker`] judges by the clients' records and the signed [`log`].
+//! A [`chain`] has its own steps, engine and checker.
 
+mod chain;
 mod checker;
 mod checks;
 mod draw;
@@ -19,6 +21,7 @@ mod step;
 mod testbed;
 mod violation;
 
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::time::{Duration, Instant};
@@ -27,11 +30,11 @@ use quorate_ops::failure::Failure;
 
 use self::checks::Sequence;
 use self::engine::Trial;
-use self::event::Traits;
-use self::report::Verdict;
 pub(crate) use self::report::{Entry, Report};
-pub(crate) use self::step::History;
-use crate::lab::Subject;
+use self::report::{EventKind, Gaps, Verdict};
+use self::step::{History, Vocabulary};
+use self::violation::Checked;
+use crate::lab::{self, Subject};
 use crate::output::time::ms_of;
 
 /// The histories to run.
@@ -40,11 +43,49 @@ pub(crate) enum Plan {
     /// The named checks.
     Checks,
     /// `count` random histories, with the seeds from `seed` on.
-    Random {
-        count: u64,
-        seed: u64,
-    },
-    Steps(History),
+    Random { count: u64, seed: u64 },
+    /// The text of one history.
+    Steps(String),
+}
+
+/// Runs the histories of one kind of system. A value is one deployment.
+trait Engine<'a>: Sized {
+    type Verb: Vocabulary;
+
+    /// Returns the named checks, grouped by deployment.
+    fn checks(subject: &Subject) -> Vec<&'static Sequence>;
+
+    /// Returns the history of `seed`.
+    fn draw(subject: &Subject, seed: u64) -> Result<History<Self::Verb>, String>;
+
+    /// Refuses a user's history that does not suit the system.
+    fn admit(subject: &Subject, history: &History<Self::Verb>) -> Result<(), String>;
+
+    /// Lists the kinds of event that a campaign counts.
+    fn event_kinds(subject: &Subject) -> Vec<EventKind>;
+
+    /// Deploys the system for `history`. `limit` is the time for each recovery.
+    fn begin(
+        subject: &'a Subject,
+        history: &History<Self::Verb>,
+        limit: Duration,
+        keeps_logs: bool,
+    ) -> Checked<Self>;
+
+    /// Runs the steps of `history`, after those of earlier calls.
+    fn run(&mut self, history: &History<Self::Verb>) -> Checked;
+
+    /// Makes the last check.
+    fn finish(&mut self) -> Checked;
+
+    /// Returns the kinds of event that have happened.
+    fn events(&self) -> Vec<&'static str>;
+
+    /// Returns the steps and requirements left out since the last call.
+    fn take_gaps(&mut self) -> Gaps;
+
+    /// Copies the logs of all hosts to a folder that outlasts the lab.
+    fn keep_logs(&self) -> Option<PathBuf>;
 }
 
 /// One run of the command.
@@ -63,22 +104,34 @@ pub(crate) struct Campaign<'a> {
 }
 
 /// The work of one thread at a time.
-enum Job {
-    Checks(Vec<(&'static str, History)>),
-    History(Option<u64>, History),
+enum Job<V> {
+    Checks(Vec<(&'static str, History<V>)>),
+    History(Option<u64>, History<V>),
 }
 
-impl Campaign<'_> {
+impl<'a> Campaign<'a> {
     /// Runs `plan`, and calls `show` with each result as soon as it is known.
-    pub(crate) fn run(&self, plan: Plan, mut show: impl FnMut(&Entry)) -> Result<Report, Failure> {
-        let traits = Traits::of(self.subject);
-        let jobs = jobs(plan, traits).map_err(Failure::usage)?;
+    pub(crate) fn run(&self, plan: Plan, show: impl FnMut(&Entry)) -> Result<Report, Failure> {
+        if self.subject.chain().is_some() {
+            self.run_on::<chain::Trial>(plan, show)
+        } else {
+            self.run_on::<Trial<'a>>(plan, show)
+        }
+    }
+
+    fn run_on<E: Engine<'a>>(
+        &self,
+        plan: Plan,
+        mut show: impl FnMut(&Entry),
+    ) -> Result<Report, Failure> {
+        let jobs = jobs::<E>(plan, self.subject).map_err(Failure::usage)?;
+        lab::check(self.subject)?;
         let (next, (sender, receiver)) = (AtomicUsize::new(0), mpsc::channel());
         let mut results = Vec::new();
         std::thread::scope(|scope| {
             for sender in std::iter::repeat_n(sender, self.jobs.min(jobs.len())) {
                 let (jobs, next) = (&jobs, &next);
-                scope.spawn(move || self.work(jobs, next, &sender));
+                scope.spawn(move || self.work::<E>(jobs, next, &sender));
             }
             for (at, entry) in receiver {
                 show(&entry);
@@ -86,10 +139,16 @@ impl Campaign<'_> {
             }
         });
         results.sort_by_key(|(at, _)| *at);
-        Ok(Report::new(self.system, traits, results.into_iter().map(|(_, it)| it).collect()))
+        let results = results.into_iter().map(|(_, it)| it).collect();
+        Ok(Report::new(self.system, E::event_kinds(self.subject), results))
     }
 
-    fn work(&self, jobs: &[Job], next: &AtomicUsize, sender: &Sender<(usize, Entry)>) {
+    fn work<E: Engine<'a>>(
+        &self,
+        jobs: &[Job<E::Verb>],
+        next: &AtomicUsize,
+        sender: &Sender<(usize, Entry)>,
+    ) {
         loop {
             let at = next.fetch_add(1, Ordering::Relaxed);
             let send = |mut entry: Entry| {
@@ -99,21 +158,26 @@ impl Campaign<'_> {
             };
             match jobs.get(at) {
                 None => return,
-                Some(Job::Checks(checks)) => self.in_turn(checks, true, |mut entry| {
+                Some(Job::Checks(checks)) => self.in_turn::<E>(checks, true, |mut entry| {
                     entry.require_all_steps();
                     send(entry);
                 }),
-                Some(Job::History(seed, history)) => send(self.history(*seed, history)),
+                Some(Job::History(seed, history)) => send(self.history::<E>(*seed, history)),
             }
         }
     }
 
     /// Runs `parts` on one deployment. After one has failed, the others are skipped.
-    fn in_turn(&self, parts: &[(&str, History)], keeps_logs: bool, mut send: impl FnMut(Entry)) {
-        let (mut trial, mut steps, mut failed) = (None::<Trial<'_>>, Vec::new(), None);
+    fn in_turn<E: Engine<'a>>(
+        &self,
+        parts: &[(&str, History<E::Verb>)],
+        keeps_logs: bool,
+        mut send: impl FnMut(Entry),
+    ) {
+        let (mut trial, mut steps, mut failed) = (None::<E>, Vec::new(), None);
         for (at, (name, part)) in parts.iter().enumerate() {
-            steps.extend(part.0.iter().cloned());
-            let (began, mut entry) = (Instant::now(), Entry::passed(*name, History(steps.clone())));
+            steps.push(part.to_string());
+            let (began, mut entry) = (Instant::now(), Entry::passed(*name, steps.join(", ")));
             if let Some(failed) = failed {
                 entry.result = Verdict::Skipped;
                 entry.cause = Some(format!("it continues from \"{failed}\", which failed"));
@@ -121,7 +185,7 @@ impl Campaign<'_> {
                 continue;
             }
             let is_last = at + 1 == parts.len();
-            let begin = || Trial::begin(self.subject, part, self.limit, keeps_logs);
+            let begin = || E::begin(self.subject, part, self.limit, keeps_logs);
             let begun = trial.take().map_or_else(begin, Ok);
             let result = begun.and_then(|begun| {
                 let trial = trial.insert(begun);
@@ -130,11 +194,10 @@ impl Campaign<'_> {
             });
             entry.duration_ms = ms_of(began.elapsed());
             if let Some(trial) = &mut trial {
-                entry.note_events(&trial.events());
-                entry.gaps = std::mem::take(&mut trial.gaps);
+                (entry.events, entry.gaps) = (trial.events(), trial.take_gaps());
             }
             if keeps_logs && (result.is_err() || (is_last && self.keeps_logs)) {
-                entry.logs = trial.as_ref().and_then(Trial::keep_logs);
+                entry.logs = trial.as_ref().and_then(E::keep_logs);
             }
             if let Err(violation) = result {
                 entry.fail(violation, self.subject.file().is_some());
@@ -145,39 +208,42 @@ impl Campaign<'_> {
     }
 
     /// Runs one history, and shortens a random one if it fails.
-    fn history(&self, seed: Option<u64>, history: &History) -> Entry {
+    fn history<E: Engine<'a>>(&self, seed: Option<u64>, history: &History<E::Verb>) -> Entry {
         let name = seed.map_or_else(|| "steps".to_owned(), |seed| format!("seed {seed}"));
-        let once = |history: &History, keeps_logs| {
-            let mut result = Entry::passed(&name, history.clone());
-            self.in_turn(&[(&name, history.clone())], keeps_logs, |entry| result = entry);
+        let once = |history: &History<E::Verb>, keeps_logs| {
+            let mut result = Entry::passed(&name, history.to_string());
+            self.in_turn::<E>(&[(name.as_str(), history.clone())], keeps_logs, |entry| {
+                result = entry;
+            });
             result
         };
         let mut entry = once(history, true);
         entry.seed = seed.map(|seed| seed.to_string());
         if entry.result == Verdict::Failed && seed.is_some() && self.shrink_runs > 0 {
-            let fails = |shorter: &History| once(shorter, false).requirement == entry.requirement;
+            let fails =
+                |shorter: &History<E::Verb>| once(shorter, false).requirement == entry.requirement;
             let shrunk = shrink::shrink(history, self.shrink_runs, fails);
-            (entry.shortest, entry.is_minimal) = (Some(shrunk.history), Some(shrunk.is_minimal));
+            entry.shortest = Some(shrunk.history.to_string());
+            entry.is_minimal = Some(shrunk.is_minimal);
         }
         entry
     }
 }
 
-fn jobs(plan: Plan, traits: Traits) -> Result<Vec<Job>, String> {
+fn jobs<'a, E: Engine<'a>>(plan: Plan, subject: &Subject) -> Result<Vec<Job<E::Verb>>, String> {
     let parse = |checks: &Sequence| {
         let parsed = checks.iter().map(|(name, steps)| Ok((*name, steps.parse()?)));
-        parsed.collect::<Result<_, String>>().map(Job::Checks)
+        parsed.collect::<Result<_, String>>().map(Job::<E::Verb>::Checks)
     };
-    let draw = |seed| Ok(Job::History(Some(seed), draw::history(seed, traits)?));
+    let draw = |seed| E::draw(subject, seed).map(|history| Job::History(Some(seed), history));
     match plan {
-        Plan::Checks => checks::sequences(traits).into_iter().map(parse).collect(),
+        Plan::Checks => E::checks(subject).into_iter().map(parse).collect(),
         Plan::Random { count, seed } => (0..count).map(|at| draw(seed.wrapping_add(at))).collect(),
-        Plan::Steps(history) => {
-            let backs_up = history.0.iter().any(|step| step.verb == step::Verb::BackupData);
-            match event::Event::DataBackup.obstacle(traits).filter(|_| backs_up) {
-                Some(why) => Err(format!("--steps: leave out backup-data, because {why}")),
-                None => Ok(vec![Job::History(None, history)]),
-            }
+        Plan::Steps(steps) => {
+            let refused = |why: String| format!("--steps: {why}");
+            let history: History<E::Verb> = steps.parse().map_err(refused)?;
+            E::admit(subject, &history).map_err(refused)?;
+            Ok(vec![Job::History(None, history)])
         }
     }
 }

@@ -1,7 +1,8 @@
 //! The parts of `quorate status -o json` that the operator reads.
 
 use quorate_proto::pb::v1::{
-    Alarm, ClusterReading, ClusterStatus, MemberReading, MemberState, MemberStatus,
+    ActiveBan, AgentAlarm, Alarm, ClusterReading, ClusterStatus, MemberReading, MemberState,
+    MemberStatus,
 };
 use serde::Deserialize;
 
@@ -56,6 +57,17 @@ impl Page {
 
     pub(super) fn readings(&self) -> impl Iterator<Item = MemberReading> {
         self.members().map(|member| MemberReading::of(member, self.readings.first()))
+    }
+
+    /// Lists the alarms of `kind` that agents raise.
+    pub(super) fn agent_alarms(&self, kind: &'static str) -> impl Iterator<Item = &AgentAlarm> {
+        self.readings.iter().flat_map(|it| &it.agent_alarms).filter(move |it| it.kind == kind)
+    }
+
+    /// Returns the ban in force on `member`.
+    pub(super) fn ban(&self, member: &str) -> Option<&ActiveBan> {
+        let mut bans = self.readings.iter().flat_map(|it| &it.bans);
+        bans.find(|it| it.target.strip_prefix("member:") == Some(member))
     }
 
     /// Returns the token of the newest decision.

@@ -1,13 +1,11 @@
 //! The results of `quorate system test`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use quorate_proto::shell;
 use serde::Serialize;
 
-use super::event::{Event, Traits};
-use super::step::History;
 use super::violation::{Requirement, Violation};
 use crate::output::time::span;
 use crate::output::{Paper, Tone, View, items};
@@ -42,7 +40,7 @@ pub(crate) struct Entry {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) seed: Option<String>,
     /// All steps since the deployment began.
-    pub(super) steps: History,
+    pub(super) steps: String,
     pub(super) duration_ms: u64,
     pub(super) events: Vec<&'static str>,
     #[serde(flatten)]
@@ -58,7 +56,7 @@ pub(crate) struct Entry {
     pub(super) logs: Option<PathBuf>,
     /// The fewest steps that failed the same requirement.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) shortest: Option<History>,
+    pub(super) shortest: Option<String>,
     /// Whether each of those was found to be needed.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) is_minimal: Option<bool>,
@@ -68,7 +66,7 @@ pub(crate) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn passed(name: impl Into<String>, steps: History) -> Self {
+    pub(super) fn passed(name: impl Into<String>, steps: String) -> Self {
         Self {
             name: name.into(),
             result: Verdict::Passed,
@@ -85,11 +83,6 @@ impl Entry {
             is_minimal: None,
             command: None,
         }
-    }
-
-    pub(super) fn note_events(&mut self, events: &BTreeSet<Event>) {
-        let happened = Event::ALL.into_iter().filter(|(event, _)| events.contains(event));
-        self.events = happened.map(|(_, name)| name).collect();
     }
 
     /// Marks a named check as skipped if it passed without one of its steps.
@@ -137,6 +130,9 @@ impl View for Entry {
     }
 }
 
+/// The name of a kind of event, and the reason if the system cannot have it.
+pub(super) type EventKind = (&'static str, Option<&'static str>);
+
 /// The result of a whole run.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "camelCase")]
@@ -155,13 +151,13 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(system: &str, traits: Traits, results: Vec<Entry>) -> Self {
+    pub(super) fn new(system: &str, kinds: Vec<EventKind>, results: Vec<Entry>) -> Self {
         let count = |verdict| results.iter().filter(|it| it.result == verdict).count();
         let (mut events, mut impossible_events) = (BTreeMap::new(), BTreeMap::new());
-        for (event, name) in
-            Event::ALL.into_iter().filter(|_| results.iter().any(|it| it.seed.is_some()))
+        for (name, obstacle) in
+            kinds.into_iter().filter(|_| results.iter().any(|it| it.seed.is_some()))
         {
-            if let Some(why) = event.obstacle(traits) {
+            if let Some(why) = obstacle {
                 impossible_events.insert(name, why);
             } else {
                 events.insert(name, results.iter().filter(|it| it.events.contains(&name)).count());
@@ -206,8 +202,8 @@ impl View for Report {
                 if entry.is_minimal == Some(true) { "minimal steps" } else { "shortest steps" };
             paper.heading(&entry.name);
             paper.facts(&[
-                ("steps", entry.steps.to_string()),
-                (shortest, entry.shortest.as_ref().map(History::to_string).unwrap_or_default()),
+                ("steps", entry.steps.clone()),
+                (shortest, entry.shortest.clone().unwrap_or_default()),
                 (
                     "logs",
                     entry.logs.as_ref().map(|it| it.display().to_string()).unwrap_or_default(),
@@ -228,7 +224,7 @@ mod tests {
 
     #[test]
     fn a_check_without_one_of_its_steps_has_not_passed() {
-        let mut entry = Entry::passed("hung member", "hang n2".parse().unwrap());
+        let mut entry = Entry::passed("hung member", "hang n2".to_owned());
         entry.gaps.unchecked.push("the forecast".to_owned());
         entry.require_all_steps();
         assert_eq!(entry.result, Verdict::Passed);

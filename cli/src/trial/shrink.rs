@@ -2,24 +2,24 @@
 
 use std::ops::Range;
 
-use super::step::{History, Step};
+use super::step::{History, Step, Vocabulary};
 
 /// The shortest history that still failed.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct Shrunk {
-    pub history: History,
+pub(super) struct Shrunk<V> {
+    pub history: History<V>,
     /// Whether each of its steps was found to be needed before the runs were used up.
     pub is_minimal: bool,
 }
 
 /// Leaves out whole episodes and then single steps while `fails`, in at most `runs` calls.
-pub(super) fn shrink(
-    history: &History,
+pub(super) fn shrink<V: Vocabulary>(
+    history: &History<V>,
     mut runs: usize,
-    mut fails: impl FnMut(&History) -> bool,
-) -> Shrunk {
+    mut fails: impl FnMut(&History<V>) -> bool,
+) -> Shrunk<V> {
     let mut steps = history.0.clone();
-    let mut passed: Vec<History> = Vec::new();
+    let mut passed: Vec<History<V>> = Vec::new();
     'shorter: loop {
         for part in parts(&steps) {
             let mut candidate = History(steps.clone());
@@ -42,7 +42,7 @@ pub(super) fn shrink(
 }
 
 /// Lists the parts to leave out, the larger first. The layout and the last step stay.
-fn parts(steps: &[Step]) -> Vec<Range<usize>> {
+fn parts<V: Vocabulary>(steps: &[Step<V>]) -> Vec<Range<usize>> {
     let first = usize::from(steps.first().is_some_and(Step::is_layout));
     let last = steps.len().saturating_sub(1);
     let ends: Vec<usize> =
@@ -67,7 +67,7 @@ mod tests {
 
     #[test]
     fn only_the_steps_that_the_failure_needs_remain() {
-        let shrunk = shrink(&LONG.parse().unwrap(), 100, needs_a_key_and_a_loss);
+        let shrunk = shrink(&LONG.parse::<History>().unwrap(), 100, needs_a_key_and_a_loss);
         assert_eq!(shrunk.history.to_string(), "shared, rotate n2, lose n2 n3, serve");
         assert!(shrunk.is_minimal);
     }
@@ -76,7 +76,7 @@ mod tests {
     fn the_number_of_runs_is_bounded() {
         for limit in [0, 2] {
             let mut runs = 0;
-            let shrunk = shrink(&LONG.parse().unwrap(), limit, |history| {
+            let shrunk = shrink(&LONG.parse::<History>().unwrap(), limit, |history| {
                 runs += 1;
                 needs_a_key_and_a_loss(history)
             });

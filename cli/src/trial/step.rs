@@ -3,9 +3,24 @@
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
-use serde::{Serialize, Serializer};
-
 use crate::lab::MEMBERS;
+
+/// The verbs of one kind of system.
+pub(super) trait Vocabulary: Copy + PartialEq + Sync + 'static {
+    /// Each verb's word, and the fewest and most members that it takes.
+    const VERBS: &'static [(Self, &'static str, usize, usize)];
+    /// Some steps, for an error message.
+    const EXAMPLE: &'static str;
+
+    /// Lists the members that a step can name.
+    fn members() -> Vec<Who>;
+
+    /// Returns whether the verb chooses the deployment.
+    fn is_layout(self) -> bool;
+
+    /// Returns whether the verb waits until the cluster works again, which ends an episode.
+    fn is_recovery(self) -> bool;
+}
 
 /// The action of a step. `docs/how-to/test-your-recovery.md` describes each.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -34,7 +49,6 @@ pub(super) enum Verb {
     Recover,
 }
 
-/// Each verb's word, and the fewest and most members that it takes.
 const VERBS: [(Verb, &str, usize, usize); 22] = [
     (Verb::Shared, "shared", 0, 0),
     (Verb::Dedicated, "dedicated", 0, 0),
@@ -60,6 +74,23 @@ const VERBS: [(Verb, &str, usize, usize); 22] = [
     (Verb::Recover, "recover", 0, 0),
 ];
 
+impl Vocabulary for Verb {
+    const VERBS: &'static [(Self, &'static str, usize, usize)] = &VERBS;
+    const EXAMPLE: &'static str = "lose n2 n3, recover";
+
+    fn members() -> Vec<Who> {
+        MEMBERS.into_iter().map(Who::Member).chain([Who::Writer, Who::Standby]).collect()
+    }
+
+    fn is_layout(self) -> bool {
+        matches!(self, Self::Shared | Self::Dedicated)
+    }
+
+    fn is_recovery(self) -> bool {
+        matches!(self, Self::Serve | Self::Recover)
+    }
+}
+
 /// A member, by its name or by its role when the step begins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Who {
@@ -71,53 +102,48 @@ pub(super) enum Who {
 }
 
 impl Who {
-    fn word(self) -> &'static str {
+    pub(super) fn word(self) -> &'static str {
         match self {
             Self::Member(name) => name,
             Self::Writer => "writer",
             Self::Standby => "standby",
         }
     }
-
-    fn all() -> impl Iterator<Item = Self> {
-        MEMBERS.into_iter().map(Self::Member).chain([Self::Writer, Self::Standby])
-    }
 }
 
 /// One step, such as `lose n2 n3`.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Step {
-    pub verb: Verb,
+pub(super) struct Step<V = Verb> {
+    pub verb: V,
     pub members: Vec<Who>,
 }
 
-impl Step {
-    /// Returns whether the step chooses where the coordinators run.
+impl<V: Vocabulary> Step<V> {
     pub(super) fn is_layout(&self) -> bool {
-        matches!(self.verb, Verb::Shared | Verb::Dedicated)
+        self.verb.is_layout()
     }
 
-    /// Returns whether the operator acts until the cluster works again.
     pub(super) fn is_recovery(&self) -> bool {
-        matches!(self.verb, Verb::Serve | Verb::Recover)
+        self.verb.is_recovery()
     }
 }
 
-impl FromStr for Step {
+impl<V: Vocabulary> FromStr for Step<V> {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let mut words = text.split_whitespace();
         let word = words.next().unwrap_or_default();
-        let Some((verb, _, fewest, most)) = VERBS.into_iter().find(|it| it.1 == word) else {
-            let known = VERBS.map(|it| it.1).join(", ");
+        let Some((verb, _, fewest, most)) = V::VERBS.iter().copied().find(|it| it.1 == word) else {
+            let known = Vec::from_iter(V::VERBS.iter().map(|it| it.1)).join(", ");
             return Err(format!("there is no step {word:?}; the steps are {known}"));
         };
         let mut members = Vec::new();
         for name in words {
-            let who = Who::all().find(|who| who.word() == name && !members.contains(who));
+            let who =
+                V::members().into_iter().find(|who| who.word() == name && !members.contains(who));
             members.push(who.ok_or_else(|| {
-                let known = Vec::from_iter(Who::all().map(Who::word)).join(", ");
+                let known = Vec::from_iter(V::members().into_iter().map(Who::word)).join(", ");
                 format!(
                     "{word} {name}: name each of {known} at most once, and end a step with a comma"
                 )
@@ -134,9 +160,9 @@ impl FromStr for Step {
     }
 }
 
-impl Display for Step {
+impl<V: Vocabulary> Display for Step<V> {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        let word = VERBS.into_iter().find(|it| it.0 == self.verb).map(|it| it.1);
+        let word = V::VERBS.iter().find(|it| it.0 == self.verb).map(|it| it.1);
         let words = word.into_iter().chain(self.members.iter().map(|who| who.word()));
         out.write_str(&Vec::from_iter(words).join(" "))
     }
@@ -144,16 +170,16 @@ impl Display for Step {
 
 /// A list of steps, separated by commas in its text.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct History(pub(super) Vec<Step>);
+pub(super) struct History<V = Verb>(pub(super) Vec<Step<V>>);
 
-impl FromStr for History {
+impl<V: Vocabulary> FromStr for History<V> {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
         let steps = text.split([',', '\n']).filter(|step| !step.trim().is_empty());
-        let steps = steps.map(str::parse).collect::<Result<Vec<Step>, _>>()?;
+        let steps = steps.map(str::parse).collect::<Result<Vec<Step<V>>, _>>()?;
         if steps.is_empty() {
-            return Err("name at least one step, as in 'lose n2 n3, recover'".to_owned());
+            return Err(format!("name at least one step, as in '{}'", V::EXAMPLE));
         }
         if let Some(late) = steps.iter().skip(1).find(|step| step.is_layout()) {
             return Err(format!("{late} can only be the first step"));
@@ -162,15 +188,9 @@ impl FromStr for History {
     }
 }
 
-impl Display for History {
+impl<V: Vocabulary> Display for History<V> {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
-        out.write_str(&Vec::from_iter(self.0.iter().map(Step::to_string)).join(", "))
-    }
-}
-
-impl Serialize for History {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        out.write_str(&Vec::from_iter(self.0.iter().map(ToString::to_string)).join(", "))
     }
 }
 

@@ -30,6 +30,16 @@ pub(super) enum Requirement {
     Probe,
     /// Positions rise with the writes, and compare between members.
     Position,
+    /// No validator is banned that has not signed two conflicting votes.
+    HonestValidator,
+    /// No action stops a chain that runs.
+    RunningChain,
+    /// A stall ends, or `status` explains it.
+    ExplainedStall,
+    /// No two nodes have different blocks at one height.
+    NoFork,
+    /// A key that signs twice is reported.
+    DoubleSigner,
     /// The throw-away hosts and their cluster can be set up.
     Setup,
 }
@@ -95,7 +105,12 @@ impl Violation {
                 Requirement::TrueForecast
                 | Requirement::BoundedTime
                 | Requirement::SignedLog
-                | Requirement::Procedure,
+                | Requirement::Procedure
+                | Requirement::HonestValidator
+                | Requirement::RunningChain
+                | Requirement::ExplainedStall
+                | Requirement::NoFork
+                | Requirement::DoubleSigner,
                 None,
             ) => return None,
         })

@@ -191,3 +191,31 @@ fn an_ordinary_user_can_test_a_partition_and_a_fenced_failover() {
     let transcript = fs::read_to_string(logs.join("commands.log")).unwrap();
     assert!(transcript.contains("fence device: off n1"), "{transcript}");
 }
+
+#[test]
+#[ignore = "needs user namespaces, iproute2, nftables, curl and neo-go"]
+fn an_ordinary_user_can_test_a_ban_on_a_chain() {
+    let place = Place::new();
+    let mut test = place.test("neo-go", "double-commit n4, banned n4", users().pop().unwrap());
+    let run = RunOutput::from(test.args(["-o", "json"]).output().unwrap());
+    assert_eq!(run.code, Some(0), "{}{}", run.out, run.err);
+    let report: serde_json::Value = serde_json::from_str(&run.out).unwrap();
+    let events = report["results"][0]["events"].as_array().unwrap();
+    assert!(events.contains(&"double-commit".into()) && events.contains(&"ban".into()), "{report}");
+}
+
+#[test]
+fn steps_that_do_not_suit_the_system_are_refused_before_any_host_is_made() {
+    for (system, steps, cause) in [
+        ("etcd", "twin n1", "the steps are shared, dedicated"),
+        ("neo", "lose n1", "the steps are four, "),
+        ("neo-go", "crash n5", "begin with seven"),
+    ] {
+        let mut test = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let run = RunOutput::from(
+            test.args(["system", "test", system, "--steps", steps]).output().unwrap(),
+        );
+        assert_eq!(run.code, Some(2), "{}", run.err);
+        assert!(run.err.contains(cause), "{}", run.err);
+    }
+}

@@ -6,10 +6,10 @@ use clap::value_parser;
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
-use crate::lab::{self, Subject};
+use crate::lab::Subject;
 use crate::output::Format;
 use crate::output::time::{now_ms, parse_span};
-use crate::trial::{Campaign, History, Plan};
+use crate::trial::{Campaign, Plan};
 
 /// Arguments of `system test`.
 #[derive(Debug, clap::Args)]
@@ -18,12 +18,14 @@ Examples:
   quorate system test my-system.toml
   quorate system test etcd --histories 20 --seed 1 --jobs 2
   quorate system test galera --steps 'dedicated, lag n1, lose n2 n3, recover'
+  quorate system test neo --steps 'seven, double-commit n4, banned n4, unban n4, recover'
 
 Without options it runs seven checks: hung member, stale survivor, old member back, rejoin, cold
-start, two hosts lost and failing survivor. The members run in namespaces of their own, with short
-timers, and cannot reach this host's data or network. It needs no root. Exit code 3: a test failed.")]
+start, two hosts lost and failing survivor. A chain has its own: stalls, double signers and bans.
+The members run in namespaces of their own, with short timers, and cannot reach this host's data or
+network. It needs no root. Exit code 3: a test failed.")]
 pub(crate) struct Args {
-    /// A built-in system (etcd or postgres), the name of a shipped system file, or a file
+    /// A built-in system (etcd, neo or postgres), the name of a shipped system file, or a file
     system: String,
     /// Run this many random histories instead of the checks
     #[arg(long, value_name = "N", value_parser = value_parser!(u64).range(1..=100_000))]
@@ -33,7 +35,7 @@ pub(crate) struct Args {
     seed: Option<u64>,
     /// Run these steps instead of the checks, as a failure prints them
     #[arg(long, value_name = "STEP,…", conflicts_with = "histories")]
-    steps: Option<History>,
+    steps: Option<String>,
     /// Number of deployments to run at a time
     #[arg(long, default_value_t = 1, value_name = "N", value_parser = value_parser!(u16).range(1..=64))]
     jobs: u16,
@@ -50,9 +52,8 @@ pub(crate) struct Args {
 
 pub(crate) fn run(args: Args, env: &Env) -> CommandResult {
     let subject = Subject::load(&args.system)?;
-    lab::check(&subject)?;
     let plan = match (args.steps, args.histories) {
-        (Some(history), _) => Plan::Steps(history),
+        (Some(steps), _) => Plan::Steps(steps),
         (None, Some(count)) => Plan::Random { count, seed: args.seed.unwrap_or_else(now_ms) },
         (None, None) => Plan::Checks,
     };
