@@ -85,6 +85,13 @@ pub(crate) fn alive(pid: i32) -> Option<Running> {
     stat(pid).map(|stat| stat.running)
 }
 
+/// Returns whether every thread of `pid` is paused. They stop one by one.
+pub(crate) fn is_frozen(pid: i32) -> bool {
+    let entries = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+    let mut threads = entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?));
+    threads.all(|thread| thread.is_paused)
+}
+
 pub(crate) fn all() -> impl Iterator<Item = Stat> {
     let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
     entries.filter_map(|entry| stat(entry.file_name().to_str()?.parse().ok()?))

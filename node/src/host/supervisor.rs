@@ -6,6 +6,7 @@
 
 mod command;
 mod family;
+mod freeze;
 mod pid_file;
 mod postmaster;
 
@@ -195,6 +196,11 @@ impl Supervisor {
         (is_older && runs)
             || procfs::carries(pid, &self.marker)
             || ((is_older || runs) && self.listens(pid))
+    }
+
+    /// Returns whether this agent's start command began the process, and not a service manager or a person.
+    pub(crate) fn has_started(&self, running: Running) -> bool {
+        procfs::carries(running.pid, &self.marker)
     }
 
     fn runs_command(&self, pid: i32) -> bool {

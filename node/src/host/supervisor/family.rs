@@ -32,6 +32,10 @@ impl<'a> Family<'a> {
         family
     }
 
+    pub(super) fn processes(&self) -> &[Running] {
+        &self.known
+    }
+
     /// Returns its oldest process, as of the last scan.
     pub(super) fn oldest(&self) -> Option<Running> {
         self.known.iter().copied().min_by_key(|running| (running.start, running.pid))
