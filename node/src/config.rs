@@ -262,6 +262,7 @@ impl Config {
             data_dir: self.data_dir.clone(),
             execute: self.execute,
             charter: Some(self.charter.clone()),
+            validator_keys: self.evidence.as_ref().map(|it| it.keys().clone()).unwrap_or_default(),
         };
         let adapters =
             adapters::build_for(&site, &agent, &self.adapter)?.with_gate(member.as_str(), gate);

@@ -1,9 +1,10 @@
 //! The verifier that the table `[evidence]` selects.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_attest::id::{Digest, Word};
+use quorate_attest::id::{Digest, MemberId, Word};
 
 use crate::host::program::Program;
 use crate::remediations::ban::evidence::chain::Chain;
@@ -27,6 +28,7 @@ enum Verifier {
 pub struct EvidenceCheck {
     verifier: Verifier,
     offences: PathBuf,
+    keys: BTreeMap<MemberId, String>,
 }
 
 impl EvidenceCheck {
@@ -37,6 +39,7 @@ impl EvidenceCheck {
         data_dir: &Path,
     ) -> Result<Self, AccessInvalid> {
         table.check_keys()?;
+        let keys = table.validators().collect();
         let verifier = match table.format {
             Format::Neo => Verifier::Neo(Chain::new(table, base)?),
             Format::Cometbft => Verifier::CometBft(Chain::new(table, base)?),
@@ -48,7 +51,12 @@ impl EvidenceCheck {
                 Verifier::Hook(Program { directory, ..Program::new(command) })
             }
         };
-        Ok(Self { verifier, offences: data_dir.join(OFFENCES_FILE) })
+        Ok(Self { verifier, offences: data_dir.join(OFFENCES_FILE), keys })
+    }
+
+    /// Returns the validators' public keys, as the table spells them.
+    pub(crate) const fn keys(&self) -> &BTreeMap<MemberId, String> {
+        &self.keys
     }
 
     /// Returns the operator's program that verifies evidence, if one does.

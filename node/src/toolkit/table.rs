@@ -85,12 +85,15 @@ pub(crate) struct AgentSettings {
     pub(crate) execute: Duration,
     /// The file of the pinned charter.
     pub(crate) charter: Option<PathBuf>,
+    /// The validators' public keys, as `[evidence]` spells them.
+    pub(crate) validator_keys: BTreeMap<MemberId, String>,
 }
 
 impl AgentSettings {
     /// Returns the defaults of an agent that has no configuration file.
     pub(crate) const fn at(data_dir: PathBuf) -> Self {
-        Self { data_dir, execute: Duration::from_secs(60), charter: None }
+        let execute = Duration::from_secs(60);
+        Self { data_dir, execute, charter: None, validator_keys: BTreeMap::new() }
     }
 }
 

@@ -41,8 +41,8 @@ pub(crate) trait Protocol: Debug + Clone {
 #[derive(Debug, Clone, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ValidatorLine {
-    member: String,
-    key: String,
+    pub(super) member: String,
+    pub(super) key: String,
 }
 
 /// The chain that this agent's member runs on.

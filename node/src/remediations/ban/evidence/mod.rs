@@ -8,6 +8,7 @@ pub(crate) mod hook;
 
 use std::path::PathBuf;
 
+use quorate_attest::id::MemberId;
 use serde::Deserialize;
 
 use self::chain::ValidatorLine;
@@ -46,6 +47,12 @@ pub struct Offence {
 }
 
 impl EvidenceTable {
+    /// Returns each listed validator with its key, which is not checked here.
+    pub(crate) fn validators(&self) -> impl Iterator<Item = (MemberId, String)> {
+        let lines = self.validators.iter().flatten();
+        lines.filter_map(|line| Some((line.member.parse().ok()?, line.key.clone())))
+    }
+
     /// Refuses a key that the format does not read.
     pub(crate) fn check_keys(&self) -> Result<(), AccessInvalid> {
         let unread = match self.format {
