@@ -1,31 +1,30 @@
 //! The preconditions of a restart.
 
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
+use quorate_proto::{blocking, resolve};
 use serde_json::{Value, json};
 
-use super::chain::{Chain, Node};
 use super::consensus_log::{self, Round};
-use super::{
-    ALONE, Action, Finding, HEIGHT, NeoAdapter, Precondition, PrepareRefused, STALLED,
-    VERIFY_BLOCKS, ask_within,
-};
-use crate::action::ConditionResult;
+use super::nodes::Survey;
+use super::{ASK, HEIGHT, NeoAdapter, VERIFY_BLOCKS};
+use crate::action::{Action, ConditionResult, Finding, Precondition, PrepareRefused};
 use crate::host::program::Output;
 use crate::toolkit::text::list;
 
+/// The signal of a node that has no peers while the others go on.
+const ALONE: &str = "no-peers";
 /// Three views of dBFT: block time × (2 + 4 + 8).
-const STALL_BLOCKS: u32 = 14;
+pub(super) const STALL_BLOCKS: u32 = 14;
 
 /// Whether the node of `member` alone has lost the others. One that does not answer may have them all.
-fn alone(chain: &Chain<'_>, member: &str) -> Vec<Precondition> {
+fn alone(chain: &Survey<'_>, member: &str) -> Vec<Precondition> {
     let Some(says) = chain.of(member) else {
         let fact = format!("{member} does not answer");
         return vec![Precondition::new("no-peers", ConditionResult::Unknown, fact)];
     };
-    let (peers, height, highest) = (says.connected.len(), says.height, chain.height());
+    let (peers, height, highest) = (says.peers.len(), says.height, chain.height());
     vec![
         Precondition::check("no-peers", peers == 0, format!("{peers} peers")),
         Precondition::check(
@@ -46,7 +45,7 @@ impl NeoAdapter {
     }
 
     /// Returns the time without a block that counts as a stall.
-    fn threshold(&self, block: Duration) -> Result<Duration, String> {
+    pub(super) fn threshold(&self, block: Duration) -> Result<Duration, String> {
         if let Some(stall) = self.stall {
             return Ok(stall);
         }
@@ -63,7 +62,7 @@ impl NeoAdapter {
     }
 
     /// Returns the preconditions for restarting a validator's consensus.
-    fn stalled(&self, chain: &Chain<'_>, height: u64) -> Vec<Precondition> {
+    pub(super) fn stalled(&self, chain: &Survey<'_>, height: u64) -> Vec<Precondition> {
         let (needed, live) = (chain.needed(), chain.live().count());
         let on_chain = chain.live().next().map_or(0, |(_, says)| says.validators);
         let stall = match self.threshold(chain.block_time()) {
@@ -74,7 +73,6 @@ impl NeoAdapter {
         };
         let configured = chain.validators();
         let stalled = chain.stalled(height, stall);
-        let connected = chain.connected();
         let restore =
             format!("{live} of {needed} live; restore validators: {}", list(chain.silent()));
         let roster = format!("{configured} configured, {on_chain} on the chain");
@@ -88,41 +86,51 @@ impl NeoAdapter {
         vec![
             Precondition::check("validators-live", live >= needed, restore),
             Precondition::check("roster-known", known, roster),
-            Precondition::check(
-                "validators-connected",
-                connected >= needed,
-                format!("{connected} of {needed} connected with each other"),
-            ),
             Precondition::check("height-unchanged", stalled >= needed && highest, still),
         ]
     }
 
     /// Reads this validator's part in the round after `height` from neo-go's log.
     pub(super) async fn round(&self, height: u64) -> Result<Round, String> {
-        let files = self.files.clone().ok_or("set adapter.neo.committed or saves_context")?;
-        let read = tokio::task::spawn_blocking(move || consensus_log::read(&files.log()?, height));
+        let files = self.files.clone().ok_or("only neo-go's log is read")?;
+        let read = blocking::run(move || consensus_log::read(&files.log()?, height));
         read.await.map_err(|why| why.to_string())?
     }
 
-    /// Returns whether this validator has committed to the block after `height`.
-    async fn has_committed(&self, height: u64, deadline: Duration) -> Result<bool, String> {
+    /// Returns whether this validator has committed to the block after `height`. It asks nothing of
+    /// the node's process, which may be frozen.
+    pub(super) async fn has_committed(&self, height: u64) -> Result<bool, String> {
+        // On a full disk, the Commit is sent although it is not logged.
+        if self.own_commit_was_heard(height.saturating_add(1)) {
+            return Ok(true);
+        }
         let Some(program) = &self.committed else {
-            return Ok(self.round(height).await? == Round::Committed);
+            let Some(context) = self.context.clone() else {
+                return Ok(self.round(height).await?.has_committed);
+            };
+            let validators = self.nodes.iter().filter(|node| node.validator).count();
+            let read = blocking::run(move || context.has_committed(height, validators));
+            return read.await.map_err(|why| why.to_string())?;
         };
-        let output =
-            program.with_input(json!({ "height": height }).to_string()).ask(deadline).await;
+        let output = program.with_input(json!({ "height": height }).to_string()).ask(ASK).await;
         let answer = output.and_then(Output::answer).map_err(|failure| failure.to_string())?;
         let answer: Value = serde_json::from_slice(&answer).map_err(|why| why.to_string())?;
         answer["committed"].as_bool().ok_or_else(|| "its answer has no committed".to_owned())
     }
 
+    fn own_commit_was_heard(&self, block: u64) -> bool {
+        let own = self.members.iter().find(|(_, member)| member.as_str() == self.own.member);
+        let Some((key, _)) = own else { return false };
+        self.listener.read(|traffic| {
+            let sender = traffic.round(block).and_then(|round| round.senders.get(key));
+            sender.is_some_and(|sender| sender.commit.is_some())
+        })
+    }
+
     /// Checks that a restart forgets no commit. Unknown is a refusal.
-    async fn not_committed(&self, height: u64, deadline: Duration) -> Precondition {
+    pub(super) async fn not_committed(&self, height: u64) -> Precondition {
         let name = "not-committed";
-        if self.committed.is_none() && self.saves_context {
-            return Precondition::check(name, true, "it saves its context before it commits");
-        }
-        match self.has_committed(height, deadline).await {
+        match self.has_committed(height).await {
             Ok(committed) => {
                 Precondition::check(name, !committed, format!("committed: {committed}"))
             }
@@ -131,64 +139,28 @@ impl NeoAdapter {
     }
 
     /// Checks cheaply, on the own node alone, whether the newest block is old enough for a stall.
-    pub(super) async fn may_be_stalled(&self, deadline: Duration) -> bool {
-        let Some(own) = self.nodes.iter().find(|node| node.member == self.member) else {
+    pub(super) async fn may_be_stalled(&self) -> bool {
+        if !self.own.validator {
             return false;
-        };
-        let says = quorate_proto::resolve::timeout(deadline, own.says()).await.ok().flatten();
-        says.is_some_and(|says| {
-            let blocks = Duration::from_millis(says.block_ms).saturating_mul(STALL_BLOCKS);
-            says.age() >= self.stall.unwrap_or(blocks)
+        }
+        let tip = resolve::timeout(ASK, self.own.tip()).await.ok().flatten();
+        tip.is_some_and(|tip| {
+            tip.age >= self.stall.unwrap_or(tip.block_time.saturating_mul(STALL_BLOCKS))
         })
     }
 
-    /// Lists the candidates of a stall, the primary first; none unless the own validator may be restarted.
-    pub(super) async fn candidates(&self, chain: &Chain<'_>) -> Option<Vec<Finding>> {
-        let height = chain.height()?;
-        let primaries = chain.primaries(height);
-        primaries.iter().find(|node| node.member == self.member)?;
-        let mut conditions = self.stalled(chain, height);
-        if conditions.iter().all(Precondition::holds) {
-            conditions.push(self.not_committed(height, ask_within()).await);
-        }
-        if let Some(Precondition { name, held, fact }) = Precondition::first_unmet(&conditions) {
-            // An idle chain is normal, and a lost validator is reported by the probes.
-            let is_blocked = *held == ConditionResult::Unknown || name == "not-committed";
-            if is_blocked && self.warned_at.swap(height, Ordering::Relaxed) != height {
-                let what = "cannot propose a view change for this validator";
-                if *held == ConditionResult::Unknown {
-                    tracing::warn!(height, name, fact, "{what}");
-                } else {
-                    // This also happens in the round that ends a stall.
-                    tracing::info!(height, name, fact, "{what}");
-                }
-            }
-            return None;
-        }
-        let finding = |node: &Node| {
-            Some(Finding {
-                signal: STALLED.to_owned(),
-                target: format!("member:{}", node.member).parse().ok()?,
-                params: vec![format!("{HEIGHT} {height}").parse().ok()?],
-                evidence: Vec::new(),
-            })
-        };
-        primaries.into_iter().map(finding).collect()
-    }
-
     /// Finds that this node alone has lost its peers.
-    pub(super) fn isolation(&self, chain: &Chain<'_>) -> Option<Finding> {
+    pub(super) fn isolation(&self, chain: &Survey<'_>) -> Option<Finding> {
         let target = self.own_target().parse().ok()?;
         let (signal, params, evidence) = (ALONE.to_owned(), Vec::new(), Vec::new());
-        let is_alone = alone(chain, &self.member).iter().all(Precondition::holds);
+        let is_alone = alone(chain, &self.own.member).iter().all(Precondition::holds);
         is_alone.then_some(Finding { signal, target, params, evidence })
     }
 
     pub(super) async fn conditions(
         &self,
         action: &Action,
-        chain: &Chain<'_>,
-        deadline: Duration,
+        chain: &Survey<'_>,
     ) -> Result<Vec<Precondition>, PrepareRefused> {
         if action.kind == Kind::ResetPeers {
             let member = action.target.as_str().strip_prefix("member:").unwrap_or_default();
@@ -198,7 +170,7 @@ impl NeoAdapter {
         let mut conditions = self.stalled(chain, height);
         // Only the validator's own agent can know, and it is asked again before the effect.
         if self.is_own(action) {
-            conditions.push(self.not_committed(height, deadline).await);
+            conditions.push(self.not_committed(height).await);
         }
         Ok(conditions)
     }

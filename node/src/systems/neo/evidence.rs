@@ -3,7 +3,7 @@
 //! No other pair proves misbehaviour. A neo-go validator forgets its round when it restarts, so an
 //! honest one may sign a second `PrepareRequest` or `PrepareResponse` in the same view, or commit to
 //! another block in a later view. To commit twice in one view it must see two prepare quorums there,
-//! which takes more than f faulty or restarted validators.
+//! which takes more than f faulty or restarted validators. The listener withholds such a pair.
 //!
 //! A Commit holds only the validator's signature of a block, and ECDSA signatures of one block can
 //! differ. [`signed_points`] tells whether two of them are of the same block without knowing the block.
@@ -11,20 +11,14 @@
 use async_trait::async_trait;
 use base64ct::{Base64, Encoding as _};
 use data_encoding::HEXLOWER_PERMISSIVE as HEX;
-use p256::ecdsa::signature::Verifier as _;
 use p256::ecdsa::{Signature, VerifyingKey};
 use p256::{ProjectivePoint, PublicKey};
 use serde_json::json;
-use sha2::{Digest as _, Sha256};
 
+use super::message::{Body, Message, Payload};
 use crate::probe::json_rpc;
 use crate::remediations::ban::evidence::chain::Protocol;
 use crate::transport::HttpAddress;
-
-/// The category of consensus payloads.
-const CATEGORY: &[u8] = b"dBFT";
-/// The message type of a Commit.
-const COMMIT: u8 = 0x30;
 
 #[derive(Debug, Clone)]
 pub(crate) struct Neo;
@@ -61,30 +55,60 @@ impl Protocol for Neo {
                 "the evidence has {count} words, not two payloads in hex or base64"
             ));
         };
-        let open = |text: &str, place: &str| {
-            Message::open(text, key, *magic).map_err(|why| format!("the {place} payload {why}"))
-        };
-        let (first, second) = (open(first, "first")?, open(second, "second")?);
-        if first.kind != COMMIT || second.kind != COMMIT {
-            return Err("the payloads are not both Commits; an honest validator may repeat other \
-                        messages after a restart"
-                .to_owned());
-        }
-        if (first.height, first.view) != (second.height, second.view) {
-            return Err(format!(
-                "the Commits do not conflict: one is of height {} view {}, the other of height {} \
-                 view {}",
-                first.height, first.view, second.height, second.view
-            ));
-        }
-        let points = signed_points(&second.body, key);
-        let is_same_block = first.body == second.body
-            || signed_points(&first.body, key).iter().any(|point| points.contains(point));
-        if is_same_block {
-            return Err("the Commits do not conflict: they are for the same block".to_owned());
-        }
-        Ok(u64::from(first.height))
+        let (first, second) = (decode(first, "first")?, decode(second, "second")?);
+        double_commit([first.as_slice(), second.as_slice()], key, *magic)
     }
+}
+
+/// Returns the evidence that two payloads of one key make, if they conflict. Their order does not matter.
+pub(super) fn of_pair(one: &[u8], other: &[u8], magic: u32) -> Option<String> {
+    let key = VerifyingKey::from_sec1_bytes(&Payload::parse(one)?.key).ok()?;
+    if one == other || double_commit([one, other], &key, magic).is_err() {
+        return None;
+    }
+    Some(format!("{}\n{}\n", HEX.encode(one.min(other)), HEX.encode(one.max(other))))
+}
+
+fn decode(text: &str, place: &str) -> Result<Vec<u8>, String> {
+    let bytes = HEX.decode(text.as_bytes()).ok().or_else(|| Base64::decode_vec(text).ok());
+    bytes.ok_or_else(|| format!("the {place} payload is neither hex nor base64"))
+}
+
+/// Returns the height at which the payloads are conflicting Commits of `key`.
+fn double_commit(pair: [&[u8]; 2], key: &VerifyingKey, magic: u32) -> Result<u64, String> {
+    let first = open(pair[0], key, magic).map_err(|why| format!("the first payload {why}"))?;
+    let second = open(pair[1], key, magic).map_err(|why| format!("the second payload {why}"))?;
+    let (Body::Commit(one), Body::Commit(other)) = (&first.body, &second.body) else {
+        return Err("the payloads are not both Commits; an honest validator may repeat other \
+                    messages after a restart"
+            .to_owned());
+    };
+    if (first.block, first.view) != (second.block, second.view) {
+        return Err(format!(
+            "the Commits do not conflict: one is of height {} view {}, the other of height {} \
+             view {}",
+            first.block, first.view, second.block, second.view
+        ));
+    }
+    let points = signed_points(other, key);
+    if one == other || signed_points(one, key).iter().any(|point| points.contains(point)) {
+        return Err("the Commits do not conflict: they are for the same block".to_owned());
+    }
+    Ok(first.block)
+}
+
+/// Reads a payload and verifies that `key` signed it for the network `magic`.
+fn open<'a>(bytes: &'a [u8], key: &VerifyingKey, magic: u32) -> Result<Message<'a>, String> {
+    let payload = Payload::parse(bytes).ok_or("is not a signed dBFT extensible payload")?;
+    if VerifyingKey::from_sec1_bytes(&payload.key).ok().as_ref() != Some(key) {
+        return Err("is signed with another key than the target's".to_owned());
+    }
+    if !payload.is_signed(magic) {
+        return Err(format!(
+            "has no valid signature for network {magic}: it is forged or of another chain"
+        ));
+    }
+    payload.message().ok_or_else(|| "holds no consensus message".to_owned())
 }
 
 /// Returns the candidates for `z·G`, where `z` is the signed hash; none if malformed.
@@ -99,96 +123,4 @@ fn signed_points(signature: &[u8], key: &VerifyingKey) -> Vec<ProjectivePoint> {
     let s_r = nonce.to_projective() * *parsed.s();
     let r_q = ProjectivePoint::from(*key.as_affine()) * *parsed.r();
     vec![s_r - r_q, -s_r - r_q]
-}
-
-/// The consensus message in an extensible payload.
-struct Message {
-    kind: u8,
-    height: u32,
-    view: u8,
-    body: Vec<u8>,
-}
-
-impl Message {
-    /// Decodes a payload and verifies that `key` signed it for the network `magic`.
-    fn open(text: &str, key: &VerifyingKey, magic: u32) -> Result<Self, String> {
-        let bytes = HEX.decode(text.as_bytes()).ok().or_else(|| Base64::decode_vec(text).ok());
-        let bytes = bytes.ok_or("is neither hex nor base64")?;
-        let payload = Payload::parse(&bytes).ok_or("is not a signed dBFT extensible payload")?;
-        // The witness is outside the signature, so its key only selects the error message.
-        if VerifyingKey::from_sec1_bytes(payload.key).ok().as_ref() != Some(key) {
-            return Err("is signed with another key than the target's".to_owned());
-        }
-        let signed =
-            [magic.to_le_bytes().as_slice(), &Sha256::digest(payload.unsigned)[..]].concat();
-        let signature = Signature::from_slice(payload.signature);
-        #[expect(clippy::disallowed_methods, reason = "the rule is about Ed25519; this is ECDSA")]
-        let verified = signature.and_then(|signature| key.verify(&signed, &signature));
-        if verified.is_err() {
-            return Err(format!(
-                "has no valid signature for network {magic}: it is forged or of another chain"
-            ));
-        }
-        Self::parse(payload.data).ok_or_else(|| "holds no consensus message".to_owned())
-    }
-
-    fn parse(data: &[u8]) -> Option<Self> {
-        let mut reader = Reader(data);
-        let [kind] = reader.array::<1>()?;
-        let height = u32::from_le_bytes(reader.array()?);
-        let [_validator, view] = reader.array::<2>()?;
-        let body = reader.0.to_vec();
-        (kind != COMMIT || body.len() == 64).then_some(Self { kind, height, view, body })
-    }
-}
-
-/// An extensible payload of the category `dBFT` with a single-signature witness.
-struct Payload<'a> {
-    /// Everything before the witness.
-    unsigned: &'a [u8],
-    data: &'a [u8],
-    signature: &'a [u8],
-    key: &'a [u8],
-}
-
-impl<'a> Payload<'a> {
-    fn parse(bytes: &'a [u8]) -> Option<Self> {
-        let mut reader = Reader(bytes);
-        let category = reader.sized()?;
-        // The first and last valid block, and the sender's script hash.
-        reader.take(4 + 4 + 20)?;
-        let data = reader.sized()?;
-        let unsigned = bytes.get(..bytes.len() - reader.0.len())?;
-        let [witnesses] = reader.array::<1>()?;
-        // Both scripts begin with PUSHDATA1 and a length.
-        let signature = reader.sized()?.strip_prefix(&[0x0c, 64])?;
-        let key = reader.sized()?.strip_prefix(&[0x0c, 33])?.get(..33)?;
-        let is_whole = category == CATEGORY && witnesses == 1 && reader.0.is_empty();
-        is_whole.then_some(Self { unsigned, data, signature, key })
-    }
-}
-
-/// The unread rest of Neo's binary encoding.
-struct Reader<'a>(&'a [u8]);
-
-impl<'a> Reader<'a> {
-    fn take(&mut self, count: usize) -> Option<&'a [u8]> {
-        let (taken, rest) = self.0.split_at_checked(count)?;
-        self.0 = rest;
-        Some(taken)
-    }
-
-    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
-        self.take(N)?.try_into().ok()
-    }
-
-    /// Reads bytes that follow their length. Lengths of four or eight bytes exceed the size limit.
-    fn sized(&mut self) -> Option<&'a [u8]> {
-        let length = match self.array::<1>()? {
-            [0xfd] => u16::from_le_bytes(self.array()?),
-            [0xfe | 0xff] => return None,
-            [short] => u16::from(short),
-        };
-        self.take(usize::from(length))
-    }
 }

@@ -1,28 +1,39 @@
 //! `neo`: a Neo N3 node and its validators, by JSON-RPC.
 //!
 //! * `force-view-change` (target `member:<validator>`, parameter `height`): no RPC forces a view
-//!   change, and this adapter never creates or signs a message. The stuck validator's own agent
-//!   restarts that validator's consensus, which a live majority must be there to answer.
+//!   change, and this adapter never creates or signs a consensus message. A validator's own agent
+//!   restarts it, unless it has committed. `diagnosis` and `stall` choose it; `restart` and `guide` act.
 //! * `restart`, as the process supervisor does it, effective only if the height grows too.
 //! * `reset-peers`: stop, move the peer store away, start; effective with peers and the network's
 //!   height.
 //!
-//! The only trace of a view is a finished block: (height − primary) mod N. So the adapter verifies
-//! that the height moved, and that no node has another block at the height of the witness.
+//! Beside neo-go, `listener` fetches the consensus messages into `traffic`, which `role` reports.
 
-mod chain;
 mod conditions;
 mod consensus_log;
 mod database;
+mod diagnosis;
 pub(crate) mod evidence;
+mod guide;
 pub(super) mod init;
 mod lab;
 mod leveldb;
+mod link;
+mod listener;
+mod message;
 mod neo_go;
+mod neo_rs;
+mod nodes;
 pub(super) mod profile;
 mod reading;
+mod restart;
+mod role;
+mod stall;
+mod traffic;
 mod validators;
+mod verdict;
 
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
@@ -30,24 +41,27 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 use tokio::time::Instant;
 
-use self::chain::{Chain, Node, NodeConfig};
+use self::listener::Listener;
+use self::message::Key;
 use self::neo_go::Files;
 pub use self::neo_go::NeoGoConfig;
+use self::neo_rs::SavedContext;
+use self::nodes::{Node, NodeConfig, Survey};
+use self::restart::RestartBy;
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Finding, Measure, Observation, Order, Parameter,
-    Parameters, Plan, Precondition, PrepareRefused, Prepared, Verdict, Witness,
+    Action, Adapter, Description, Execution, Finding, Observation, Order, Parameter, Parameters,
+    Plan, Precondition, PrepareRefused, Prepared, Verdict,
 };
 use crate::host::program::Program;
 use crate::remediations::restart::process::ProcessAdapter;
 use crate::toolkit::peers::Peers;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
-use crate::toolkit::text::list;
-use crate::toolkit::wait::Wait;
 use crate::transport::HttpAddress;
 
 pub(crate) const PARAMETERS: Parameters = Parameters {
@@ -61,29 +75,19 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
 };
 
 const HEIGHT: &str = "height";
-/// The signal of a stall that this validator may end.
-const STALLED: &str = "consensus-stalled";
-/// The signal of a node that has no peers while the others go on.
-const ALONE: &str = "no-peers";
-const HASH: &str = "hash";
-const OWN_HEIGHT: &str = "own-height";
-const PEERS: &str = "peers";
-/// How often heights are asked while something is waited for.
-const POLL: Duration = Duration::from_millis(250);
 /// The block times that a restarted consensus gets: two of its own timeouts (2 + 4), one view whose
 /// primary is absent (4), and the round itself.
 const VERIFY_BLOCKS: u32 = 12;
-/// The default time for a restarted node to catch up with the others.
-const CATCH_UP: Duration = Duration::from_secs(90);
+/// How long one round of questions may take.
+const ASK: Duration = Duration::from_secs(3);
 
-/// Which node program it is: it decides how consensus is restarted.
+/// The node's program.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Variant {
-    /// SIGUSR2 recreates the consensus service. It forgets a Commit, so one that has committed at this
-    /// height is never restarted.
+    /// It logs a Commit, and forgets it in a restart.
     NeoGo,
-    /// The process is restarted; it saves its context before it commits, if it has a data directory.
+    /// It saves its context before it commits. It relays no consensus messages, so it gets no listener.
     NeoRs,
 }
 
@@ -94,14 +98,18 @@ struct NeoConfig {
     program: Variant,
     /// Every validator, and any other node to compare with.
     nodes: Vec<NodeConfig>,
-    /// neo-go's configuration file, if the start command does not name it.
+    /// The node's configuration file, if the start command does not name it.
     config_file: Option<PathBuf>,
     /// A program that gets `{"height": H}` and answers `{"committed": true or false}`. Without one,
-    /// neo-go's log is read.
+    /// neo-go's log or neo-rs's saved context is read.
     committed: Option<Vec<String>>,
-    /// neo-rs: that it has a data directory, into which it saves its context before it commits.
+    /// Accepted for neo-rs, whose saved context is checked either way.
     #[serde(default)]
     saves_context: bool,
+    /// By default the agent, if it has started the running process, and otherwise a signal.
+    restart_by: Option<RestartBy>,
+    /// Whether the agent connects to its neo-go's P2P port; by default it does.
+    listen: Option<bool>,
     /// Milliseconds without a block that are a stall; by default 14 block times, plus twice neo-go's
     /// `MaxTimePerBlock`.
     stall_ms: Option<u64>,
@@ -134,32 +142,35 @@ pub(crate) fn build(
     let uses_tls = nodes.iter().any(|node| node.rpc.server().is_secure());
     access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     let (cluster, member) = (site.cluster.as_str(), site.member.as_str());
-    if !nodes.iter().any(|node| node.member == member) {
+    let Some(own) = nodes.iter().find(|node| node.member == member).cloned() else {
         return Err(table.refuse("nodes", member, "this agent's own member is not among them"));
-    }
+    };
     if config.saves_context && config.program == Variant::NeoGo {
         return Err(table.refuse("saves_context", "true", "neo-go saves no context"));
     }
-    if let (Some(file), Variant::NeoRs) = (&config.config_file, config.program) {
-        return Err(table.refuse(
-            "config_file",
-            file.display().to_string(),
-            "only neo-go's is read",
-        ));
+    if config.listen == Some(true) && config.program == Variant::NeoRs {
+        return Err(table.refuse("listen", "true", "neo-rs relays no consensus messages"));
     }
     let config_file = config.config_file.map(|file| site.path(&file));
-    let files = (config.program == Variant::NeoGo).then(|| Files::of(process, config_file));
-    let own = site.probe.own.clone();
+    let (files, context) = match config.program {
+        Variant::NeoGo => (Some(Files::of(process, config_file)), None),
+        Variant::NeoRs => (None, Some(SavedContext::of(process, config_file))),
+    };
+    let keys = table.agent().validator_keys.iter();
+    let members = keys.filter_map(|(member, key)| Some((nodes::parse_key(key)?, member.clone())));
     Ok(Arc::new(NeoAdapter {
-        member: member.to_owned(),
-        process: ProcessAdapter::new(cluster, member, process.clone(), own),
-        program: config.program,
+        own,
+        process: ProcessAdapter::new(cluster, member, process.clone(), site.probe.own.clone()),
         nodes,
+        members: members.collect(),
+        restart_by: config.restart_by,
+        listens: config.listen.unwrap_or(config.program == Variant::NeoGo),
+        listener: Listener::default(),
+        context,
         committed: config
             .committed
             .map(Program::new)
             .inspect(|it| table.note_program("committed", it)),
-        saves_context: config.saves_context,
         stall: config.stall_ms.map(Duration::from_millis),
         verify: config.verify_ms.map(Duration::from_millis),
         files,
@@ -170,12 +181,18 @@ pub(crate) fn build(
 
 #[derive(Debug)]
 struct NeoAdapter {
-    member: String,
+    /// The node beside this agent.
+    own: Node,
     process: ProcessAdapter,
-    program: Variant,
     nodes: Vec<Node>,
+    /// The members by their validators' keys, from `[evidence]`.
+    members: BTreeMap<Key, MemberId>,
+    restart_by: Option<RestartBy>,
+    listens: bool,
+    listener: Listener,
     committed: Option<Program>,
-    saves_context: bool,
+    /// neo-rs's record of its Commit.
+    context: Option<SavedContext>,
     stall: Option<Duration>,
     verify: Option<Duration>,
     /// neo-go's configuration and log.
@@ -186,29 +203,8 @@ struct NeoAdapter {
 }
 
 impl NeoAdapter {
-    async fn chain(&self, deadline: Duration) -> Chain<'_> {
-        chain::ask(&self.nodes, &self.member, deadline.min(ask_within())).await
-    }
-
-    fn witness(&self, chain: &Chain<'_>) -> Witness {
-        let height = chain.height();
-        let top = chain.nodes.iter().filter_map(|(_, says)| says.as_ref());
-        let top = top.filter(|says| Some(says.height) == height).min_by_key(|says| &says.hash);
-        let value = |text: Option<String>| text.map_or(Measure::Unreachable, Measure::Value);
-        let peers = chain.of(&self.member).map(|says| says.connected.len().to_string());
-        let own = chain.of(&self.member).map(|says| says.height.to_string());
-        let expected = height.zip(u64::try_from(chain.validators()).ok().filter(|n| *n > 0));
-        let witness = Witness::default()
-            .with(HEIGHT, value(height.map(|height| height.to_string())))
-            .with(HASH, value(top.map(|says| says.hash.clone())))
-            .with("primary", value(top.map(|says| says.primary.to_string())))
-            .with(OWN_HEIGHT, value(own))
-            .with("next-primary-view-0", value(expected.map(|(h, n)| ((h + 1) % n).to_string())))
-            .with(PEERS, value(peers));
-        chain.nodes.iter().fold(witness, |witness, (node, says)| {
-            let height = says.as_ref().map(|says| says.height.to_string());
-            witness.with(&format!("height:{}", node.member), value(height))
-        })
+    async fn survey(&self, deadline: Duration) -> Survey<'_> {
+        nodes::ask(&self.nodes, &self.own.member, deadline.min(ASK)).await
     }
 
     fn is_own(&self, action: &Action) -> bool {
@@ -216,133 +212,37 @@ impl NeoAdapter {
     }
 
     fn own_target(&self) -> String {
-        format!("member:{}", self.member)
+        format!("member:{}", self.own.member)
     }
 
-    async fn act(&self, kind: Kind) -> Result<String, Execution> {
+    /// Stops the node in order, moves `store` away, and starts the node.
+    async fn stop_and_start(&self, store: Option<&PathBuf>) -> Result<String, String> {
         let supervisor = self.process.supervisor();
-        let running = supervisor.find();
-        if kind == Kind::ForceViewChange && self.program == Variant::NeoGo {
-            let running = running.ok_or_else(|| Execution::refused("it does not run"))?;
-            supervisor.tell(running, rustix::process::Signal::USR2).map_err(Execution::unknown)?;
-            return Ok(format!("SIGUSR2 to {}", running.text()));
+        if let Some(running) = supervisor.find() {
+            supervisor.stop(running).await.map_err(|why| why.to_string())?;
         }
-        if let Some(running) = running {
-            supervisor.stop(running).await.map_err(Execution::unknown)?;
+        if let Some(store) = store {
+            move_away(store).map_err(|why| format!("{}: {why}", store.display()))?;
         }
-        if kind == Kind::ResetPeers
-            && let Some(store) = &self.peer_store
-        {
-            move_away(store)
-                .map_err(|e| Execution::unknown(format!("{}: {e}", store.display())))?;
-        }
-        let started = supervisor.start().await.map_err(Execution::unknown)?;
+        let started = supervisor.start().await.map_err(|why| why.to_string())?;
         Ok(format!("started {}", started.text()))
     }
 
-    async fn run(&self, prepared: &Prepared, order: &Order) -> Execution {
-        if !self.is_own(&prepared.action) {
-            return Execution::refused(format!("this agent runs beside member:{}", self.member));
-        }
-        let chain = self.chain(order.deadline).await;
-        let conditions = self.conditions(&prepared.action, &chain, ask_within()).await;
-        let conditions = conditions.map_err(|why| why.to_string());
+    async fn act(&self, action: &Action, deadline: Duration) -> Execution {
+        let (end, chain) = (Instant::now() + deadline, self.survey(deadline).await);
+        let conditions = self.conditions(action, &chain).await.map_err(|why| why.to_string());
         if let Err(why) = conditions.and_then(|all| Precondition::require(&all)) {
             return Execution::refused(why);
         }
-        match order.within(order.deadline, self.act(prepared.action.kind)).await {
-            Ok(Ok(done)) => Execution::applied(done),
-            Ok(Err(failed)) => failed,
-            Err(why) => Execution::unknown(why),
-        }
-    }
-
-    /// Another block at the witness's height on any node that answers is a fork.
-    async fn forked(before: &Witness, chain: &Chain<'_>) -> Option<String> {
-        let height: u64 = before.get(HEIGHT).value()?.parse().ok()?;
-        let hash = before.get(HASH).value()?;
-        for (node, says) in &chain.nodes {
-            if says.is_none() {
-                continue;
-            }
-            let found = quorate_proto::resolve::timeout(ask_within(), node.hash_at(height))
-                .await
-                .ok()
-                .flatten();
-            if let Some(found) = found.filter(|found| found != hash) {
-                return Some(format!("{} has {found} at height {height}, not {hash}", node.member));
-            }
-        }
-        None
-    }
-
-    fn judge(&self, kind: Kind, before: &Witness, chain: &Chain<'_>) -> (Effect, String) {
-        let height = before.get(HEIGHT).value().and_then(|height| height.parse::<u64>().ok());
-        let Some(height) = height else {
-            return (Effect::Inconclusive, "the witness has no height".into());
-        };
-        let highest = chain.height();
-        let Some(own) = chain.of(&self.member) else {
-            // One that answered before and is gone is lost: no next step may take a second one.
-            let effect = match (highest, before.get(OWN_HEIGHT).value()) {
-                (None, _) => Effect::Inconclusive,
-                (Some(_), Some(_)) => Effect::Harmful,
-                (Some(_), None) => Effect::Ineffective,
-            };
-            return (effect, "this node's RPC does not answer".to_owned());
-        };
-        let says = format!(
-            "the height was {height}; it is {} here, and {} at most",
-            own.height,
-            list(highest)
-        );
-        let live = chain.live().count();
-        if kind == Kind::ForceViewChange && live < chain.needed() {
-            return (Effect::Inconclusive, format!("{live} validators answer; {says}"));
-        }
-        let answering = chain.nodes.iter().filter(|(_, says)| says.is_some()).count();
-        let in_step = answering > 1 && Some(own.height) == highest;
-        let good = if kind == Kind::ForceViewChange {
-            chain.live().filter(|(_, says)| says.height > height).count() >= chain.needed()
-        } else if kind == Kind::ResetPeers {
-            !own.connected.is_empty() && in_step
-        } else {
-            own.height > height
-        };
-        match (good, highest == Some(height)) {
-            (true, _) => (Effect::Effective, says),
-            (false, true) => (Effect::Ineffective, format!("the chain is stalled: {says}")),
-            (false, false) => (Effect::Ineffective, says),
-        }
-    }
-
-    async fn progress(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
-        let (start, kind) = (Instant::now(), prepared.action.kind);
-        loop {
-            let chain = self.chain(deadline).await;
-            let (effect, difference) = self.judge(kind, &prepared.witness, &chain);
-            let after = self.witness(&chain);
-            let own = chain.of(&self.member);
-            let is_in_step = own.is_some_and(|own| Some(own.height) == chain.height());
-            // Once the node is level with the others, only the next block is awaited.
-            let blocks = self.block_window(chain.block_time());
-            let is_level = is_in_step && kind != Kind::ResetPeers && !blocks.is_zero();
-            let window =
-                if is_level { blocks } else { self.verify.unwrap_or(CATCH_UP.max(blocks)) };
-            let wait = Wait::until(start + window.min(deadline), POLL);
-            if effect == Effect::Effective || !wait.again().await {
-                return match Self::forked(&prepared.witness, &chain).await {
-                    Some(difference) => Verdict { effect: Effect::Harmful, after, difference },
-                    None => Verdict { effect, after, difference },
-                };
+        // The conditions have checked that this is the action's height.
+        match chain.height().filter(|_| action.kind == Kind::ForceViewChange) {
+            Some(height) => Box::pin(self.restart_consensus(&chain, height, end)).await,
+            None => {
+                let done = self.stop_and_start(self.peer_store.as_ref()).await;
+                done.map_or_else(Execution::unknown, Execution::applied)
             }
         }
     }
-}
-
-/// How long one round of questions may take.
-fn ask_within() -> Duration {
-    Duration::from_secs(3)
 }
 
 /// Moved, not deleted: an operator may look at it.
@@ -362,7 +262,7 @@ impl Adapter for NeoAdapter {
         let gaps = vec![
             "no RPC shows a view or forces one: a view is seen only in a finished block".to_owned(),
             "a stall is detected from the timestamp of the newest block".to_owned(),
-            "only its log, or neo.committed, shows whether a validator has committed".to_owned(),
+            "only a validator's own agent can tell that it has not committed".to_owned(),
         ];
         Description { system: "neo n3".into(), judges: kinds.clone(), kinds, gaps }
     }
@@ -376,12 +276,13 @@ impl Adapter for NeoAdapter {
             cluster: Some(self),
             detector: Some(self),
             reader: Some(self),
+            chain: Some(self),
             ..self.process.roles()
         }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
-        Observation::of(&self.witness(&self.chain(deadline).await))
+        Observation::of(&self.witness(&self.survey(deadline).await))
     }
 
     async fn prepare(
@@ -390,7 +291,7 @@ impl Adapter for NeoAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        let chain = self.chain(deadline).await;
+        let chain = self.survey(deadline).await;
         let witness = self.witness(&chain);
         if action.kind == Kind::Restart {
             let prepared = self.process.prepare(action, plan, deadline).await?;
@@ -407,7 +308,7 @@ impl Adapter for NeoAdapter {
         if action.kind == Kind::ForceViewChange && !node.validator {
             return Err(action.refuse_target("it is not a validator"));
         }
-        let preconditions = self.conditions(action, &chain, deadline.min(ask_within())).await?;
+        let preconditions = self.conditions(action, &chain).await?;
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
@@ -415,7 +316,17 @@ impl Adapter for NeoAdapter {
         if prepared.action.kind == Kind::Restart {
             return self.process.execute(prepared, order).await;
         }
-        self.run(prepared, order).await
+        if !self.is_own(&prepared.action) {
+            return Execution::refused(format!("this agent runs beside {}", self.own_target()));
+        }
+        let acting = order.within(order.deadline, self.act(&prepared.action, order.deadline));
+        acting.await.unwrap_or_else(Execution::unknown)
+    }
+
+    async fn clean_up(&self, prepared: &Prepared) {
+        if prepared.action.kind == Kind::ForceViewChange && self.is_own(&prepared.action) {
+            self.process.supervisor().thaw();
+        }
     }
 
     async fn verify(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
@@ -426,11 +337,8 @@ impl Adapter for NeoAdapter {
                 return up;
             }
         }
-        self.progress(
-            prepared,
-            deadline.saturating_sub(start.elapsed()).max(deadline.min(ask_within())),
-        )
-        .await
+        let left = deadline.saturating_sub(start.elapsed()).max(deadline.min(ASK));
+        self.await_effect(prepared, left).await
     }
 
     async fn rollback(&self, _prepared: &Prepared, _order: &Order) -> Execution {
@@ -452,9 +360,9 @@ impl ClusterView for NeoAdapter {
 impl Detector for NeoAdapter {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind == Kind::ResetPeers {
-            Vec::from_iter(self.isolation(&self.chain(deadline).await))
-        } else if kind == Kind::ForceViewChange && self.may_be_stalled(ask_within()).await {
-            self.candidates(&self.chain(deadline).await).await.unwrap_or_default()
+            Vec::from_iter(self.isolation(&self.survey(deadline).await))
+        } else if kind == Kind::ForceViewChange && self.may_be_stalled().await {
+            self.candidates(&self.survey(deadline).await).await.unwrap_or_default()
         } else {
             Vec::new()
         }
@@ -462,7 +370,8 @@ impl Detector for NeoAdapter {
 
     async fn takes_part(&self, stall: &Finding, _deadline: Duration) -> bool {
         let height = stall.params.first().and_then(|height| height.value.as_str().parse().ok());
-        let Some(height) = height else { return false };
-        self.round(height).await == Ok(consensus_log::Round::Waiting)
+        // The listener shows who has stopped, and those are listed first already.
+        let Some(height) = height.filter(|_| !self.listener.is_listening()) else { return false };
+        self.round(height).await.is_ok_and(|it| it.service == consensus_log::Service::Working)
     }
 }

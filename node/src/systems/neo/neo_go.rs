@@ -15,6 +15,9 @@ use crate::host::launch::yaml::Document;
 
 const PROTOCOL: &str = "ProtocolConfiguration";
 const APPLICATION: &str = "ApplicationConfiguration";
+/// The values that neo-go takes for a negative `MinPeers`, and for a `MaxPeers` below 1.
+const MIN_PEERS_DEFAULT: usize = 5;
+const MAX_PEERS_DEFAULT: usize = 100;
 
 /// The settings of a neo-go node that Quorate uses. Paths are as the file spells them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -34,6 +37,13 @@ pub struct NeoGoConfig {
     pub wallet: Option<PathBuf>,
     /// `DBConfiguration`, unless the chain is kept in memory.
     database: Option<Database>,
+    /// `P2P.MinPeers`: a starting node joins consensus only once it has as many peers.
+    pub(super) min_peers: usize,
+    max_peers: Option<usize>,
+    /// Whether `Consensus.Enabled` is written as false.
+    pub(super) is_consensus_off: bool,
+    /// `RPC.StartWhenSynchronized`.
+    pub(super) rpc_starts_late: bool,
 }
 
 impl NeoGoConfig {
@@ -65,8 +75,16 @@ impl NeoGoConfig {
             Some("boltdb") => path(["BoltDBOptions", "FilePath"]).map(Database::Bolt),
             Some(_) | None => None,
         };
+        let count = |key: &str| one(&[APPLICATION, "P2P", key])?.parse::<i64>().ok();
+        let is = |[table, key]: [&str; 2], value: &str| {
+            one(&[APPLICATION, table, key]).is_some_and(|it| it.eq_ignore_ascii_case(value))
+        };
         Ok(Self {
             database,
+            min_peers: usize::try_from(count("MinPeers").unwrap_or(0)).unwrap_or(MIN_PEERS_DEFAULT),
+            max_peers: count("MaxPeers").and_then(|it| usize::try_from(it).ok()),
+            is_consensus_off: is(["Consensus", "Enabled"], "false"),
+            rpc_starts_late: is(["RPC", "StartWhenSynchronized"], "true"),
             time_per_block: duration("TimePerBlock")?,
             max_time_per_block: duration("MaxTimePerBlock")?,
             log_path: one(&[APPLICATION, "LogPath"]).map(PathBuf::from),
@@ -80,6 +98,11 @@ impl NeoGoConfig {
     /// backups wait twice `MaxTimePerBlock` for an absent primary.
     pub(super) fn idle_time(&self) -> Duration {
         self.max_time_per_block.unwrap_or_default().saturating_mul(2)
+    }
+
+    /// Returns `P2P.MaxPeers`. With one connection more, the node drops a peer at random.
+    pub(super) fn max_peers(&self) -> usize {
+        self.max_peers.filter(|it| *it > 0).unwrap_or(MAX_PEERS_DEFAULT)
     }
 
     /// Returns how long the adapter waits for a block after an action, if the file has a block time.
@@ -174,7 +197,7 @@ fn flag(word: &str) -> Option<&str> {
 }
 
 /// Returns the value of the last `--name VALUE` or `--name=VALUE`.
-fn value<'a>(command: &'a [String], name: &str) -> Option<&'a str> {
+pub(super) fn value<'a>(command: &'a [String], name: &str) -> Option<&'a str> {
     command.iter().enumerate().rev().find_map(|(at, word)| {
         match flag(word)?.strip_prefix(name)? {
             "" => command.get(at + 1).map(String::as_str),

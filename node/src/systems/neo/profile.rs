@@ -1,4 +1,4 @@
-//! neo-go's profile.
+//! Neo's profile.
 
 use super::init;
 use crate::profile::Profile;

@@ -1,5 +1,8 @@
 //! `neo` against a fake network of four validators: JSON-RPC as neo-go answers it, `/readyz` that is
 //! green with no peers, and a consensus that goes on when the stuck validator got SIGUSR2.
+//!
+//! The fake RPC answers while the fake process is frozen, as a node behind a wrapper does, unless a test
+//! sets `freezes`. There is no P2P port; `tests/tests/system/neo` covers the listener.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -9,8 +12,10 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
-use quorate_harness::process::write_executable;
-use quorate_node::adapters::{Adapter, ConditionResult, PrepareRefused, ProcessConfig, Supervisor};
+use quorate_harness::process::{read_pid, stat_field, write_executable};
+use quorate_node::adapters::{
+    Adapter, ConditionResult, Execution, PrepareRefused, ProcessConfig, Supervisor,
+};
 use quorate_node::probe::{Probe, Reading};
 use quorate_node::witness::Measure;
 use serde_json::{Value, json};
@@ -35,6 +40,8 @@ struct Net {
     forks: Option<usize>,
     /// How far node 0 lies behind.
     behind: u64,
+    /// The pid file of node 0, if its RPC stops with its process.
+    freezes: Option<PathBuf>,
 }
 
 struct Site {
@@ -54,11 +61,16 @@ impl Drop for Site {
     }
 }
 
+fn is_paused(pid_file: &Path) -> bool {
+    let pid = read_pid(pid_file).and_then(|pid| u32::try_from(pid).ok());
+    pid.is_some_and(|pid| stat_field(pid, 3).is_ok_and(|state| state == "T"))
+}
+
 fn rpc(asked: &WebRequest, at: usize, net: &Net) -> WebReply {
     if asked.path == "/readyz" {
         return WebReply::Answer(200, "ready".into());
     }
-    if net.silent.contains(&at) {
+    if net.silent.contains(&at) || (at == 0 && net.freezes.as_deref().is_some_and(is_paused)) {
         return WebReply::Hangs;
     }
     let moved = net.goes_on && net.signalled.exists();
@@ -66,10 +78,11 @@ fn rpc(asked: &WebRequest, at: usize, net: &Net) -> WebReply {
     let height = HEIGHT + u64::from(moved) - behind;
     let forked = net.forks == Some(at) && net.signalled.exists();
     let hash = |height: u64| format!("0x{height:x}{}", if forked { "f" } else { "" });
-    let peer = |other: usize| json!({ "address": "127.0.0.1", "port": 20_000 + other });
+    let peer = |other: usize| json!({ "address": "127.0.0.1", "port": 20_000 + other, "useragent": "/fake/" });
     let apart = |other: usize| net.alone.contains(&at) != net.alone.contains(&other);
-    let peers: Vec<Value> =
+    let mut peers: Vec<Value> =
         (0..N).filter(|other| *other != at && !apart(*other)).map(peer).collect();
+    peers.push(json!({ "address": "127.0.0.1", "port": 40_000, "useragent": "/Quorate/" }));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_millis();
     let call = asked.json();
     let result = match call["method"].as_str() {
@@ -77,11 +90,15 @@ fn rpc(asked: &WebRequest, at: usize, net: &Net) -> WebReply {
         Some("getblockhash") => json!(hash(call["params"][0].as_u64().expect("a height"))),
         Some("getblockheader") => json!({
             "hash": hash(height), "time": u64::try_from(now).expect("small") - 60_000,
-            "primary": height % 4,
+            // n1 takes the turns of n4.
+            "primary": call["params"][0].as_u64().expect("a height") % 4 % 3,
         }),
+        Some("getnextblockvalidators") => {
+            (0..N).map(|at| json!({ "publickey": format!("02{at:064x}") })).collect()
+        }
         Some("getpeers") => json!({ "connected": peers, "unconnected": [], "bad": [] }),
         Some("getversion") => {
-            json!({ "tcpport": 20_000 + at, "protocol": { "validatorscount": N, "msperblock": 1_000 } })
+            json!({ "tcpport": 20_000 + at, "protocol": { "network": 7, "validatorscount": N, "msperblock": 1_000 } })
         }
         _ => return said(&json!({ "error": { "code": -32_601 } })),
     };
@@ -111,6 +128,7 @@ async fn site_at(program: &str, extra: &str, host: Option<&str>) -> Site {
         alone: BTreeSet::new(),
         forks: None,
         behind: 0,
+        freezes: None,
     }));
     let mut nodes = Vec::new();
     for at in 0..N {
@@ -176,7 +194,7 @@ fn signals(site: &Site) -> usize {
 }
 
 #[tokio::test]
-async fn a_stalled_validator_restarts_its_own_consensus_once() {
+async fn a_stalled_validator_behind_a_wrapper_gets_one_signal() {
     let site = told(r#"{"committed":false}"#).await;
     let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
     assert_eq!(prepared.unmet(), None, "{prepared:?}");
@@ -247,12 +265,92 @@ async fn too_few_live_validators_refuse_the_action_and_name_the_silent_ones() {
     assert_eq!(signals(&site), 0);
 }
 
-#[tokio::test]
-async fn validators_that_do_not_see_each_other_are_a_partition_and_no_stall() {
-    let site = told(r#"{"committed":false}"#).await;
-    site.net.lock().await.alone = BTreeSet::from([1, 2]);
+/// A site whose RPC stops with its process. While that is frozen, `committed` first runs `if_frozen`.
+async fn freezing(extra: &str, if_frozen: &str) -> (Site, PathBuf, tempfile::TempDir) {
+    let files = tempfile::tempdir().expect("a directory");
+    let program = files.path().join("committed");
+    let site = site(&format!("committed = [\"{}\"]\n{extra}", program.display())).await;
+    let pid_file = site.supervisor.config().pid_file.clone();
+    let body = format!(
+        "read -r pid rest < {}\nif grep -qs ') T ' /proc/$pid/stat; then {if_frozen}; fi\n\
+         echo '{{\"committed\": false}}'",
+        pid_file.display()
+    );
+    script(&program, &body);
+    site.net.lock().await.freezes = Some(pid_file.clone());
+    (site, pid_file, files)
+}
+
+async fn execute(site: &Site) -> Execution {
     let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
-    assert_eq!(prepared.unmet().map(|unmet| unmet.name.as_str()), Some("validators-connected"));
+    site.adapter.execute(&prepared, &order(Duration::from_secs(60))).await
+}
+
+#[tokio::test]
+async fn restart_by_says_who_starts_the_killed_process_or_that_it_only_gets_a_signal() {
+    for (extra, is_foreign, wanted) in [
+        ("", false, "replaced"),
+        ("", true, "signalled"),
+        ("restart_by = \"agent\"", true, "replaced"),
+        ("restart_by = \"manager\"", true, "killed"),
+        ("restart_by = \"signal\"", false, "signalled"),
+    ] {
+        let (site, _, _files) = freezing(extra, ":").await;
+        if is_foreign {
+            site.supervisor.kill(site.supervisor.find().expect("it runs")).await.expect("killed");
+            let ready = site.directory.path().join("ready");
+            fs::remove_file(&ready).expect("removed");
+            let manager = Supervisor::new(site.supervisor.config().clone(), "a manager");
+            manager.start().await.expect("started");
+            eventually("its trap is set", || ready.exists()).await;
+        }
+        let before = site.supervisor.find();
+        let executed = execute(&site).await;
+        assert_eq!(executed.answer, Answer::Applied, "{extra}: {executed:?}");
+        let found = match site.supervisor.find() {
+            None => "killed",
+            after if after != before => "replaced",
+            Some(_) => {
+                eventually("the signal came", || signals(&site) == 1).await;
+                "signalled"
+            }
+        };
+        assert_eq!(found, wanted, "{extra}, {is_foreign}");
+    }
+}
+
+#[tokio::test]
+async fn a_commit_just_before_the_freeze_spares_the_process_and_resumes_it() {
+    for if_frozen in ["echo '{\"committed\": true}'; exit", "exit 1"] {
+        let (site, pid_file, _files) = freezing("", if_frozen).await;
+        let before = site.supervisor.find();
+        let executed = execute(&site).await;
+        assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
+        assert!(executed.detail.starts_with("not-committed"), "{executed:?}");
+        assert_eq!((site.supervisor.find(), is_paused(&pid_file)), (before, false));
+        assert_eq!(signals(&site), 0);
+    }
+}
+
+#[tokio::test]
+async fn an_abandoned_or_interrupted_view_change_leaves_no_process_frozen() {
+    let (site, pid_file, _files) = freezing("", "sleep 60").await;
+    let before = site.supervisor.find();
+    let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+    let order = order(Duration::from_secs(60));
+    let abandon = async {
+        eventually("it is frozen", || is_paused(&pid_file)).await;
+        order.stop.cancel();
+    };
+    let (executed, ()) = tokio::join!(site.adapter.execute(&prepared, &order), abandon);
+    assert_eq!(executed.answer, Answer::Unknown, "{executed:?}");
+    assert_eq!((site.supervisor.find(), is_paused(&pid_file)), (before, false));
+
+    let pid = before.and_then(|it| rustix::process::Pid::from_raw(it.pid)).expect("a pid");
+    rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("paused");
+    eventually("it is frozen", || is_paused(&pid_file)).await;
+    site.adapter.clean_up(&prepared).await;
+    assert!(!is_paused(&pid_file));
 }
 
 #[tokio::test]
@@ -271,20 +369,38 @@ async fn a_validator_that_may_have_committed_is_never_restarted() {
     }
 }
 
-/// A restart of neo-rs loses what it committed as well, if it has no place to save it in.
+/// Only a context of a recent block shows that neo-rs saves it, whatever `saves_context` says.
 #[tokio::test]
-async fn a_neo_rs_that_may_have_committed_is_restarted_only_if_it_saves_that() {
-    for (extra, wanted) in [
-        ("", Some(ConditionResult::Unknown)),
-        ("committed = [\"/bin/echo\", '{\"committed\":true}']", Some(ConditionResult::No)),
-        ("committed = [\"/bin/echo\", '{\"committed\":false}']", None),
-        ("saves_context = true", None),
-    ] {
-        let site = site_of("neo-rs", extra).await;
+async fn neo_rs_is_restarted_only_if_its_saved_context_is_of_a_recent_block() {
+    let files = tempfile::tempdir().expect("a directory");
+    let (config, folder) = (files.path().join("node.toml"), files.path().join("ConsensusState"));
+    fs::write(&config, format!("[storage]\ndata_dir = \"{}\"\n", files.path().display()))
+        .expect("written");
+    fs::create_dir(&folder).expect("created");
+    let extra = format!("saves_context = true\nconfig_file = \"{}\"", config.display());
+    let site = site_of("neo-rs", &extra).await;
+    let unmet = async |site: &Site| {
         let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
-        let unmet = prepared.unmet().map(|unmet| (unmet.name.as_str(), unmet.held));
-        assert_eq!(unmet, wanted.map(|held| ("not-committed", held)), "{extra:?}");
+        prepared.unmet().map(|unmet| (unmet.name.clone(), unmet.held))
+    };
+    let unknown = Some(("not-committed".to_owned(), ConditionResult::Unknown));
+    assert_eq!(unmet(&site).await, unknown, "nothing is saved");
+    for (saved, wanted) in [
+        (vec![100, 0, 0, 0, 0], None),
+        (vec![93, 0, 0, 0, 1], None),
+        (vec![101, 0, 0, 0, 0], Some(("not-committed".to_owned(), ConditionResult::No))),
+        (vec![92, 0, 0, 0, 0], unknown.clone()),
+        (vec![102, 0, 0, 0, 0], unknown.clone()),
+        (vec![100], unknown.clone()),
+    ] {
+        fs::write(folder.join("consensus-state.bin"), &saved).expect("written");
+        assert_eq!(unmet(&site).await, wanted, "{saved:?}");
     }
+    assert_eq!(unmet(&site_of("neo-rs", "saves_context = true").await).await, unknown);
+    let told = site_of("neo-rs", "committed = [\"/bin/echo\", '{\"committed\":false}']").await;
+    let before = told.supervisor.find();
+    assert_eq!(execute(&told).await.answer, Answer::Applied);
+    assert!(told.supervisor.find().is_some_and(|after| Some(after) != before));
 }
 
 /// Ineffective would open the next step, on a second validator.
@@ -395,15 +511,23 @@ async fn a_restarted_node_that_stays_behind_is_not_healed() {
 
 /// A neo-go with these lines in its `ProtocolConfiguration` and this log, and no program of the user's.
 async fn logging(protocol: &str, log: &[&str]) -> (Site, tempfile::TempDir) {
+    configured((protocol, "", ""), log).await
+}
+
+/// The same, with a line for its `ApplicationConfiguration` and one for `[adapter.neo]`.
+async fn configured(
+    (protocol, application, extra): (&str, &str, &str),
+    log: &[&str],
+) -> (Site, tempfile::TempDir) {
     let files = tempfile::tempdir().expect("a directory");
     let (config, path) = (files.path().join("node.yml"), files.path().join("node.log"));
     let text = format!(
-        "ProtocolConfiguration:\n  Magic: 7\n  {protocol}\nApplicationConfiguration:\n  LogPath: {}\n",
+        "ProtocolConfiguration:\n  Magic: 7\n  {protocol}\nApplicationConfiguration:\n  LogPath: {}\n  {application}\n",
         path.display()
     );
     fs::write(&config, text).expect("written");
     fs::write(&path, log.join("\n")).expect("written");
-    (site(&format!("config_file = \"{}\"", config.display())).await, files)
+    (site(&format!("config_file = \"{}\"\n{extra}", config.display())).await, files)
 }
 
 const ROUND_100: &str = "INFO\tinitializing dbft\t{\"height\": 100, \"view\": 0}";
@@ -437,17 +561,66 @@ async fn the_log_shows_a_commit_and_proves_its_absence_only_if_it_covers_the_rou
     }
 }
 
+/// n1's log, after n2 and n3 have committed in view 0 and it has gone on to view 1.
+const SPLIT: [&str; 6] = [
+    ROUND_100,
+    ROUND_101,
+    "INFO\tchanging dbft view\t{\"height\": 101, \"view\": 1, \"index\": 0}",
+    "INFO\treceived commit for different view\t{\"validator\": 1, \"view\": 0}",
+    "INFO\treceived commit for different view\t{\"validator\": 2, \"view\": 0}",
+    TIMEOUT,
+];
+
 #[tokio::test]
-async fn only_a_validator_that_logs_timeouts_counts_as_working() {
-    for (log, works) in [
-        (&[ROUND_100, ROUND_101, TIMEOUT][..], true),
-        (&[ROUND_100, ROUND_101, TIMEOUT, STOPPED], false),
-        (&[TIMEOUT, ROUND_100, ROUND_101], false),
+async fn without_a_listener_the_log_tells_the_kind_of_stall_and_what_is_done() {
+    let (working, stopped) = ([ROUND_100, ROUND_101, TIMEOUT], [ROUND_100, ROUND_101, STOPPED]);
+    let started = [ROUND_100, ROUND_101, "INFO\tnode started\t{\"blockHeight\": 100}"];
+    let (off, signal) = ("Consensus: {Enabled: false}", "restart_by = \"signal\"");
+    for (log, application, extra, candidates, explanation) in [
+        (&stopped[..], "", "", "n2 n1 n4 n3", "no consensus messages from n1. A view change"),
+        (&stopped, "", signal, "n2 n1 n4 n3", "no consensus messages from n1. A view change"),
+        (&working, "", "", "", "this node has logged no vote of n2, n3, n4"),
+        (&stopped, off, "", "", "n1 is not restarted: its configuration says Consensus.Enabled"),
+        (&started, "P2P: {MinPeers: 4}", "", "", "needs 4 peers (MinPeers)"),
+        (&SPLIT, "", "", "n4 n1", "committed in view 0: n2, n3. View changes restart n4, n1"),
+        (&SPLIT, "", signal, "", "only a restart of its process can help"),
+        (&SPLIT, "P2P: {MinPeers: 4}", "", "", "a new process would wait for 4 peers"),
     ] {
-        let (site, _files) = logging("", log).await;
+        let (site, _files) = configured(("", application, extra), log).await;
+        let chain = site.adapter.roles().chain.expect("a chain");
+        let state = chain.state(SOON).await.expect("a state");
+        let explained = chain.explain_stall(&state, SOON).await;
+        assert!(explained.contains(explanation), "{explanation:?} is missing in {explained:?}");
         let found = site.adapter.find(Kind::ForceViewChange, SOON).await;
-        assert_eq!(site.adapter.takes_part(&found[0], SOON).await, works, "{log:?}");
+        let targets: Vec<&str> = found.iter().map(|it| it.target.as_str()).collect();
+        assert_eq!(targets.join(" ").replace("member:", ""), candidates, "{explained}");
+        if let Some(first) = found.first() {
+            assert_eq!(site.adapter.takes_part(first, SOON).await, log == SPLIT);
+        }
     }
+}
+
+#[tokio::test]
+async fn a_stall_without_a_quorum_names_the_missing_validators() {
+    let site = told(r#"{"committed":false}"#).await;
+    site.net.lock().await.silent = BTreeSet::from([2, 3]);
+    let chain = site.adapter.roles().chain.expect("a chain");
+    let state = chain.state(SOON).await.expect("a state");
+    let explained = chain.explain_stall(&state, SOON).await;
+    let wanted = "block 101 is overdue; no answer from n3, n4. No view change is possible";
+    assert!(explained.starts_with(wanted), "{explained}");
+}
+
+#[tokio::test]
+async fn votes_come_from_the_primaries_and_an_agent_is_no_peer() {
+    let (site, _files) = configured(("", "P2P: {MinPeers: 3}", ""), &[]).await;
+    let chain = site.adapter.roles().chain.expect("a chain");
+    let state = chain.state(SOON).await.expect("a state");
+    let voted: Vec<_> = state.validators.iter().map(|it| it.voted).collect();
+    assert_eq!(voted, [Some(100), Some(97), Some(98), Some(0)]);
+    assert_eq!((state.peers.len(), chain.votes_show_within(&state)), (3, 4));
+    assert_eq!(state.peer_minimum.map(|it| (it.count, it.local)), Some((3, 0)));
+    assert_eq!(state.overdue_at, Some(Duration::from_secs(14)));
 }
 
 /// The fake chain's newest block is 60 s old.
@@ -467,13 +640,16 @@ async fn the_stall_threshold_allows_for_an_idle_chain() {
     }
 }
 
+/// All fake nodes share one host, so only the P2P port tells them apart.
 #[tokio::test]
-async fn peers_are_recognized_by_host_name_or_without_a_p2p_address() {
-    for (host, wanted) in [(Some("localhost"), None), (None, None), (Some("127.0.0.2"), Some(()))] {
-        let site = site_at("neo-rs", "saves_context = true", host).await;
-        let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
-        let unmet = prepared.unmet().map(|unmet| unmet.name.as_str());
-        assert_eq!(unmet, wanted.map(|()| "validators-connected"), "{host:?}");
+async fn peers_are_named_by_their_address_and_port() {
+    for (host, wanted) in [(Some("localhost"), "n2 n3 n4"), (None, ""), (Some("127.0.0.2"), "")] {
+        let site = site_at("neo-rs", "", host).await;
+        let chain = site.adapter.roles().chain.expect("a chain");
+        let peers = chain.peers_of(&"n1".parse().expect("a member"), SOON).await.expect("peers");
+        let named: Vec<&str> =
+            peers.iter().filter_map(|it| Some(it.member.as_ref()?.as_str())).collect();
+        assert_eq!((peers.len(), named.join(" ").as_str()), (3, wanted), "{host:?}");
     }
 }
 

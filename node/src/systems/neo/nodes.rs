@@ -2,16 +2,19 @@
 //!
 //! Health pages are not used: `/readyz` is green on a node without peers.
 
-use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use data_encoding::HEXLOWER_PERMISSIVE;
 use futures::StreamExt as _;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use quorate_proto::resolve;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
+use super::link::USER_AGENT;
+use super::message::Key;
 use crate::probe::json_rpc;
 use crate::toolkit::peers::Peers;
 use crate::transport::HttpAddress;
@@ -19,6 +22,10 @@ use crate::transport::HttpAddress;
 /// The time that the remaining nodes get once a quorum has answered. A lost host answers nothing, and
 /// would otherwise add a whole timeout to each step of a view change.
 const STRAGGLERS: Duration = Duration::from_millis(750);
+/// The blocks by which a node may trail, because nodes are not asked at one instant.
+pub(super) const LAG_MAX: u32 = 2;
+/// A message names its validator in one byte.
+const VALIDATORS_MAX: usize = 256;
 
 /// One node of the network: an entry of `nodes`.
 #[derive(Debug, Clone, Deserialize)]
@@ -57,13 +64,14 @@ pub(super) struct NodeStatus {
     pub(super) made_ms: u64,
     /// Index of the validator that proposed it.
     pub(super) primary: u64,
-    /// The address and port of each peer that it is connected to.
-    pub(super) connected: BTreeSet<(String, u64)>,
-    /// The addresses under which its peers may list it.
-    listens: Vec<SocketAddr>,
+    /// One entry for each connection, without those of agents.
+    pub(super) peers: Vec<SocketAddr>,
+    /// The P2P port that it announces.
+    pub(super) port: Option<u16>,
+    pub(super) magic: Option<u32>,
     pub(super) validators: u64,
     /// Milliseconds between two blocks.
-    pub(super) block_ms: u64,
+    block_ms: u64,
 }
 
 /// A node's newest block, and the chain that it belongs to.
@@ -78,7 +86,7 @@ pub(super) struct Tip {
 
 /// The status of all nodes, in the order of the configuration; `None` for one that does not respond.
 #[derive(Debug, Clone)]
-pub(super) struct Chain<'a> {
+pub(super) struct Survey<'a> {
     pub(super) nodes: Vec<(&'a Node, Option<NodeStatus>)>,
 }
 
@@ -87,22 +95,49 @@ impl Node {
         self.rpc.on(self.peers.server(&self.member, self.rpc.server()))
     }
 
-    async fn ask(&self, method: &str, params: Value) -> Option<Value> {
+    pub(super) async fn ask(&self, method: &str, params: Value) -> Option<Value> {
         json_rpc(&self.current_rpc(), method, &params).await.ok()
     }
 
-    /// Resolves the node's P2P address, because peers report IP addresses and announced ports.
-    async fn listens(&self, version: &Value) -> Vec<SocketAddr> {
-        let address = match &self.p2p {
-            Some(configured) => self.peers.endpoint(&self.member, configured),
-            None => self.current_rpc().server().authority().to_owned(),
+    /// Resolves the node's P2P address. Unless one is configured, it is the RPC host with `port`.
+    pub(super) async fn addresses(&self, port: Option<u16>) -> Vec<SocketAddr> {
+        let (address, port) = match &self.p2p {
+            Some(configured) => (self.peers.endpoint(&self.member, configured), None),
+            None => (self.current_rpc().server().authority().to_owned(), port),
         };
-        let announced = version["tcpport"].as_u64().and_then(|port| u16::try_from(port).ok());
-        let with_ports = |found: SocketAddr| {
-            let ports = [self.p2p.as_ref().map(|_| found.port()), announced].into_iter().flatten();
-            ports.map(move |port| SocketAddr::new(found.ip().to_canonical(), port))
+        let found = resolve::lookup(&address).await.unwrap_or_default();
+        let at =
+            |it: SocketAddr| SocketAddr::new(it.ip().to_canonical(), port.unwrap_or(it.port()));
+        found.into_iter().map(at).collect()
+    }
+
+    /// Returns the keys of the next block's validators, in dBFT's order.
+    pub(super) async fn validator_keys(&self) -> Option<Vec<Key>> {
+        let listed = self.ask("getnextblockvalidators", json!([])).await?;
+        let listed = listed.as_array().filter(|all| all.len() <= VALIDATORS_MAX)?;
+        listed.iter().map(|one| parse_key(one["publickey"].as_str()?)).collect()
+    }
+
+    /// Returns the index of a block's primary, and the block's time.
+    pub(super) async fn header(&self, height: u64) -> Option<(usize, u64)> {
+        let header = self.ask("getblockheader", json!([height, true])).await?;
+        usize::try_from(header["primary"].as_u64()?).ok().zip(header["time"].as_u64())
+    }
+
+    /// Returns the node's connections, without those of agents.
+    pub(super) async fn connections(&self) -> Option<Vec<SocketAddr>> {
+        let answer = self.ask("getpeers", json!([])).await?;
+        let all = answer["connected"].as_array()?;
+        // Where peers are listed with their programs, one without has not finished its handshake.
+        let has_names = all.iter().any(|peer| peer["useragent"].is_string());
+        let address = |peer: &Value| {
+            let host = peer["address"].as_str()?.trim_matches(['[', ']']).split('%').next()?;
+            let port = u16::try_from(peer["port"].as_u64()?).ok()?;
+            let is_real = peer["useragent"].as_str().map_or(!has_names, |it| it != USER_AGENT);
+            let ip = host.parse::<IpAddr>().ok().filter(|_| is_real)?;
+            Some(SocketAddr::new(ip.to_canonical(), port))
         };
-        resolve::lookup(&address).await.into_iter().flatten().flat_map(with_ports).collect()
+        Some(all.iter().filter_map(address).collect())
     }
 
     pub(super) async fn height(&self) -> Option<u64> {
@@ -124,20 +159,17 @@ impl Node {
     pub(super) async fn says(&self) -> Option<NodeStatus> {
         let height = self.height().await?;
         let header = self.ask("getblockheader", json!([height, true])).await?;
-        let peers = self.ask("getpeers", json!([])).await?;
+        let peers = self.connections().await?;
         let version = self.ask("getversion", json!([])).await?;
         let protocol = &version["protocol"];
-        let listens = self.listens(&version).await;
-        let connected = peers["connected"].as_array()?.iter().map(|peer| {
-            (peer["address"].as_str().unwrap_or("").to_owned(), peer["port"].as_u64().unwrap_or(0))
-        });
         Some(NodeStatus {
             height,
             hash: header["hash"].as_str()?.to_owned(),
             made_ms: header["time"].as_u64()?,
             primary: header["primary"].as_u64()?,
-            connected: connected.collect(),
-            listens,
+            peers,
+            port: version["tcpport"].as_u64().and_then(|port| u16::try_from(port).ok()),
+            magic: protocol["network"].as_u64().and_then(|magic| u32::try_from(magic).ok()),
             validators: protocol["validatorscount"].as_u64()?,
             block_ms: protocol["msperblock"].as_u64()?,
         })
@@ -147,6 +179,34 @@ impl Node {
     pub(super) async fn hash_at(&self, height: u64) -> Option<String> {
         self.ask("getblockhash", json!([height])).await?.as_str().map(str::to_owned)
     }
+}
+
+pub(super) fn parse_key(text: &str) -> Option<Key> {
+    HEXLOWER_PERMISSIVE.decode(text.trim().as_bytes()).ok()?.try_into().ok()
+}
+
+/// Returns M = N − ⌊(N−1)/3⌋, the number of validators that a block needs.
+pub(super) const fn quorum(validators: usize) -> usize {
+    validators - validators.saturating_sub(1) / 3
+}
+
+/// Returns the blocks by which the node with `tip` trails the others, unless none of them answers.
+pub(super) async fn lag(nodes: &[Node], own: &Node, tip: &Tip, within: Duration) -> Option<u64> {
+    let others: Vec<&Node> = nodes.iter().filter(|node| node.member != own.member).collect();
+    // Only an old block leaves it open whether the node is behind, or the chain idle or stalled.
+    if others.is_empty() || tip.age <= tip.block_time.saturating_mul(LAG_MAX) {
+        return Some(0);
+    }
+    let answers = join_all(others.iter().map(|node| resolve::timeout(within, node.height()))).await;
+    let heights = answers.into_iter().filter_map(|it| it.ok().flatten()).collect();
+    let validators = nodes.iter().filter(|node| node.validator).count();
+    Some(best_known(heights, validators - quorum(validators))?.saturating_sub(tip.height))
+}
+
+/// Returns the greatest height that `faulty` lying nodes cannot raise, or else the lowest one.
+fn best_known(mut heights: Vec<u64>, faulty: usize) -> Option<u64> {
+    heights.sort_unstable();
+    heights.get(heights.len().saturating_sub(faulty + 1)).copied()
 }
 
 fn age(made_ms: u64) -> Duration {
@@ -159,19 +219,15 @@ impl NodeStatus {
         age(self.made_ms)
     }
 
-    fn is_connected_to(&self, other: &Self) -> bool {
-        let mut peers = self.connected.iter().filter_map(|(address, port)| {
-            let ip: IpAddr = address.trim_matches(['[', ']']).parse().ok()?;
-            Some(SocketAddr::new(ip.to_canonical(), u16::try_from(*port).ok()?))
-        });
-        peers.any(|peer| other.listens.contains(&peer))
+    pub(super) const fn block_time(&self) -> Duration {
+        Duration::from_millis(self.block_ms)
     }
 }
 
 /// Asks every node at once. The node of `own` gets the whole `deadline`; the others get it only until a
 /// quorum of validators has answered.
-pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, deadline: Duration) -> Chain<'a> {
-    let mut chain = Chain { nodes: nodes.iter().map(|node| (node, None)).collect() };
+pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, deadline: Duration) -> Survey<'a> {
+    let mut chain = Survey { nodes: nodes.iter().map(|node| (node, None)).collect() };
     let mut pending = FuturesUnordered::new();
     for (at, node) in nodes.iter().enumerate() {
         pending.push(async move { (at, resolve::timeout(deadline, node.says()).await) });
@@ -193,7 +249,7 @@ pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, deadline: Duration) ->
     }
 }
 
-impl Chain<'_> {
+impl Survey<'_> {
     /// The validators that answer.
     pub(super) fn live(&self) -> impl Iterator<Item = (&Node, &NodeStatus)> {
         let validators = self.nodes.iter().filter(|(node, _)| node.validator);
@@ -210,10 +266,8 @@ impl Chain<'_> {
         self.nodes.iter().filter(|(node, _)| node.validator).count()
     }
 
-    /// M = N − ⌊(N−1)/3⌋: as many as consensus needs.
     pub(super) fn needed(&self) -> usize {
-        let n = self.validators();
-        n - n.saturating_sub(1) / 3
+        quorum(self.validators())
     }
 
     pub(super) fn height(&self) -> Option<u64> {
@@ -225,18 +279,6 @@ impl Chain<'_> {
         self.nodes.iter().find(|(node, _)| node.member == member)?.1.as_ref()
     }
 
-    /// The live validators that are connected with at least M − 1 others, in one direction or the other.
-    pub(super) fn connected(&self) -> usize {
-        let neighbours = |node: &Node, says: &NodeStatus| {
-            let others = self.live().filter(|(other, _)| other.member != node.member);
-            others
-                .filter(|(_, said)| says.is_connected_to(said) || said.is_connected_to(says))
-                .count()
-        };
-        let needed = self.needed().saturating_sub(1);
-        self.live().filter(|(node, says)| neighbours(node, says) >= needed).count()
-    }
-
     /// How many live validators stand at `height` with a block that is older than `stall`.
     pub(super) fn stalled(&self, height: u64, stall: Duration) -> usize {
         self.live().filter(|(_, says)| says.height == height && says.age() >= stall).count()
@@ -244,19 +286,18 @@ impl Chain<'_> {
 
     /// Returns the chain's block time, as the first live validator reports it.
     pub(super) fn block_time(&self) -> Duration {
-        Duration::from_millis(self.live().next().map_or(0, |(_, says)| says.block_ms))
+        self.live().next().map_or(Duration::ZERO, |(_, says)| says.block_time())
     }
+}
 
-    /// Returns the live validators in the order in which they are primary for the block after `height`.
-    ///
-    /// The primary of view v is validator (block − v) mod N; `nodes` is taken to be in the chain's order.
-    pub(super) fn primaries(&self, height: u64) -> Vec<&Node> {
-        let mut all: Vec<_> = self.nodes.iter().filter(|(node, _)| node.validator).collect();
-        let first = height.wrapping_add(1).checked_rem(all.len() as u64);
-        let Some(first) = first.and_then(|first| usize::try_from(first).ok()) else {
-            return Vec::new();
-        };
-        all.rotate_left(first + 1);
-        all.into_iter().rev().filter(|(_, says)| says.is_some()).map(|(node, _)| *node).collect()
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn one_faulty_node_cannot_raise_the_best_height() {
+        assert_eq!(best_known(vec![9_999, 100, 90], 1), Some(100));
+        assert_eq!(best_known(vec![100], 1), Some(100));
+        assert_eq!(best_known(Vec::new(), 1), None);
     }
 }

@@ -1,0 +1,154 @@
+//! The witness of an action, and the verdict on its effect.
+//!
+//! The only trace of a view is a finished block: (height − primary) mod N. So the adapter verifies
+//! that the height moved, and that no node has another block at the height of the witness.
+
+use std::time::Duration;
+
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::remediation::Kind;
+use quorate_proto::resolve;
+use tokio::time::Instant;
+
+use super::nodes::Survey;
+use super::{ASK, HEIGHT, NeoAdapter};
+use crate::action::{Measure, Prepared, Verdict, Witness};
+use crate::toolkit::text::list;
+use crate::toolkit::wait::Wait;
+
+const HASH: &str = "hash";
+const OWN_HEIGHT: &str = "own-height";
+const PEERS: &str = "peers";
+/// How often heights are asked while something is waited for.
+const POLL: Duration = Duration::from_millis(250);
+/// The default time for a restarted node to catch up with the others.
+const CATCH_UP: Duration = Duration::from_secs(90);
+/// The time for a Commit to arrive, beyond the two block times after which it is repeated.
+const IN_FLIGHT: Duration = Duration::from_secs(1);
+
+impl NeoAdapter {
+    pub(super) fn witness(&self, chain: &Survey<'_>) -> Witness {
+        let height = chain.height();
+        let top = chain.nodes.iter().filter_map(|(_, says)| says.as_ref());
+        let top = top.filter(|says| Some(says.height) == height).min_by_key(|says| &says.hash);
+        let value = |text: Option<String>| text.map_or(Measure::Unreachable, Measure::Value);
+        let peers = chain.of(&self.own.member).map(|says| says.peers.len().to_string());
+        let own = chain.of(&self.own.member).map(|says| says.height.to_string());
+        let expected = height.zip(u64::try_from(chain.validators()).ok().filter(|n| *n > 0));
+        let witness = Witness::default()
+            .with(HEIGHT, value(height.map(|height| height.to_string())))
+            .with(HASH, value(top.map(|says| says.hash.clone())))
+            .with("primary", value(top.map(|says| says.primary.to_string())))
+            .with(OWN_HEIGHT, value(own))
+            .with("next-primary-view-0", value(expected.map(|(h, n)| ((h + 1) % n).to_string())))
+            .with(PEERS, value(peers));
+        chain.nodes.iter().fold(witness, |witness, (node, says)| {
+            let height = says.as_ref().map(|says| says.height.to_string());
+            witness.with(&format!("height:{}", node.member), value(height))
+        })
+    }
+
+    /// Another block at the witness's height on any node that answers is a fork.
+    async fn forked(before: &Witness, chain: &Survey<'_>) -> Option<String> {
+        let height: u64 = before.get(HEIGHT).value()?.parse().ok()?;
+        let hash = before.get(HASH).value()?;
+        for (node, says) in &chain.nodes {
+            if says.is_none() {
+                continue;
+            }
+            let found = resolve::timeout(ASK, node.hash_at(height)).await.ok().flatten();
+            if let Some(found) = found.filter(|found| found != hash) {
+                return Some(format!("{} has {found} at height {height}, not {hash}", node.member));
+            }
+        }
+        None
+    }
+
+    fn judge(&self, kind: Kind, before: &Witness, chain: &Survey<'_>) -> (Effect, String) {
+        let height = before.get(HEIGHT).value().and_then(|height| height.parse::<u64>().ok());
+        let Some(height) = height else {
+            return (Effect::Inconclusive, "the witness has no height".into());
+        };
+        let highest = chain.height();
+        let Some(own) = chain.of(&self.own.member) else {
+            // One that answered before and is gone is lost: no next step may take a second one.
+            let effect = match (highest, before.get(OWN_HEIGHT).value()) {
+                (None, _) => Effect::Inconclusive,
+                (Some(_), Some(_)) => Effect::Harmful,
+                (Some(_), None) => Effect::Ineffective,
+            };
+            return (effect, "this node's RPC does not answer".to_owned());
+        };
+        let says = format!(
+            "the height was {height}; it is {} here, and {} at most",
+            own.height,
+            list(highest)
+        );
+        let live = chain.live().count();
+        if kind == Kind::ForceViewChange && live < chain.needed() {
+            return (Effect::Inconclusive, format!("{live} validators answer; {says}"));
+        }
+        let answering = chain.nodes.iter().filter(|(_, says)| says.is_some()).count();
+        let in_step = answering > 1 && Some(own.height) == highest;
+        let good = if kind == Kind::ForceViewChange {
+            chain.live().filter(|(_, says)| says.height > height).count() >= chain.needed()
+        } else if kind == Kind::ResetPeers {
+            !own.peers.is_empty() && in_step
+        } else {
+            own.height > height
+        };
+        match (good, highest == Some(height)) {
+            (true, _) => (Effect::Effective, says),
+            (false, true) => (Effect::Ineffective, format!("the chain is stalled: {says}")),
+            (false, false) => (Effect::Ineffective, says),
+        }
+    }
+
+    /// Waits for the effect of an action on the chain.
+    pub(super) async fn await_effect(&self, prepared: &Prepared, deadline: Duration) -> Verdict {
+        let (start, kind) = (Instant::now(), prepared.action.kind);
+        let mut committed_at = None;
+        loop {
+            let chain = self.survey(deadline).await;
+            let (effect, mut difference) = self.judge(kind, &prepared.witness, &chain);
+            let after = self.witness(&chain);
+            let own = chain.of(&self.own.member);
+            let is_in_step = own.is_some_and(|own| Some(own.height) == chain.height());
+            // Once the node is level with the others, only the next block is awaited.
+            let blocks = self.block_window(chain.block_time());
+            let is_level = is_in_step && kind != Kind::ResetPeers && !blocks.is_zero();
+            let window =
+                if is_level { blocks } else { self.verify.unwrap_or(CATCH_UP.max(blocks)) };
+            let mut end = start + window.min(deadline);
+            if kind == Kind::ForceViewChange
+                && effect == Effect::Ineffective
+                && self.has_committed_since(&prepared.witness, &chain).await
+            {
+                // The restart has done what it can, and a longer wait only delays the next candidate.
+                let repeated = chain.block_time().saturating_mul(2).saturating_add(IN_FLIGHT);
+                let since: Instant = *committed_at.get_or_insert_with(Instant::now);
+                end = end.min(since + repeated.min(window).min(deadline));
+                difference = format!(
+                    "{} has sent its Commit, but no block has followed; another validator may have \
+                     to commit too; {difference}",
+                    self.own.member
+                );
+            }
+            if effect == Effect::Effective || !Wait::until(end, POLL).again().await {
+                return match Self::forked(&prepared.witness, &chain).await {
+                    Some(difference) => Verdict { effect: Effect::Harmful, after, difference },
+                    None => Verdict { effect, after, difference },
+                };
+            }
+        }
+    }
+
+    /// Returns whether the chain still stands at the witness's height, and the own validator has committed.
+    async fn has_committed_since(&self, before: &Witness, chain: &Survey<'_>) -> bool {
+        let height = before.get(HEIGHT).value().and_then(|height| height.parse::<u64>().ok());
+        match height.filter(|height| chain.height() == Some(*height)) {
+            Some(height) => self.has_committed(height).await == Ok(true),
+            None => false,
+        }
+    }
+}
