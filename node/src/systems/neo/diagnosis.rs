@@ -117,7 +117,10 @@ impl NeoAdapter {
                         (true, false) => Activity::Silent,
                         (false, _) => Activity::Unknown,
                     },
-                    commit: sender.and_then(|sender| sender.commit.clone()),
+                    // The Commits of a double signer show no view that the others could join.
+                    commit: sender
+                        .filter(|_| !traffic.double_commits.contains_key(&(keys[at], block)))
+                        .and_then(|sender| sender.commit.clone()),
                 }
             };
             let seats = order.iter().enumerate().map(seat).collect();

@@ -14,7 +14,8 @@ use tokio::time::Instant;
 use super::conditions::STALL_BLOCKS;
 use super::listener::OwnNode;
 use super::message::Key;
-use super::nodes::{Node, NodeStatus};
+use super::nodes::{Node, NodeStatus, quorum};
+use super::traffic::turn;
 use super::{NeoAdapter, NeoGoConfig, consensus_log};
 use crate::action::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
@@ -104,9 +105,11 @@ impl NeoAdapter {
             None => Vec::new(),
         };
         let (block_time, config) = (status.block_time(), self.go_config());
-        let overdue_at =
-            self.threshold(block_time).unwrap_or(block_time.saturating_mul(STALL_BLOCKS));
-        let node = self.own_node(&status, &config, status.age() >= overdue_at / 2).await;
+        let usual = block_time.saturating_mul(STALL_BLOCKS);
+        let more = usual.saturating_mul(extra_thresholds(&validators, status.height));
+        let threshold = self.threshold(block_time).unwrap_or(usual);
+        let overdue_at = self.stall.unwrap_or(threshold.saturating_add(more));
+        let node = self.own_node(&status, &config, status.age() >= threshold / 2).await;
         self.listener.note_node(node);
         let (count, local) = (config.min_peers, self.local_peers(&config));
         let peers = self.name_peers(&status.peers).await;
@@ -217,4 +220,44 @@ impl NeoAdapter {
 
 async fn addresses(node: &Node, port: Option<u16>) -> Vec<SocketAddr> {
     tokio::time::timeout(LOOKUP, node.addresses(port)).await.unwrap_or_default()
+}
+
+/// Returns how many further stall thresholds the block after `height` may take. One absent primary costs
+/// 6 block times and two in a row 14, and each further one doubles that. Any one may have just failed.
+fn extra_thresholds(validators: &[Validator], height: u64) -> u32 {
+    let count = validators.len();
+    let is_present = |view: usize| {
+        let primary = &validators[turn(height.saturating_add(1), view, count)];
+        primary.voted.is_some_and(|voted| height.saturating_sub(voted) <= count as u64)
+    };
+    let faulty = count - quorum(count);
+    let absent = (0..faulty).filter(|view| is_present(*view)).nth(1).unwrap_or(faulty);
+    2_u32.saturating_pow(u32::try_from(absent.saturating_sub(1)).unwrap_or(u32::MAX)) - 1
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn absent_primaries_in_a_row_delay_the_alarm() {
+        // The primaries of block 140 are validator 0, then the last one, and so on backwards.
+        for (count, absent, wanted) in [
+            (0, vec![], 0),
+            (4, vec![0], 0),
+            (7, vec![], 0),
+            (7, vec![3], 0),
+            (7, vec![0], 1),
+            (7, vec![6], 1),
+            (10, vec![0, 9], 3),
+        ] {
+            let validator = |at: usize| Validator {
+                name: ValidatorName::Foreign("key".parse().unwrap()),
+                power: 1,
+                voted: Some(if absent.contains(&at) { 100 } else { 139 }),
+            };
+            let validators: Vec<Validator> = (0..count).map(validator).collect();
+            assert_eq!(extra_thresholds(&validators, 139), wanted, "{count}, {absent:?}");
+        }
+    }
 }

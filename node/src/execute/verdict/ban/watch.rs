@@ -143,7 +143,9 @@ impl Watch {
             return Some(Conclusion::Relayed { voted });
         }
         let last = voted.unwrap_or(0).max(in_flight);
-        if state.height >= last.saturating_add(self.votes_show_within) && is_quiet {
+        // A turn as the proposer that is missed counts also for the block in flight.
+        let shown_by = voted.unwrap_or(0).max(start).saturating_add(self.votes_show_within);
+        if state.height >= shown_by.max(in_flight.saturating_add(2)) && is_quiet {
             let votes = self.votes(state, voted);
             return Some(Conclusion::GoesOn { height: state.height, votes });
         }
@@ -297,6 +299,15 @@ mod tests {
         let state = |at: u64| running(100 + at, Some((100 + at) / 7 * 7));
         let found = (0..120).find_map(|at| watch.by_own(&state(at), seconds(at)));
         assert_eq!(found, Some(Conclusion::Relayed { voted: 112 }));
+    }
+
+    #[test]
+    fn one_missed_turn_after_the_ban_is_enough() {
+        let mut watch = watch(&running(100, Some(97)));
+        watch.votes_show_within = 4;
+        let found =
+            (0..120).find_map(|at| watch.by_own(&running(100 + at * 2, Some(97)), seconds(at * 3)));
+        assert_eq!(found, Some(goes_on(104, Votes::EndedAt(97))));
     }
 
     #[test]
