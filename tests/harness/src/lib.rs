@@ -5,7 +5,7 @@
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own. [`topology`]: these or loopback.
 //! * [`browser`]: headless Chromium. [`board`]: a running `quorate board`.
 //! * [`etcd`]: the members of a real etcd.
-//! * [`neo`]: four real neo-go validators, alone or guarded by Quorate.
+//! * [`neo`]: real neo-go validators and full nodes, alone or guarded by Quorate.
 //! * [`postgres`]: three real PostgreSQL servers on hosts of their own.
 //! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
 //! * [`s3`]: a real S3 service.

@@ -1,14 +1,14 @@
 //! Two of four neo-go validators stop their consensus service, and the chain stalls.
 //!
 //! The figure is the time from the stall threshold to the next block, divided by the number of
-//! validators whose consensus was restarted. The next primary is healthy, so the agents have to find a
+//! validators that were restarted. The next primary is healthy, so the agents have to find a
 //! stuck validator.
 
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use anyhow::{Context as _, Result, ensure};
-use quorate_harness::neo::{Guarded, Options, VALIDATORS};
+use quorate_harness::neo::{Guarded, Options};
 use quorate_harness::poll;
 use serde_json::json;
 
@@ -35,7 +35,7 @@ fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
 
     let grown = || (network.height() > height).then(SystemTime::now);
     let resumed = poll(Duration::from_secs(120), grown).context("the chain is still stalled")?;
-    let tried = (0..VALIDATORS).map(|at| network.signals(at)).sum::<usize>() - STUCK.len();
+    let tried = network.restarts().iter().sum::<usize>();
     ensure!(tried > 0, "the stall ended without a view change");
     let taken = resumed.duration_since(threshold).context("acted before the stall threshold")?;
     Ok(taken.as_secs_f64() / tried as f64)

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{Network, Options, VALIDATORS};
+use super::{Network, Options};
 use crate::deployment::Deployment;
 use crate::process::Daemon;
 
-/// The chain, three coordinators, and an agent on each validator's host. The cluster is `chain`, and
+/// The chain, three coordinators, and an agent on each member's host. The cluster is `chain`, and
 /// the operators are `ana`, `ben` and `chen`. Dropping it kills every process.
 #[derive(Debug)]
 pub struct Guarded {
@@ -30,12 +30,18 @@ impl Guarded {
     #[must_use]
     pub fn start_with(quorate: &Path, dir: &Path, options: Options, more: &[&str]) -> Self {
         let network = Network::start(dir, options);
-        let validators = || (0..VALIDATORS).map(|at| network.validator(at));
+        let enforcers = if network.options.enforcers { network.options.full_nodes } else { 0 };
+        let validators = || (0..network.validators() + enforcers).map(|at| network.validator(at));
+        let full: Vec<_> = validators().skip(network.validators()).map(|it| &*it.name).collect();
+        let full = full.join(",");
         let members: Vec<_> = validators().map(|one| format!("{}={}", one.name, one.rpc)).collect();
         let (members, hosts) = (members.join(","), network.own_address());
         let mut words = vec!["--network", "example.org/neo", "--cluster", "chain"];
         words.extend(["--adapter", "neo", "--members", &members]);
         words.extend(["--hosts", &hosts, "--neo-config", "{member}.yml"]);
+        if enforcers > 0 {
+            words.extend(["--full-nodes", &full]);
+        }
         words.extend(more);
         let deployment = Deployment::start(quorate, dir, &words);
         let mut agents = Vec::new();
@@ -67,6 +73,13 @@ impl Guarded {
         self.agents[at] = Some(self.deployment.run(&self.network.on(at), "agent", name));
     }
 
+    /// Kills a validator and starts it again at once, as a service manager would.
+    pub fn restart_node(&mut self, at: usize) {
+        self.network.restart(at);
+        let file = self.deployment.pid_file(&self.network.validator(at).name);
+        std::fs::write(file, format!("{}\n", self.network.pid(at))).expect("a pid file");
+    }
+
     /// Kills a validator and its agent.
     pub fn kill_host(&mut self, at: usize) {
         self.agents[at] = None;
@@ -84,8 +97,9 @@ impl Guarded {
 
 impl Drop for Guarded {
     fn drop(&mut self) {
+        let members = self.agents.len();
         self.agents.clear();
-        for at in 0..VALIDATORS {
+        for at in 0..members {
             let _killed = self.kill_restarted(at);
         }
     }

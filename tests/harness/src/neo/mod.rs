@@ -1,16 +1,24 @@
-//! A private Neo N3 chain of four real neo-go validators with one-second blocks.
+//! A private Neo N3 chain of real neo-go nodes, by default four validators with one-second blocks.
 //!
 //! [`Network`] is the chain and its faults; [`Guarded`] adds an unedited `quorate init --adapter neo`
 //! deployment. `neo-go` must be on the `PATH`. Validators are numbered from 0 in dBFT's order, so
-//! validator `h % 4` is the first primary of block `h`.
+//! validator `h % N` is the first primary of block `h`.
 
+mod faults;
 mod guarded;
 mod network;
+mod proxies;
 mod validator;
+mod wire;
 
+use std::time::Duration;
+
+pub use self::faults::Split;
 pub use self::guarded::Guarded;
 pub use self::network::{Network, Options};
 pub use self::validator::Validator;
 
-/// The number of validators.
+/// The default number of validators.
 pub const VALIDATORS: usize = 4;
+/// Long enough for a loaded machine.
+const TIMEOUT: Duration = Duration::from_secs(120);

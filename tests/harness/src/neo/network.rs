@@ -1,56 +1,91 @@
-//! The chain and its faults.
+//! The chain's nodes and their processes.
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Command;
+use std::sync::Arc;
 use std::time::Duration;
 
-use rustix::process::{Pid, Signal, kill_process};
 use serde_json::{Value, json};
 
-use super::VALIDATORS;
+use super::proxies::Proxies;
 use super::validator::{Validator, Wallet};
+use super::{TIMEOUT, VALIDATORS};
 use crate::namespaces::Namespaces;
-use crate::process::{self, Daemon};
+use crate::process::Daemon;
 use crate::{ports, wait_until};
 
-const TIMEOUT: Duration = Duration::from_secs(120);
+/// The ports of a node on loopback: RPC, P2P and its proxy's.
+const PORTS: u16 = 3;
 
 /// The settings of a [`Network`].
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone)]
 pub struct Options {
-    /// Gives each validator a network namespace and an address of its own; needs root.
+    /// Gives each node a network namespace and an address of its own; needs root.
     pub namespaces: bool,
+    /// The number of validators.
+    pub validators: usize,
+    /// The number of nodes that do not sign. They are numbered after the validators.
+    pub full_nodes: usize,
+    /// Makes the full nodes sentries, the validators' only peers; needs `namespaces` and `nft`.
+    pub sentries: bool,
+    /// Gives the full nodes agents, which enforce bans.
+    pub enforcers: bool,
+    /// Leads the validators' connections through proxies, for [`Network::split`]; on loopback only.
+    pub proxies: bool,
+    /// neo-go's `MinPeers`.
+    pub min_peers: usize,
+    /// neo-go's `TimePerBlock`.
+    pub time_per_block: Duration,
     /// neo-go's `MaxTimePerBlock`: how long a chain without transactions waits between blocks.
     pub max_time_per_block: Option<Duration>,
 }
 
-/// Four running validators. Dropping the network kills them.
+impl Default for Options {
+    fn default() -> Self {
+        Self {
+            namespaces: false,
+            validators: VALIDATORS,
+            full_nodes: 0,
+            sentries: false,
+            enforcers: false,
+            proxies: false,
+            min_peers: 2,
+            time_per_block: Duration::from_secs(1),
+            max_time_per_block: None,
+        }
+    }
+}
+
+/// Running validators and full nodes. Dropping the network kills them.
 #[derive(Debug)]
 pub struct Network {
-    validators: Vec<Validator>,
+    nodes: Vec<Validator>,
     processes: Vec<Option<Daemon>>,
-    protocol: Value,
+    pub(super) options: Options,
+    pub(super) protocol: Value,
+    pub(super) proxies: Option<Arc<Proxies>>,
     magic: u32,
     hosts: Option<Namespaces>,
 }
 
 impl Network {
-    /// Starts the validators with their files in `dir`, and waits for the first block.
+    /// Starts the nodes with their files in `dir`, and waits for the first block.
     #[must_use]
     pub fn start(dir: &Path, options: Options) -> Self {
         let dir = dir.canonicalize().expect("an existing directory");
-        let hosts = options.namespaces.then(|| Namespaces::new(4).expect("network namespaces"));
-        let port = ports::block(8);
+        let (validators, count) = (options.validators, options.validators + options.full_nodes);
+        let small = u8::try_from(count).expect("a few nodes");
+        let hosts = options.namespaces.then(|| Namespaces::new(small).expect("network namespaces"));
+        let first_port = ports::block(PORTS * u16::from(small));
         let create = |at| Wallet::create(dir.join(format!("wallet{at}.json")));
-        let mut wallets: Vec<Wallet> = (0..VALIDATORS).map(create).collect();
+        let mut wallets: Vec<Wallet> = (0..count).map(create).collect();
         // dBFT orders validators by their keys' X coordinates.
         wallets.sort_by(|one, other| one.public_key[2..].cmp(&other.public_key[2..]));
-        let validator = |(wallet, at): (Wallet, u8)| {
+        let node = |(wallet, at): (Wallet, u8)| {
             let name = format!("n{}", at + 1);
             let (host, port) = match &hosts {
-                Some(hosts) => (hosts.address(at), port),
-                None => ("127.0.0.1".to_owned(), port + 2 * u16::from(at)),
+                Some(hosts) => (hosts.address(at), first_port),
+                None => ("127.0.0.1".to_owned(), first_port + PORTS * u16::from(at)),
             };
             Validator {
                 public_key: wallet.public_key,
@@ -59,38 +94,66 @@ impl Network {
                 config: dir.join(format!("{name}.yml")),
                 log: dir.join(format!("{name}.log")),
                 wallet: wallet.path,
+                proxy: options.proxies.then_some(port + 2),
+                min_peers: options.min_peers,
                 name,
                 host,
             }
         };
-        let validators: Vec<Validator> = wallets.into_iter().zip(0..).map(validator).collect();
-        let magic = 770_000 + u32::from(port);
+        let nodes: Vec<Validator> = wallets.into_iter().zip(0..).map(node).collect();
+        let magic = 770_000 + u32::from(first_port);
+        let committee: Vec<_> = nodes[..validators].iter().map(|one| &one.public_key).collect();
         let mut protocol = json!({
             "Magic": magic,
-            "TimePerBlock": "1s",
-            "ValidatorsCount": VALIDATORS,
-            "StandbyCommittee": validators.iter().map(|one| &one.public_key).collect::<Vec<_>>(),
-            "SeedList": validators.iter().map(|one| &one.p2p).collect::<Vec<_>>(),
+            "TimePerBlock": format!("{}ms", options.time_per_block.as_millis()),
+            "ValidatorsCount": validators,
+            "StandbyCommittee": committee,
+            "SeedList": nodes.iter().map(Validator::announced).collect::<Vec<_>>(),
         });
         if let Some(max) = options.max_time_per_block {
             protocol["MaxTimePerBlock"] = format!("{}ms", max.as_millis()).into();
         }
-        let mut network = Self { validators, processes: Vec::new(), protocol, magic, hosts };
-        (0..VALIDATORS).for_each(|at| network.launch(at));
-        let is_meshed = || (0..VALIDATORS).all(|at| network.peers(at) >= VALIDATORS - 1);
-        wait_until("the validators connect to each other", TIMEOUT, is_meshed);
+        let routes = nodes.iter().filter_map(|one| Some((one.proxy?, one.p2p.clone()))).collect();
+        let proxies = options.proxies.then(|| Proxies::start(routes));
+        let processes = (0..count).map(|_| None).collect();
+        let mut network = Self { nodes, processes, options, protocol, proxies, magic, hosts };
+        let mut peers = count - 1;
+        if network.options.sentries {
+            let sentries: Vec<usize> = (validators..count).collect();
+            (0..validators).for_each(|at| network.allow_only(at, &sentries));
+            peers = sentries.len();
+        }
+        for at in 0..count {
+            network.nodes[at].configure(&network.protocol, at < validators);
+            network.restart(at);
+        }
+        let is_meshed = || (0..validators).all(|at| network.peers(at) >= peers);
+        wait_until("the nodes connect to each other", TIMEOUT, is_meshed);
         wait_until("the first block", TIMEOUT, || network.height() >= 1);
         network
     }
 
-    fn launch(&mut self, at: usize) {
-        let validator = &self.validators[at];
-        validator.configure(&self.protocol, true);
-        let config = validator.config.to_string_lossy();
-        let mut node =
-            process::command(&self.on(at), &["neo-go", "node", "--config-file", &config]);
-        self.processes.push(Some(Daemon::spawn(&mut node, &validator.log).expect("neo-go starts")));
-        wait_until("a validator answers", TIMEOUT, || self.height_of(at).is_some());
+    /// Kills a node if it runs, starts it, and waits until it answers.
+    pub fn restart(&mut self, at: usize) {
+        self.kill(at);
+        self.processes[at] = Some(self.nodes[at].spawn(&self.on(at)));
+        wait_until("a node answers", TIMEOUT, || self.height_of(at).is_some());
+    }
+
+    /// Writes the files of a second node with a validator's key, on loopback. It is not started.
+    #[must_use]
+    pub fn twin_of(&self, at: usize) -> Validator {
+        let (original, port) = (self.nodes[at].clone(), ports::block(2));
+        let twin = Validator {
+            name: "twin".to_owned(),
+            rpc: format!("127.0.0.1:{port}"),
+            p2p: format!("127.0.0.1:{}", port + 1),
+            config: original.config.with_file_name("twin.yml"),
+            log: original.log.with_file_name("twin.log"),
+            ..original
+        };
+        twin.configure(&self.protocol, true);
+        twin
     }
 
     fn peers(&self, at: usize) -> usize {
@@ -106,37 +169,43 @@ impl Network {
         self.magic
     }
 
-    /// Returns a validator's key, addresses and files.
+    /// Returns the number of validators.
     #[must_use]
-    pub fn validator(&self, at: usize) -> &Validator {
-        &self.validators[at]
+    pub fn validators(&self) -> usize {
+        self.options.validators
     }
 
-    /// Returns the prefix of a command that runs on a validator's host; empty on loopback.
+    /// Returns a node's key, addresses and files.
+    #[must_use]
+    pub fn validator(&self, at: usize) -> &Validator {
+        &self.nodes[at]
+    }
+
+    /// Returns the prefix of a command that runs on a node's host; empty on loopback.
     #[must_use]
     pub fn on(&self, at: usize) -> Vec<String> {
         let host = self.hosts.as_ref().zip(u8::try_from(at).ok());
         host.map_or_else(Vec::new, |(hosts, at)| hosts.on(at))
     }
 
-    /// Returns the address at which the validators' hosts reach this process.
+    /// Returns the address at which the nodes' hosts reach this process.
     pub(super) fn own_address(&self) -> String {
         self.hosts.as_ref().map_or_else(|| "127.0.0.1".to_owned(), Namespaces::own_address)
     }
 
-    /// Returns a validator's process id.
+    /// Returns the id of the process that the network has started for a node.
     #[must_use]
     pub fn pid(&self, at: usize) -> u32 {
-        self.processes[at].as_ref().expect("a running validator").pid()
+        self.processes[at].as_ref().expect("a running node").pid()
     }
 
-    /// Calls a validator's JSON-RPC; `None` if there is no result.
+    /// Calls a node's JSON-RPC; `None` if there is no result.
     #[must_use]
     pub fn call(&self, at: usize, method: &str, params: Value) -> Option<Value> {
-        self.validators[at].call(method, &params)
+        self.nodes[at].call(method, &params)
     }
 
-    /// Returns the height of a validator's newest block, if it answers.
+    /// Returns the height of a node's newest block, if it answers.
     #[must_use]
     pub fn height_of(&self, at: usize) -> Option<u64> {
         self.call(at, "getblockcount", json!([]))?.as_u64()?.checked_sub(1)
@@ -145,7 +214,14 @@ impl Network {
     /// Returns the greatest height of all validators.
     #[must_use]
     pub fn height(&self) -> u64 {
-        (0..VALIDATORS).filter_map(|at| self.height_of(at)).max().unwrap_or(0)
+        (0..self.validators()).filter_map(|at| self.height_of(at)).max().unwrap_or(0)
+    }
+
+    /// Waits until the chain has made `count` more blocks.
+    #[track_caller]
+    pub fn wait_for_blocks(&self, count: u64) {
+        let wanted = self.height() + count;
+        wait_until("the chain goes on", TIMEOUT, || self.height() >= wanted);
     }
 
     /// Returns just after a block, when validator `at` is the next primary and none has committed.
@@ -154,53 +230,18 @@ impl Network {
         wait_until("the validator's turn as primary", TIMEOUT, || {
             let height = self.height();
             let is_new = std::mem::replace(&mut last, height) < height;
-            is_new && (height + 1) % VALIDATORS as u64 == at as u64
+            is_new && (height + 1) % self.validators() as u64 == at as u64
         });
     }
 
-    /// Stops the consensus service of these validators. RPC and P2P go on, and the next SIGUSR2 or a
-    /// restart brings the service back.
-    pub fn stick(&self, validators: &[usize]) {
-        const STOPPED: &str = "stopping consensus service";
-        let mut before = Vec::new();
-        for at in validators {
-            let validator = &self.validators[*at];
-            before.push((validator, validator.logged(STOPPED)));
-            validator.configure(&self.protocol, false);
-            let pid = i32::try_from(self.pid(*at)).ok().and_then(Pid::from_raw).expect("a pid");
-            kill_process(pid, Signal::USR2).expect("a running validator");
-        }
-        for (validator, count) in before {
-            wait_until("consensus stops", TIMEOUT, || validator.logged(STOPPED) > count);
-            validator.configure(&self.protocol, true);
-        }
-    }
-
-    /// Turns consensus off in a validator's file, so that no signal or restart brings it back.
-    pub fn disable_consensus(&self, at: usize) {
-        self.validators[at].configure(&self.protocol, false);
-    }
-
-    /// Returns a line with a Commit of view 0 that a validator's key signs for a random block.
-    #[must_use]
-    pub fn sign_commit(&self, at: usize, height: u64) -> String {
-        let mut command = Command::new("bash");
-        command.args(["-c", include_str!("../../../../docs/neo-commit.sh"), "neo-commit.sh"]);
-        command.arg(&self.validators[at].wallet);
-        command.args([self.magic.to_string(), at.to_string(), height.to_string()]);
-        let output = command.output().expect("bash runs");
-        assert!(output.status.success(), "neo-commit.sh: {output:?}");
-        String::from_utf8_lossy(&output.stdout).into_owned()
-    }
-
-    /// Kills a validator.
+    /// Kills the process that the network has started for a node.
     pub fn kill(&mut self, at: usize) {
         self.processes[at] = None;
     }
 
-    /// Counts the signals that a validator has logged, those of [`Self::stick`] included.
+    /// Counts the restarts of each validator's process.
     #[must_use]
-    pub fn signals(&self, at: usize) -> usize {
-        self.validators[at].logged("signal received")
+    pub fn restarts(&self) -> Vec<usize> {
+        self.nodes[..self.validators()].iter().map(|one| one.logged("node started") - 1).collect()
     }
 }

@@ -1,5 +1,8 @@
-//! Unattended decisions on four real neo-go validators, with what `quorate init --adapter neo` writes.
+//! Unattended decisions on real neo-go validators, with what `quorate init --adapter neo` writes.
 
 mod ban;
+mod chain;
+mod double_sign;
+mod floors;
 mod reading;
 mod view_change;

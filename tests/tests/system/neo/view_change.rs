@@ -2,79 +2,126 @@
 
 use std::time::Duration;
 
-use quorate_harness::neo::{Guarded, Options, VALIDATORS};
-use quorate_harness::{poll, ports, wait_until};
-use quorate_tests::{binary, manual};
+use quorate_harness::neo::{Options, VALIDATORS};
+use quorate_harness::ports;
+use quorate_tests::manual;
+use serde_json::json;
 
-const TIMEOUT: Duration = Duration::from_secs(120);
-
-/// Waits until a decision is effective, and returns every decision as `kind target state`, sorted.
-fn decisions(guarded: &Guarded) -> Vec<String> {
-    let ended = poll(TIMEOUT, || {
-        std::thread::sleep(Duration::from_secs(1));
-        let list = guarded.deployment.json(&["decision", "list"]);
-        let all = list["decisions"].as_array()?;
-        all.iter().find(|one| one["state"] == "DECISION_STATE_EFFECTIVE")?;
-        let line = |one: &serde_json::Value| {
-            let words = ["kind", "target", "state"].map(|key| one[key].as_str().unwrap_or("?"));
-            words.join(" ").replace("DECISION_STATE_", "")
-        };
-        let mut lines: Vec<String> = all.iter().map(line).collect();
-        lines.sort();
-        Some(lines)
-    });
-    let logs = || (0..VALIDATORS).map(|at| guarded.agent_log(at)).collect::<Vec<_>>().join("\n");
-    ended.unwrap_or_else(|| panic!("no decision is effective:\n{}", logs()))
-}
-
-fn signals(guarded: &Guarded) -> Vec<usize> {
-    (0..VALIDATORS).map(|at| guarded.network.signals(at)).collect()
-}
+use super::chain::Chain;
 
 #[test]
 #[ignore = "needs neo-go; about 40 s"]
 fn with_one_host_lost_the_stuck_validator_is_found_behind_a_healthy_primary() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let mut guarded = Guarded::start(&binary::quorate(), dir.path(), Options::default());
-    guarded.network.wait_for_turn_of(2);
-    guarded.network.stick(&[0]);
-    guarded.kill_host(3);
-    let height = guarded.network.height();
+    let mut chain = Chain::start(Options::default());
+    chain.guarded.network.wait_for_turn_of(2);
+    chain.guarded.network.stick(&[0]);
+    chain.guarded.kill_host(3);
+    let height = chain.guarded.network.height();
 
-    assert_eq!(decisions(&guarded), ["force-view-change member:n1 EFFECTIVE"]);
-    assert!(guarded.network.height() > height);
-    assert_eq!(signals(&guarded), [2, 0, 0, 0], "the fault and one restart of consensus");
+    assert_eq!(chain.until_decision("EFFECTIVE"), ["force-view-change member:n1 EFFECTIVE"]);
+    assert!(chain.guarded.network.height() > height);
+    assert_eq!(chain.guarded.network.restarts(), [1, 0, 0, 0]);
 }
 
 #[test]
 #[ignore = "needs neo-go; about 60 s"]
-fn after_an_ineffective_attempt_on_the_primary_the_other_stuck_validator_is_tried() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let guarded = Guarded::start(&binary::quorate(), dir.path(), Options::default());
-    guarded.network.wait_for_turn_of(2);
-    guarded.network.stick(&[2, 3]);
-    guarded.network.disable_consensus(2);
-    let height = guarded.network.height();
+fn a_stall_that_no_restart_can_end_is_explained_until_one_can() {
+    let chain = Chain::start(Options::default());
+    let network = &chain.guarded.network;
+    chain.until_all_listen();
+    network.wait_for_turn_of(0);
+    network.stick(&[2, 3]);
+    network.disable_consensus(2);
+    network.disable_consensus(3);
 
-    let tried =
-        ["force-view-change member:n3 INEFFECTIVE", "force-view-change member:n4 EFFECTIVE"];
-    assert_eq!(decisions(&guarded), tried);
-    assert!(guarded.network.height() > height);
-    assert_eq!(signals(&guarded), [0, 0, 2, 2], "the healthy validators are left alone");
+    chain.until("the alarm", || chain.has_alarm("stalled", "cluster").then_some(()));
+    chain.until_printed(&["status"], "no consensus messages from n3, n4");
+    let why = "n4 is not restarted: its configuration says Consensus.Enabled: false";
+    chain.until_printed(&["status", "-o", "json"], why);
+    assert_eq!((chain.decisions(), network.restarts()), (Vec::new(), vec![0; VALIDATORS]));
+
+    network.enable_consensus(2);
+    assert_eq!(chain.until_decision("EFFECTIVE"), ["force-view-change member:n3 EFFECTIVE"]);
+    assert_eq!(network.restarts(), [0, 0, 1, 0]);
+    chain.until("the alarm ends", || (!chain.has_alarm("stalled", "cluster")).then_some(()));
+}
+
+/// Splits a round, and checks that restarts of uncommitted validators end it with these `outcomes`.
+fn cure_split(validators: usize, with_transaction: bool, outcomes: &[&str]) {
+    let chain = Chain::start(Options { validators, proxies: true, ..Options::default() });
+    let network = &chain.guarded.network;
+    chain.until_all_listen();
+    let split = network.split(with_transaction);
+
+    let decisions = chain.until_decision("EFFECTIVE");
+    let found: Vec<&str> = decisions.iter().filter_map(|it| it.split(' ').next_back()).collect();
+    assert_eq!(found, outcomes, "{decisions:?}");
+    assert!(decisions.iter().all(|it| it.starts_with("force-view-change ")), "{decisions:?}");
+    let restarts = network.restarts();
+    assert!(split.committed.iter().all(|at| restarts[*at] == 0), "{split:?}: {restarts:?}");
+    network.wait_for_blocks(3);
+    let block = network.call(split.committed[0], "getblock", json!([split.block, true]));
+    let block = block.expect("the block");
+    assert_eq!(block["primary"], split.block % validators as u64, "it is that of view 0");
+    assert_eq!(block["tx"].as_array().map(Vec::len), Some(usize::from(with_transaction)));
+}
+
+#[test]
+#[ignore = "needs neo-go; about 60 s"]
+fn one_restart_ends_a_split_between_views() {
+    cure_split(4, false, &["EFFECTIVE"]);
+}
+
+#[test]
+#[ignore = "needs neo-go; about 60 s"]
+fn one_restart_ends_a_split_whose_proposal_has_a_transaction() {
+    cure_split(4, true, &["EFFECTIVE"]);
+}
+
+#[test]
+#[ignore = "needs neo-go; about 90 s"]
+fn among_seven_the_first_restart_makes_no_block_and_the_second_follows() {
+    cure_split(7, true, &["INEFFECTIVE", "EFFECTIVE"]);
+}
+
+/// Stops consensus on n3 and n4, and checks that one restart of either ends the stall.
+fn cure_two_stuck_validators(options: Options) {
+    let chain = Chain::start(options);
+    let network = &chain.guarded.network;
+    network.wait_for_turn_of(0);
+    network.stick(&[2, 3]);
+
+    let decisions = chain.until_decision("EFFECTIVE");
+    let restarts = network.restarts();
+    assert!(matches!(restarts[..], [0, 0, 1, 0] | [0, 0, 0, 1]), "{restarts:?}: {decisions:?}");
+    network.wait_for_blocks(1);
+}
+
+/// The firewall also keeps each agent from its own node's P2P port.
+#[test]
+#[ignore = "needs neo-go, nft, ip and root; about 60 s"]
+fn a_stall_behind_sentries_is_cured_without_a_listener() {
+    let hosts = Options { namespaces: true, ..Options::default() };
+    cure_two_stuck_validators(Options { full_nodes: 2, sentries: true, ..hosts });
+}
+
+#[test]
+#[ignore = "needs neo-go; about 6 min"]
+fn a_stall_of_fifteen_second_blocks_is_cured() {
+    let time_per_block = Duration::from_secs(15);
+    cure_two_stuck_validators(Options { time_per_block, ..Options::default() });
 }
 
 #[test]
 #[ignore = "needs neo-go; about 45 s"]
 fn an_idle_chain_gets_no_view_change() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let options = Options { max_time_per_block: Some(Duration::from_secs(35)), namespaces: false };
-    let guarded = Guarded::start(&binary::quorate(), dir.path(), options);
-    let height = guarded.network.height();
-    wait_until("the next block", TIMEOUT, || guarded.network.height() > height);
+    let max_time_per_block = Some(Duration::from_secs(35));
+    let chain = Chain::start(Options { max_time_per_block, ..Options::default() });
+    chain.guarded.network.wait_for_blocks(1);
 
-    let proposed = |at| guarded.agent_log(at).contains("force-view-change");
+    let proposed = |at| chain.guarded.agent_log(at).contains("force-view-change");
     assert!(!(0..VALIDATORS).any(proposed));
-    assert_eq!(signals(&guarded), [0; VALIDATORS]);
+    assert_eq!(chain.guarded.network.restarts(), [0; VALIDATORS]);
 }
 
 #[test]
