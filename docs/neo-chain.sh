@@ -3,6 +3,7 @@
 # one-second blocks. For trying Quorate only: the wallets are barely encrypted.
 # Usage: neo-chain.sh DIR HOST:PORT HOST:PORT HOST:PORT HOST:PORT
 # Each address is a validator's RPC listener; its P2P port is the next one.
+# MinPeers leaves room for one ban or one lost validator.
 set -euo pipefail
 if [ $# -ne 5 ]; then
     echo "usage: $0 DIR HOST:PORT HOST:PORT HOST:PORT HOST:PORT" >&2
@@ -31,7 +32,7 @@ ProtocolConfiguration:
   SeedList: [$(printf '"%s", ' "${p2p[@]}")]
 ApplicationConfiguration:
   DBConfiguration: {Type: leveldb, LevelDBOptions: {DataDirectoryPath: n$n.db}}
-  P2P: {Addresses: ["${p2p[n]}"], MinPeers: 3, DialTimeout: 1s, ProtoTickInterval: 1s}
+  P2P: {Addresses: ["${p2p[n]}"], MinPeers: 2, DialTimeout: 1s, ProtoTickInterval: 1s}
   Relay: true
   RPC: {Enabled: true, Addresses: ["${rpc[n]}"], MaxGasInvoke: 2000}
   Consensus: {Enabled: true, UnlockWallet: {Path: n$n.wallet, Password: test}}
