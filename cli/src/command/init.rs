@@ -40,6 +40,7 @@ Examples:
 
 With --system, or --adapter etcd or inferadb-ledger, each agent also gets its gate, adapter and playbooks.
 With --adapter neo and --neo-config, it gets what view changes and bans need.
+With --adapter cometbft and --cometbft-home, it gets what readings, restarts and bans need.
 With --adapter postgres, --password-file and --fence-agent, the cluster fails over by itself.
 With --adapter qfs and --qfs-bridge, it gets what node failures and replays need.
 The network name prefixes every identity; signatures are valid only within one network.
@@ -194,6 +195,10 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
         (false, false) => hosts_in_common(&coordinators, &members),
         (false, true) => Vec::new(),
     };
+    let mut policy = Policy::real(members.len());
+    for member in members.iter().filter(|member| options.flags.is_full_node(&member.name)) {
+        policy.add_enforcer(&member.name);
+    }
     Ok(Deployment {
         shared_hosts,
         network: args.network.clone(),
@@ -204,7 +209,7 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
         coordinators,
         faults: args.faults.unwrap_or_else(|| faults_default(args.coordinators)),
         operators: args.operators.iter().map(|name| name.trim().to_owned()).collect(),
-        policy: Policy::real(args.guarded.members.len()),
+        policy,
         patience: Patience::REAL,
         raft: None,
         reader_listen: None,

@@ -1,4 +1,4 @@
-//! `init` for etcd, InferaDB Ledger and neo-go: the agents accept what it writes, and it refuses the rest.
+//! `init` for etcd, InferaDB Ledger and chains: the agents accept what it writes, and it refuses the rest.
 
 use std::fs;
 use std::path::Path;
@@ -144,15 +144,22 @@ fn input_that_no_agent_could_use_is_refused_with_its_cause() {
             &["--member-ca=/ca", "--server-cert=/c", "--server-key=/k", "--member-server-name=a b"],
             "agent n1 would not start",
         ),
-        ("process", &["--data-dir", "/srv"], "need --adapter etcd"),
+        ("process", &["--data-dir", "/srv"], "need --adapter cometbft, etcd"),
         ("etcd", &["--members", "n1=::1:2379,n2,n3"], "in brackets"),
         ("etcd", &["--members", "n1=a:1,n2=a:1,n3"], "also the address"),
         ("etcd", &["--port", "9001"], "also the address"),
         ("etcd", &["--neo-config=/c"], "--adapter neo only"),
-        ("neo", &["--neo-config=/c"], "P2P address 127.0.0.1:9002 of n1 is used twice"),
+        ("neo", &["--neo-config=/c"], "--p2p: 127.0.0.1:9002 of n1 is also the address"),
         ("neo", &["--neo-config=/c", "--p2p=n9=a:1"], "no member of that name"),
         ("neo", &["--neo-config=/c", "--validator-keys=n1=02ab"], "66 hexadecimal digits"),
         ("neo", &["--neo-config=/dev/null"], "no ProtocolConfiguration.Magic"),
+        ("neo", &["--cometbft-home=/{member}"], "--adapter cometbft only"),
+        ("cometbft", &["--cometbft-home=/h"], "would share it"),
+        ("cometbft", &["--cometbft-home=/{member}"], "127.0.0.1:9001 of n2 is also the address"),
+        ("cometbft", &["--cometbft-home=/{member}", "--data-dir=/d"], "does not apply"),
+        ("cometbft", &["--cometbft-home=/{member}", "--validator-keys=n1=AA=="], "Ed25519"),
+        ("cometbft", &["--cometbft-home=/{member}", "--full-nodes=n9"], "no member of that name"),
+        ("cometbft", &["--cometbft-home=/{member}", "--full-nodes=n1,n2,n3"], "no agent votes"),
         ("etcd", &["--data-dir", "/srv"], "would share it"),
         ("etcd", &["--data-dir", "/{name}"], "the only placeholder"),
         ("etcd", &["--data-dir", "/{member}", "--forensic-dir", "/{member}/x"], "is inside"),
@@ -171,6 +178,40 @@ fn input_that_no_agent_could_use_is_refused_with_its_cause() {
         assert!(error["message"].to_string().contains(cause), "{more:?}: {error}");
         assert_eq!(fs::read_dir(directory.path()).expect("a directory").count(), 0, "{more:?}");
     }
+}
+
+#[test]
+fn a_toml_file_sets_up_neo_rs_and_a_full_node_is_no_validator() {
+    let files = tempfile::tempdir().expect("a directory");
+    for n in 1..=3 {
+        let config = format!(
+            "[storage]\ndata_dir = \"db\"\n[p2p]\nport = 700{n}\n\
+             [consensus]\nprivate_key_hex = \"{n:064x}\"\n"
+        );
+        fs::write(files.path().join(format!("n{n}.toml")), config).expect("written");
+    }
+    let template = format!("{}/{{member}}.toml", text(files.path()));
+    let directory = tempfile::tempdir().expect("a directory");
+    let said =
+        init(directory.path(), "neo", &["--neo-config", &template, "--full-nodes=n3"]).good();
+    let folder = directory.path().join("prod/agent-n2");
+    let config = Config::load(&folder.join("agent.toml")).expect("the agent accepts it");
+    assert!(command_of(&config).starts_with("neo-node --config /"));
+
+    let read = |name: &str| fs::read_to_string(folder.join(name)).expect("a file");
+    let all = said + &read("agent.toml") + &read("neo.toml");
+    for expected in [
+        "program = \"neo-rs\"",
+        "p2p = \"127.0.0.1:7003\", validator = false }",
+        // The double of secp256r1's base point.
+        "{ member = \"n2\", key = \"037cf27b188d034f7e8a52380304b51ac3c08969e277f21b35a60b48fc47669978\" }",
+    ] {
+        assert!(all.contains(expected), "{expected} is missing in {all}");
+    }
+    assert!(
+        !all.contains("{ member = \"n3\", key") && !all.contains(&format!("{:064x}", 2)),
+        "{all}"
+    );
 }
 
 #[test]
@@ -208,5 +249,63 @@ fn neo_gets_its_keys_and_p2p_addresses_from_the_validators_files_or_from_flags()
     assert!(all.contains("add --validator-keys") && !all.contains("\n[evidence]"), "{all}");
     let (said, config) = configured("neo", &[]);
     assert!(said["warnings"].to_string().contains("without --neo-config"), "{said}");
+    assert!(config.adapter.is_empty());
+}
+
+#[test]
+fn cometbft_gets_its_keys_and_p2p_addresses_from_the_homes_and_full_nodes_become_enforcers() {
+    let homes = tempfile::tempdir().expect("a directory");
+    let (n1, n2) = (
+        "49LRDHCKDHHpWNNGGbE7fGeGpPYEe4TTpOCmDHY05sg=",
+        "1n5z63Tvh6tp1yZ5hydhtqY20eyVFLO8KQQJYaAVDrI=",
+    );
+    let settings = "[rpc]\nladdr = 'tcp://127.0.0.1:26657'\n[p2p]\nladdr = 'tcp://0.0.0.0:7'\n\
+                    [consensus]\ntimeout_commit = '15s'\ndouble_sign_check_height = 10";
+    // A full node has a key file too. Here it is even a copy of n2's.
+    for member in ["n2", "s1"] {
+        let folder = homes.path().join(member).join("config");
+        let key = serde_json::json!({"pub_key": {"value": n2}, "priv_key": {"value": "SECRET"}});
+        fs::create_dir_all(&folder).expect("a directory");
+        fs::write(folder.join("config.toml"), settings).expect("written");
+        fs::write(folder.join("priv_validator_key.json"), key.to_string()).expect("written");
+    }
+    let (home, keys) = (format!("{}/{{member}}", text(homes.path())), format!("n1={n1}"));
+    let flags = ["--members", "n1,n2,n3,s1", "--cometbft-home", &home, "--validator-keys", &keys];
+    let run = |more: &[&str]| {
+        let directory = tempfile::tempdir().expect("a directory");
+        let said = init(directory.path(), "cometbft", &[&flags[..], more].concat()).good();
+        let files = ["charter.leaf", "agent-n2/agent.toml", "agent-n2/cometbft.toml"];
+        let read = |name| fs::read_to_string(directory.path().join("prod").join(name));
+        said + &files.map(|name| read(name).expect("a file")).concat()
+    };
+
+    let all = run(&["--full-nodes", "s1"]);
+    for expected in [
+        "s35-node-crash.toml",
+        "add --validator-keys",
+        "rpc.laddr is on loopback",
+        "with double_sign_check_height",
+        "rule kv role-s1 enforcer\n",
+        "rule * ban-cap f\n",
+        "http://n2:26657/status",
+        "verify_ms = 154500",
+        "command = [\"cometbft\", \"start\", \"--home\", ",
+        &format!(
+            "{{ member = \"n1\", key = \"{n1}\" }},\n    {{ member = \"n2\", key = \"{n2}\" }},\n]"
+        ),
+        "{ member = \"s1\", rpc = \"http://s1:26657\", p2p = \"s1:7\" }",
+        "[adapter.nftables.members]\n\"n1\" = \"n1:26656\"\n\"n2\" = \"n2:7\"\n",
+    ] {
+        assert!(all.contains(expected), "{expected} is missing in {all}");
+    }
+    assert!(!all.contains("SECRET"));
+    let all = run(&["--full-nodes", "s1", "--unit", "gaiad.service"]);
+    assert!(all.contains("unit = \"gaiad.service\"") && !all.contains("[member_process]"), "{all}");
+
+    let directory = tempfile::tempdir().expect("a directory");
+    let error = init(directory.path(), "cometbft", &flags).refused(2, "BAD_ARGUMENT");
+    assert!(error["message"].to_string().contains("of s1 is used twice"), "{error}");
+    let (said, config) = configured("cometbft", &[]);
+    assert!(said["warnings"].to_string().contains("without --cometbft-home"), "{said}");
     assert!(config.adapter.is_empty());
 }

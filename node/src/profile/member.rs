@@ -32,7 +32,7 @@ pub struct SystemMember {
     pub start: Start,
     /// The organization and vault that take a test write; InferaDB Ledger only.
     pub scratch_vault: Option<(u64, u64)>,
-    /// Its configuration, P2P address and key; neo-go only.
+    /// Its configuration, P2P address and key; for the nodes of every chain.
     pub neo: Option<Validator>,
     /// The folder of its programs; PostgreSQL only.
     pub bin_dir: Option<String>,
@@ -41,14 +41,14 @@ pub struct SystemMember {
     pub warnings: Vec<String>,
 }
 
-/// The facts about a neo-go validator that other members do not have.
+/// The facts about a chain's node that other members do not have.
 #[derive(Debug, Clone)]
 pub struct Validator {
-    /// Its configuration file.
+    /// neo-go's configuration file, or CometBFT's home folder.
     pub config: String,
     /// Its P2P address.
     pub p2p: HostPort,
-    /// Its compressed public key in lower-case hexadecimal, if known.
+    /// Its validator's public key as `[evidence]` takes it, if it has a known one.
     pub key: Option<String>,
     /// How long the adapter waits for a block after an action, if the block time is known.
     pub block_window: Option<Duration>,
@@ -168,6 +168,15 @@ pub(crate) fn url(is_tls: bool, address: impl std::fmt::Display) -> String {
 }
 
 impl SystemMember {
+    /// Returns the facts about a chain's node, which a released field holds under the first chain's name.
+    pub(crate) const fn validator(&self) -> Option<&Validator> {
+        self.neo.as_ref()
+    }
+
+    pub(crate) fn set_validator(&mut self, validator: Validator) {
+        self.neo = Some(validator);
+    }
+
     pub(crate) fn has_generated_command(&self) -> bool {
         matches!(self.start, Start::Generated { .. })
     }

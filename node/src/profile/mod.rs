@@ -5,6 +5,7 @@
 //! `StartCheck` for the gate.
 
 mod address;
+pub(crate) mod chain;
 mod chain_recipe;
 mod fence;
 mod flags;

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use quorate_attest::id::MemberId;
 
-use super::{BackupStore, FlagError, Flags, HostPort, Start, SystemMember, fence, member};
+use super::{BackupStore, FlagError, Flags, HostPort, Start, SystemMember, chain, fence, member};
 
 /// The script in an agent's folder that creates its member's data directory.
 pub const SETUP_FILE: &str = "setup-member.sh";
@@ -117,6 +117,7 @@ impl dyn Template {
             reserve(&mut taken, &client, "--members", name)?;
             all.push(member::resolve(flags, name, client, command)?);
         }
+        chain::check_full_nodes(flags, &all)?;
         self.complete(flags, &mut all, taken)?;
         if self.has_gate() {
             check_directories(flags, &all)?;

@@ -22,6 +22,7 @@ use crate::profile::{Declaration, Profile};
 static PROFILES: LazyLock<Vec<Profile>> = LazyLock::new(|| {
     vec![
         bitcoin::profile::profile(),
+        cometbft::profile::profile(),
         etcd::profile::profile(),
         file::profile(),
         ledger::profile::profile(),

@@ -214,12 +214,13 @@ impl ClusterOptions {
         else {
             return self.playbooks.iter().map(|path| pinned(path)).collect();
         };
+        let voters = members.iter().filter(|it| !self.flags.is_full_node(&it.name)).count();
         let mut shipped = Vec::new();
         for (file, text) in profile.playbooks.iter() {
             let playbook =
                 Playbook::parse(text).map_err(|why| playbook::refused(Path::new(file), &why))?;
             let mut observers = playbook.detect.signals.iter().map(|signal| signal.observers);
-            if observers.all(|needed| usize::try_from(needed).is_ok_and(|n| n <= members.len())) {
+            if observers.all(|needed| usize::try_from(needed).is_ok_and(|n| n <= voters)) {
                 let (file, text) = ((*file).to_owned(), (*text).to_owned());
                 shipped.push(PinnedPlaybook { playbook, file, text });
             }

@@ -19,7 +19,7 @@ pub(in crate::command) struct ClusterArgs {
     #[arg(long, value_name = "NAME")]
     pub cluster: ClusterId,
     /// Members and their client addresses or probe URLs, one agent each [default address: the name,
-    /// with port 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, 5432 for postgres, else 80]
+    /// with port 26657 for cometbft, 2379 for etcd, 50051 for inferadb-ledger, 10332 for neo, 5432 for postgres, else 80]
     #[arg(long, value_delimiter = ',', required = true, value_name = "NAME[=HOST:PORT],…")]
     pub members: Vec<NamedMember>,
     /// Adapter that executes remediations, such as `process` or `etcd`
@@ -40,7 +40,7 @@ pub(in crate::command) struct ClusterArgs {
     #[arg(long, value_name = "URL")]
     pub probe: Vec<String>,
     /// Start command of a member, split at spaces and run without a shell; may contain {member}
-    /// and {address} [default for etcd, inferadb-ledger, neo and postgres: generated]
+    /// and {address} [default for cometbft, etcd, inferadb-ledger, neo and postgres: generated]
     #[arg(long, value_name = "COMMAND")]
     pub command: Option<String>,
     /// Playbook to pin in the charter and copy to each agent [default: the adapter's own]

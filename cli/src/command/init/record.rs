@@ -93,7 +93,15 @@ impl Record {
         if agents.len() < members.len() {
             return Err(Failure::usage("--agent-port: the agents' ports would exceed 65535"));
         }
-        Ok((Self::new(args, &agents)?, options.warnings(&members)))
+        let mut warnings = options.warnings(&members);
+        for member in members.iter().filter(|member| options.flags.is_full_node(&member.name)) {
+            let (name, key) = (&member.name, format!("{}/member.{}", args.cluster, member.name));
+            warnings.push(format!(
+                "{name} joins as an observer; then make it an enforcer with `quorate charter set \
+                 {key}.role=enforcer {key}.agent=mute`"
+            ));
+        }
+        Ok((Self::new(args, &agents)?, warnings))
     }
 
     /// Creates the file in `directory`, and returns its path.

@@ -8,13 +8,14 @@ use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::Failure;
 use serde::{Deserialize, Serialize};
 
-const HEADING: &str = "Guarded etcd, InferaDB Ledger, neo-go, PostgreSQL, QFS or --system (paths are on the members' hosts)";
+const HEADING: &str = "Guarded CometBFT, etcd, InferaDB Ledger, neo-go, PostgreSQL, QFS or --system (paths are on the members' hosts)";
 
 /// Facts about the guarded system that `init` cannot know. `{member}` in a path stands for the
 /// member's name.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 #[command(next_help_heading = HEADING, group = ArgGroup::new("data").multiple(true))]
+#[command(group = ArgGroup::new("chain").multiple(true))]
 pub(super) struct SystemArgs {
     /// Data directory of a member; may contain {member} [default: member/ in the agent's folder].
     /// For neo-go, its working directory [default: the folder of --neo-config]
@@ -35,7 +36,7 @@ pub(super) struct SystemArgs {
     /// Region of the bucket [default: us-east-1]
     #[arg(long, value_name = "NAME", requires = "s3_credentials")]
     s3_region: Option<String>,
-    /// Control etcd, PostgreSQL or a --system through this systemd unit instead of running it under the agent
+    /// Control CometBFT, etcd, PostgreSQL or a --system through this systemd unit instead of running it under the agent
     #[arg(long, value_name = "UNIT", requires = "data", conflicts_with = "command")]
     unit: Option<String>,
     /// Control an etcd that runs in a container: kubeadm's static pod, with its paths and
@@ -92,24 +93,33 @@ pub(super) struct SystemArgs {
     #[command(flatten)]
     #[serde(skip_serializing_if = "FenceArgs::is_empty")]
     fence: FenceArgs,
+    // Records of released versions call this table `neo`.
     #[command(flatten)]
-    neo: NeoArgs,
+    #[serde(rename = "neo")]
+    chain: ChainArgs,
 }
 
-/// Facts about neo-go validators. What is not given is read from their files, where those exist on
+/// Facts about a chain's nodes. What is not given is read from their files, where those exist on
 /// this host.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
-struct NeoArgs {
+struct ChainArgs {
     /// neo-go's configuration file; may contain {member}. Needed for view changes and bans
-    #[arg(long, value_name = "FILE")]
+    #[arg(long, value_name = "FILE", group = "chain")]
     neo_config: Option<String>,
-    /// P2P address of each neo-go validator [default: from --neo-config, else the port above RPC]
-    #[arg(long, value_delimiter = ',', value_name = "NAME=HOST:PORT,…", requires = "neo_config")]
+    /// CometBFT's home folder; may contain {member}. Needed for readings and bans
+    #[arg(long, value_name = "DIR", groups = ["chain", "data"])]
+    cometbft_home: Option<String>,
+    /// P2P address of each node of a chain [default: from its configuration, else beside its RPC port]
+    #[arg(long, value_delimiter = ',', value_name = "NAME=HOST:PORT,…", requires = "chain")]
     p2p: Vec<String>,
-    /// Public key of each neo-go validator, for bans on evidence [default: from its wallet]
-    #[arg(long, value_delimiter = ',', value_name = "NAME=KEY,…", requires = "neo_config")]
+    /// Public key of each validator, for bans on evidence [default: from its wallet or key file]
+    #[arg(long, value_delimiter = ',', value_name = "NAME=KEY,…", requires = "chain")]
     validator_keys: Vec<String>,
+    /// Members that are a chain's full nodes or sentries; their agents enforce bans and do not vote
+    #[arg(long, value_delimiter = ',', value_name = "NAME,…", requires = "chain")]
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    full_nodes: Vec<String>,
 }
 
 impl SystemArgs {
@@ -128,7 +138,8 @@ impl SystemArgs {
             &mut self.token_file,
             &mut self.gate_program,
             &mut self.pg_bin,
-            &mut self.neo.neo_config,
+            &mut self.chain.neo_config,
+            &mut self.chain.cometbft_home,
         ];
         let folder = self.backup_store.as_mut().filter(|store| !store.contains("://"));
         for path in paths.into_iter().flatten().chain(folder) {
@@ -152,7 +163,7 @@ impl SystemArgs {
         let first = self.peer_urls.first().and_then(|entry| entry.split_once('='));
         let added = first.filter(|_| is_new).map(|(_, url)| format!("{prefix}{url}"));
         self.peer_urls.extend(added);
-        for entry in self.peer_urls.iter_mut().chain(&mut self.neo.p2p) {
+        for entry in self.peer_urls.iter_mut().chain(&mut self.chain.p2p) {
             let Some(value) = entry.strip_prefix(&prefix) else { continue };
             let (scheme, address) = value.split_at(value.find("://").map_or(0, |at| at + 3));
             if let Ok(HostPort { port, .. }) = address.parse() {
@@ -164,8 +175,9 @@ impl SystemArgs {
     /// Removes the entries of a member that has left.
     pub(super) fn forget(&mut self, member: &MemberId) {
         self.fence.forget(member);
+        self.chain.full_nodes.retain(|name| name.trim() != member.as_str());
         let prefix = format!("{member}=");
-        for list in [&mut self.peer_urls, &mut self.neo.p2p, &mut self.neo.validator_keys] {
+        for list in [&mut self.peer_urls, &mut self.chain.p2p, &mut self.chain.validator_keys] {
             list.retain(|entry| !entry.starts_with(&prefix));
         }
     }

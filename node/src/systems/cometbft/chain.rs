@@ -1,0 +1,89 @@
+//! The role [`Chain`], with the charter's names for validators and peers.
+
+use std::net::SocketAddr;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures::future::join_all;
+use quorate_attest::id::MemberId;
+use quorate_proto::resolve;
+
+use super::rpc::{Link, Node, within};
+use super::snapshot::Look;
+use super::{CometAdapter, OTHERS};
+use crate::action::chain::{Chain, ChainState, Conflict, Peer, Validator, ValidatorName};
+
+#[async_trait]
+impl Chain for CometAdapter {
+    async fn state(&self, deadline: Duration) -> Result<ChainState, String> {
+        let Look::Following(now) = self.look(deadline).await? else {
+            return Err("the node is still catching up".to_owned());
+        };
+        let (now, mut validators) = (*now, Vec::new());
+        for voter in &now.voters {
+            let name = self.name(&voter.address)?;
+            validators.push(Validator { name, power: voter.power, voted: Some(voter.voted) });
+        }
+        let links = now.links?;
+        Ok(ChainState {
+            height: now.status.height,
+            age: now.timing.age,
+            block_time: now.timing.block_time,
+            overdue_at: now.overdue_at,
+            validators,
+            peers: self.name_peers(&self.own, &links, deadline / 2).await,
+            peer_minimum: None,
+        })
+    }
+
+    async fn conflicts(&self, deadline: Duration) -> Vec<Conflict> {
+        self.find_conflicts(deadline).await
+    }
+
+    async fn peers_of(&self, member: &MemberId, deadline: Duration) -> Option<Vec<Peer>> {
+        let node = self.nodes.iter().find(|node| node.member == *member)?;
+        let links = within(deadline / 2, node.links()).await.ok()?;
+        Some(self.name_peers(node, &links, deadline / 2).await)
+    }
+
+    async fn explain_stall(&self, state: &ChainState, deadline: Duration) -> String {
+        format!("no block since height {}; {}", state.height, self.stall(deadline).await.text)
+    }
+}
+
+impl CometAdapter {
+    pub(super) fn name(&self, address: &str) -> Result<ValidatorName, String> {
+        match self.validator_node(address) {
+            Some(node) => Ok(ValidatorName::Member(node.member.clone())),
+            None => address
+                .parse()
+                .map(ValidatorName::Foreign)
+                .map_err(|_| "a validator has a malformed address".to_owned()),
+        }
+    }
+
+    /// Names the peers of `node` by their IP addresses. The port decides only among members on one host.
+    async fn name_peers(&self, node: &Node, links: &[Link], deadline: Duration) -> Vec<Peer> {
+        let others: Vec<&Node> = self.nodes.iter().filter(|it| it.member != node.member).collect();
+        let asked: Vec<_> = others.iter().map(|it| listeners(it, OTHERS.min(deadline))).collect();
+        let mut known: Vec<(&MemberId, SocketAddr)> = Vec::new();
+        for (other, found) in others.iter().zip(join_all(asked).await) {
+            known.extend(found.into_iter().map(|address| (&other.member, address)));
+        }
+        let peer = |link: &Link| {
+            let mut here = known.clone();
+            here.retain(|(_, at)| at.ip().to_canonical() == link.address);
+            if here.windows(2).any(|pair| pair[0].0 != pair[1].0) {
+                here.retain(|(_, at)| Some(at.port()) == link.port);
+            }
+            Peer { address: link.address, member: here.first().map(|it| it.0.clone()) }
+        };
+        links.iter().map(peer).collect()
+    }
+}
+
+async fn listeners(node: &Node, deadline: Duration) -> Vec<SocketAddr> {
+    let address = node.peers.endpoint(node.member.as_str(), &node.p2p);
+    let found = tokio::time::timeout(deadline, resolve::lookup(&address)).await;
+    found.ok().and_then(Result::ok).unwrap_or_default()
+}

@@ -1,0 +1,18 @@
+//! CometBFT's profile.
+
+use super::{evidence, init};
+use crate::profile::Profile;
+
+pub(super) const NAME: &str = "cometbft";
+
+pub(crate) fn profile() -> Profile {
+    Profile {
+        name: NAME.into(),
+        adapter: Some((super::build, super::PARAMETERS)),
+        playbooks: init::PLAYBOOKS.into(),
+        flags: vec![init::HOME, "--unit"].into(),
+        template: Some(Box::new(init::Init)),
+        evidence: Some(evidence::extract),
+        ..Profile::default()
+    }
+}

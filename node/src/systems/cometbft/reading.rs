@@ -1,0 +1,105 @@
+//! The node's readings: the chain's id, the height, and whether it keeps up and votes.
+//!
+//! No RPC shows whether a transaction would be included now, so `serving` stays unknown.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::reading::{Reading, Role};
+
+use super::CometAdapter;
+use super::snapshot::{Look, Snapshot};
+use crate::action::MemberReader;
+
+/// The blocks by which a node may trail, because nodes are not asked at one instant.
+const LAG_MAX: u32 = 2;
+/// The blocks that a validator may miss in a row.
+const MISSED_MAX: u64 = 5;
+pub(super) const CATCHING_UP: &str =
+    "it is catching up, and joins consensus once a peer shows that it has; check its peers";
+
+/// Whether the node does its part, or else why not and the next step.
+#[derive(Debug)]
+pub(super) enum Standing {
+    TakesPart,
+    Unknown(String),
+    Out(String),
+}
+
+#[async_trait]
+impl MemberReader for CometAdapter {
+    async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
+        let look = self.look(deadline * 2 / 3).await.map_err(|why| {
+            format!("its RPC fails ({why}); start the node, or check its rpc in [adapter.cometbft]")
+        })?;
+        let (status, standing) = match look {
+            Look::CatchingUp(status) => (status, Standing::Out(CATCHING_UP.to_owned())),
+            Look::Following(now) => (now.status.clone(), self.standing(&now, deadline / 3).await),
+        };
+        let mut reading = Reading::at(Some(status.height));
+        reading.role = Some(Role::NotApplicable);
+        reading.history = status.chain.parse().ok();
+        (reading.participating, reading.problem) = match standing {
+            Standing::TakesPart => (Some(true), None),
+            Standing::Unknown(why) => (None, Some(why)),
+            Standing::Out(why) => (Some(false), Some(why)),
+        };
+        Ok(reading)
+    }
+}
+
+impl CometAdapter {
+    pub(super) async fn standing(&self, now: &Snapshot, deadline: Duration) -> Standing {
+        let height = now.status.height;
+        let is_alone = now.links.as_ref().is_ok_and(Vec::is_empty)
+            && now.voters.iter().any(|voter| voter.address != now.status.address);
+        // Only an old block leaves it open whether the node is behind, or the chain idle or stalled.
+        let is_old = now.age_by_clocks > now.timing.block_time.saturating_mul(LAG_MAX);
+        let best = if is_old { self.best_height(now, deadline).await } else { None };
+        if best.is_some_and(|best| best.saturating_sub(height) > u64::from(LAG_MAX)) {
+            let why = "it is behind the other members; check its peers and its log. A restart \
+                       lets it catch up faster";
+            return Standing::Out(why.to_owned());
+        }
+        if let Some(why) = self.missing_vote(now) {
+            return Standing::Out(why.to_owned());
+        }
+        if !is_alone {
+            return Standing::TakesPart;
+        }
+        // If no block comes, the others may be the ones that are gone, and the stall must be reported.
+        let why = "it has no peers; check its network and persistent_peers".to_owned();
+        if now.is_overdue() { Standing::Unknown(why) } else { Standing::Out(why) }
+    }
+
+    /// Explains why a node that should vote does not.
+    fn missing_vote(&self, now: &Snapshot) -> Option<&'static str> {
+        if self.own.address.as_ref().is_some_and(|address| *address != now.status.address) {
+            return Some(
+                "it signs with another key than its own in [adapter.cometbft] nodes; restore \
+                 its key, or correct `key` on every agent",
+            );
+        }
+        let Some(voter) = now.own_voter() else {
+            return self.own.key.is_some().then_some(
+                "its key is not in the validator set; have it bonded or unjailed, or make it an \
+                 enforcer and remove its `key`",
+            );
+        };
+        // While no block is due, a validator that has returned has nothing to vote on.
+        let missed = now.status.height.saturating_sub(voter.voted);
+        (missed > MISSED_MAX && now.overdue_at.is_some()).then_some(
+            "the last blocks lack its vote; check its signer, its peers and its application",
+        )
+    }
+
+    /// Returns the greatest height that a third of the other nodes cannot raise by lying.
+    async fn best_height(&self, now: &Snapshot, deadline: Duration) -> Option<u64> {
+        let answers = self.others(deadline).await.into_iter().filter_map(|(_, status)| status);
+        let mut heights: Vec<u64> =
+            answers.filter(|it| it.chain == now.status.chain).map(|it| it.height).collect();
+        heights.sort_unstable();
+        let faulty = self.nodes.len().saturating_sub(1) / 3;
+        heights.get(heights.len().saturating_sub(faulty + 1)).copied()
+    }
+}

@@ -1,0 +1,95 @@
+//! The chain's judgement of a restart: the node has caught up, and its vote counts again.
+//!
+//! A restart has no precondition here. The floors keep a needed validator running, and a node that
+//! keeps its `priv_validator_state.json` signs nothing twice.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::Effect;
+
+use super::reading::{CATCHING_UP, Standing};
+use super::snapshot::Look;
+use super::{CHAIN, CometAdapter, OWN_HEIGHT};
+use crate::action::role::ClusterView as _;
+use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::toolkit::wait::Wait;
+
+const POLL: Duration = Duration::from_millis(250);
+/// The time for one round of questions.
+const ASK: Duration = Duration::from_secs(3);
+
+#[async_trait]
+impl RestartJudge for CometAdapter {
+    async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
+        // A node that hangs must leave time for the restarting adapter's own checks.
+        (self.witness(ASK.min(deadline / 2)).await, Vec::new())
+    }
+
+    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+        let (wait, mut first) = (Wait::at_most(deadline.saturating_sub(ASK), POLL), None);
+        let (effect, difference) = loop {
+            let why = match self.came_back(before, &mut first).await {
+                Ok(verdict) => break verdict,
+                Err(why) => why,
+            };
+            if !wait.again().await {
+                break (Effect::Ineffective, why);
+            }
+        };
+        Verdict { effect, after: self.witness(ASK).await, difference }
+    }
+}
+
+impl CometAdapter {
+    /// Returns the verdict, or what it waits for. `first` is the height at which the node was first
+    /// seen to take part.
+    async fn came_back(
+        &self,
+        before: &Witness,
+        first: &mut Option<u64>,
+    ) -> Result<(Effect, String), String> {
+        let look = self.look(ASK).await.map_err(|why| format!("its RPC fails ({why})"))?;
+        let Look::Following(now) = look else { return Err(CATCHING_UP.to_owned()) };
+        let (chain, height) = (&now.status.chain, now.status.height);
+        if let Some(former) = before.get(CHAIN).value().filter(|former| *former != chain.as_str()) {
+            let why = format!("it runs the chain {chain}, not {former}; check its home folder");
+            return Ok((Effect::Ineffective, why));
+        }
+        let former = before.get(OWN_HEIGHT).value().and_then(|it| it.parse::<u64>().ok());
+        if let Some(former) = former.filter(|former| height < *former) {
+            return Err(format!("it had height {former}, and has {height}"));
+        }
+        match self.standing(&now, ASK).await {
+            Standing::TakesPart => {}
+            Standing::Unknown(why) => return Ok((Effect::Ineffective, why)),
+            Standing::Out(why) => return Err(why),
+        }
+        let first = *first.get_or_insert(height);
+        if now.overdue_at.is_none() {
+            let says =
+                format!("it is at height {height} and has joined consensus; no block is due");
+            return Ok((Effect::Effective, says));
+        }
+        // To wait here would keep the slot from the restart that ends the stall.
+        if now.is_overdue() {
+            let stall = self.stall(ASK).await;
+            if self.position(ASK).await > Some(height) {
+                return Err("the chain has only just gone on after a stall".to_owned());
+            }
+            let effect =
+                if stall.waits_for_others { Effect::Effective } else { Effect::Ineffective };
+            let says =
+                format!("it is at height {height}, but the chain is stalled: {}", stall.text);
+            return Ok((effect, says));
+        }
+        match now.own_voter() {
+            _ if height <= first => Err(format!("no block has followed height {height} yet")),
+            None => Ok((Effect::Effective, format!("it follows the chain at height {height}"))),
+            Some(voter) if voter.voted > first => {
+                Ok((Effect::Effective, format!("it votes again, and the chain is at {height}")))
+            }
+            Some(_) => Err(format!("the chain is at height {height} without its vote")),
+        }
+    }
+}

@@ -1,0 +1,434 @@
+//! The adapter against answers that were recorded from CometBFT 0.37.4 and 0.38.12. The servers that
+//! replay them are FAKES.
+//!
+//! Four validators have 10 each. A second node with n4's key caused the block's duplicate vote, for
+//! which the test application of 0.38 took 1 from it. Then n4 was stopped, and after the recorded commit
+//! n3, so that the chain stalled.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::reading::Reading;
+use serde_json::{Value, json};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::watch;
+
+use super::evidence::extract;
+use super::settings::{Settings, Timeouts};
+use super::{CometAdapter, CometBft};
+use crate::action::chain::{Chain as _, ChainState, ValidatorName};
+use crate::action::{MemberReader as _, Permits, RestartJudge as _};
+use crate::host::GateConfig;
+use crate::probe::ProbeConfig;
+use crate::remediations::ban::evidence::chain::Protocol as _;
+use crate::toolkit::guarded::GuardedSystems;
+use crate::toolkit::table::{AgentSettings, Site, Table};
+
+const SOON: Duration = Duration::from_secs(30);
+const MEMBERS: [&str; 4] = ["n1", "n2", "n3", "n4"];
+
+fn recordings() -> [Value; 2] {
+    let texts = [
+        include_str!("../../../tests/fixtures/cometbft/0.37.json"),
+        include_str!("../../../tests/fixtures/cometbft/0.38.json"),
+    ];
+    texts.map(|text| serde_json::from_str(text).unwrap())
+}
+
+fn height(recorded: &Value) -> u64 {
+    recorded["status"]["sync_info"]["latest_block_height"].as_str().unwrap().parse().unwrap()
+}
+
+fn set_height(answers: &mut Value, height: u64) {
+    answers["status"]["sync_info"]["latest_block_height"] = height.to_string().into();
+}
+
+/// Answers one call with the result that `answers` has under its method, or with an HTTP error.
+async fn reply(mut stream: TcpStream, answers: Value) -> Option<()> {
+    let mut request = Vec::new();
+    let call: Value = loop {
+        stream.read_buf(&mut request).await.ok().filter(|count| *count > 0)?;
+        let text = String::from_utf8_lossy(&request);
+        if let Some(call) = text.split_once("\r\n\r\n").and_then(|it| it.1.parse::<Value>().ok()) {
+            break call;
+        }
+    };
+    let Some(mut result) = answers.get(call["method"].as_str()?).cloned() else {
+        return stream.write_all(b"HTTP/1.1 503 Down\r\ncontent-length: 0\r\n\r\n").await.ok();
+    };
+    let number = |name: &str| call["params"][name].as_str()?.parse::<usize>().ok();
+    if let Some((page, size)) = number("page").zip(number("per_page")) {
+        let part = result["validators"].as_array()?.chunks(size.min(100)).nth(page - 1)?.to_vec();
+        result["validators"] = part.into();
+    }
+    let body = json!({ "jsonrpc": "2.0", "id": 1, "result": result }).to_string();
+    let response = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+    stream.write_all(response.as_bytes()).await.ok()
+}
+
+fn build(member: &str, keys: &str) -> Result<CometAdapter, String> {
+    let text = format!("[cometbft]\n{keys}");
+    let file = config::File::from_str(&text, config::FileFormat::Toml);
+    let whole = config::Config::builder().add_source(file).build().unwrap();
+    let tables: BTreeMap<String, config::Value> =
+        BTreeMap::from([("cometbft".to_owned(), whole.get("cometbft").unwrap())]);
+    let probe = ProbeConfig {
+        interval: SOON,
+        timeout: SOON,
+        failures: 3,
+        freshness: SOON,
+        own: None,
+        peers: Vec::new(),
+    };
+    let site = Site {
+        cluster: &"chain".parse().unwrap(),
+        member: &member.parse().unwrap(),
+        file: Path::new("/agent.toml"),
+        probe: &probe,
+        process: None,
+        verify: SOON,
+        gate: &GateConfig::default(),
+        permits: &Permits::default(),
+    };
+    let (guarded, agent) = (GuardedSystems::default(), AgentSettings::at("data".into()));
+    let table = Table::new("cometbft", &site, &Arc::new(tables), &guarded, &agent);
+    CometAdapter::new(&site, table).map_err(|why| why.to_string())
+}
+
+/// The adapter of n1, and the answers of the four nodes. n2 answers like n1; the others are down.
+struct Stage {
+    adapter: CometAdapter,
+    nodes: Vec<watch::Sender<Value>>,
+}
+
+impl Stage {
+    async fn new(recorded: &Value, more: &str) -> Self {
+        let (mut nodes, mut lines) = (Vec::new(), Vec::new());
+        for (at, member) in MEMBERS.into_iter().enumerate() {
+            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let (rpc, key) = (listener.local_addr().unwrap(), &recorded["keys"][member]);
+            lines.push(format!(
+                "{{ member = '{member}', rpc = 'http://{rpc}', p2p = '192.0.2.{}:26656', key = {key} }}",
+                at + 1
+            ));
+            let (node, answers) = watch::channel(if at < 2 { recorded.clone() } else { json!({}) });
+            nodes.push(node);
+            tokio::spawn(async move {
+                while let Ok((stream, _)) = listener.accept().await {
+                    let answers = answers.borrow().clone();
+                    tokio::spawn(reply(stream, answers));
+                }
+            });
+        }
+        let adapter = build("n1", &format!("{more}\nnodes = [{}]", lines.join(", "))).unwrap();
+        Self { adapter, nodes }
+    }
+
+    /// Sets the answers of n1.
+    fn edit(&self, change: impl FnOnce(&mut Value)) {
+        self.nodes[0].send_modify(change);
+    }
+
+    async fn state(&self) -> ChainState {
+        self.adapter.state(SOON).await.unwrap()
+    }
+
+    /// With `stall_ms = 1`, returns the state of a block that has been due for longer.
+    async fn later(&self) -> ChainState {
+        self.state().await;
+        tokio::time::sleep(Duration::from_millis(2)).await;
+        self.state().await
+    }
+
+    async fn reading(&self) -> Reading {
+        self.adapter.read_running(SOON).await.unwrap()
+    }
+
+    async fn assert_out(&self, problem: &str) {
+        let reading = self.reading().await;
+        assert_eq!(reading.participating, Some(false), "{reading:?}");
+        assert!(reading.problem.as_ref().is_some_and(|it| it.contains(problem)), "{reading:?}");
+    }
+}
+
+fn voted(state: &ChainState) -> [Option<u64>; 4] {
+    MEMBERS.map(|member| state.validator(&member.parse().unwrap()).unwrap().voted)
+}
+
+#[tokio::test]
+async fn a_stall_names_the_missing_validators_and_their_power() {
+    for (recorded, n4) in recordings().into_iter().zip([10, 9]) {
+        let (stage, height) = (Stage::new(&recorded, "stall_ms = 1").await, height(&recorded));
+        let state = stage.later().await;
+        assert!(state.is_overdue());
+        assert_eq!(voted(&state), [height + 1, height + 1, height, 0].map(Some));
+        let reading = stage.reading().await;
+        assert_eq!((reading.participating, reading.position), (Some(true), Some(height)));
+        assert_eq!(reading.history, "recorded".parse().ok());
+
+        let said = stage.adapter.explain_stall(&state, SOON).await;
+        let missing = format!(
+            "n3 (power 10, does not answer), n4 (power {n4}, does not answer) are missing, with {} of {}",
+            10 + n4,
+            30 + n4
+        );
+        for expected in [missing.as_str(), "forces no view change", "start those validators"] {
+            assert!(said.contains(expected), "{said}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_stall_for_other_reasons_is_not_blamed_on_missing_votes() {
+    let [recorded, _] = recordings();
+    let stage = Stage::new(&recorded, "stall_ms = 1").await;
+    let state = stage.later().await;
+    for (step, expected) in
+        [("13/4/3", "rounds pass without"), ("13/0/8", "stands still"), ("13/0/9", "unknown step")]
+    {
+        stage.edit(|it| it["consensus_state"]["round_state"]["height/round/step"] = step.into());
+        let said = stage.adapter.explain_stall(&state, SOON).await;
+        assert!(said.contains(expected), "{said}");
+    }
+}
+
+#[tokio::test]
+async fn an_old_block_is_overdue_neither_on_an_idle_chain_nor_just_after_a_transaction() {
+    for recorded in recordings() {
+        let stage = Stage::new(&recorded, "stall_ms = 600000").await;
+        stage.edit(|it| {
+            it["consensus_state"] = recorded["consensus_state, idle"].clone();
+            set_commit_time(it, "2001-01-01T00:00:00Z");
+        });
+        assert_eq!(stage.state().await.overdue_at, None);
+        assert_eq!(stage.reading().await.participating, Some(true));
+        stage.edit(|it| it["consensus_state"] = recorded["consensus_state"].clone());
+        let state = stage.state().await;
+        assert!(state.age > Duration::from_secs(86_400) && state.overdue_at > Some(state.age));
+    }
+}
+
+#[tokio::test]
+async fn a_vote_for_nil_counts_only_in_a_stall() {
+    let [mut recorded, _] = recordings();
+    let votes = &mut recorded["consensus_state"]["round_state"]["height_vote_set"][0]["prevotes"];
+    votes[1] =
+        "Vote{1:7813956F5CD4 13/00/SIGNED_MSG_TYPE_PREVOTE(Prevote) 000000000000 0 @ 0}".into();
+    let vote = &mut recorded["commit"]["signed_header"]["commit"]["signatures"][1];
+    vote["block_id_flag"] = 3.into();
+    vote["validator_address"] = "7813956F5CD4248D0799DDF28E2A605D220C769B".into();
+    for (stall, expected) in [("stall_ms = 600000", 0), ("stall_ms = 1", 13)] {
+        let state = Stage::new(&recorded, stall).await.later().await;
+        assert_eq!(voted(&state)[3], Some(expected));
+    }
+}
+
+#[tokio::test]
+async fn validators_are_read_in_pages_and_peers_are_named_by_their_addresses() {
+    let [mut recorded, _] = recordings();
+    let foreign =
+        |n: u32| json!({ "address": format!("{n:012X}{:028}", 0), "voting_power": "1000" });
+    recorded["validators"]["validators"].as_array_mut().unwrap().extend((1..=246).map(foreign));
+    recorded["validators"]["total"] = "250".into();
+    let peer = |address: &str| json!({ "remote_ip": address });
+    recorded["net_info"]["peers"] = json!([peer("::ffff:192.0.2.2"), peer("192.0.2.9")]);
+    let stage = Stage::new(&recorded, "").await;
+    let state = stage.state().await;
+    assert_eq!(state.validators.iter().map(|it| it.power).sum::<u64>(), 246_040);
+    assert!(matches!(state.validators[249].name, ValidatorName::Foreign(_)));
+    let members: Vec<_> = state.peers.iter().map(|it| it.member.clone()).collect();
+    assert_eq!(members, ["n2".parse().ok(), None]);
+    assert_eq!(stage.adapter.peers_of(&"n3".parse().unwrap(), SOON).await, None);
+    let said = stage.adapter.explain_stall(&state, SOON).await;
+    assert!(said.len() <= 600 && said.contains(" more are missing"), "{said}");
+
+    recorded["validators"]["total"] = "3001".into();
+    let refused = Stage::new(&recorded, "").await.adapter.state(SOON).await.unwrap_err();
+    assert!(refused.contains("at most 3000"), "{refused}");
+}
+
+#[tokio::test]
+async fn a_node_that_catches_up_lags_or_does_not_vote_does_not_participate() {
+    for mut recorded in recordings() {
+        set_commit_time(&mut recorded, "2001-01-01T00:00:00Z");
+        let (stage, height) = (Stage::new(&recorded, "stall_ms = 600000").await, height(&recorded));
+        stage.edit(|it| it["status"] = recorded["status, catching up"].clone());
+        stage.assert_out("catching up").await;
+        assert!(stage.adapter.state(SOON).await.is_err());
+
+        stage.edit(|it| it["status"] = recorded["status"].clone());
+        stage.nodes[1].send_modify(|it| set_height(it, height + 3));
+        stage.assert_out("behind").await;
+        // One node cannot make it look so while another agrees with it.
+        stage.nodes[2].send_modify(|it| it.clone_from(&recorded));
+        assert_eq!(stage.reading().await.participating, Some(true));
+
+        stage.edit(|it| it["net_info"]["peers"] = json!([]));
+        stage.assert_out("no peers").await;
+        stage.edit(|it| {
+            set_height(it, height + 7);
+            it["commit"]["signed_header"]["commit"]["signatures"] = json!([]);
+        });
+        stage.assert_out("lack its vote").await;
+        stage.edit(|it| it["status"]["validator_info"]["address"] = "00".into());
+        stage.assert_out("another key").await;
+        stage.edit(|it| it["status"]["sync_info"] = json!({}));
+        let unread = stage.adapter.read_running(SOON).await.unwrap_err();
+        assert!(unread.contains("no /sync_info/latest_block_height"), "{unread}");
+    }
+}
+
+#[tokio::test]
+async fn a_restart_is_judged_by_the_chain() {
+    let [recorded, _] = recordings();
+    let stage = Stage::new(&recorded, "stall_ms = 1").await;
+    let (before, _) = stage.adapter.before(SOON).await;
+    stage.later().await;
+    let idle = &recorded["consensus_state, idle"];
+    for (pointer, value, effect, expected) in [
+        ("/consensus_state", idle.clone(), Effect::Effective, "no block is due"),
+        ("/status/node_info/network", "other".into(), Effect::Ineffective, "not recorded"),
+        ("/status/sync_info/catching_up", true.into(), Effect::Ineffective, "catching up"),
+        ("/status/sync_info/latest_block_height", "3".into(), Effect::Ineffective, "had height 12"),
+    ] {
+        stage.edit(|it| {
+            it.clone_from(&recorded);
+            *it.pointer_mut(pointer).unwrap() = value;
+        });
+        let verdict = stage.adapter.after(&before, Duration::ZERO).await;
+        assert!(verdict.effect == effect && verdict.difference.contains(expected), "{verdict:?}");
+    }
+
+    // In a stall it has done its part only if it has voted.
+    for (own_vote, effect) in [(true, Effect::Effective), (false, Effect::Ineffective)] {
+        stage.edit(|it| {
+            it.clone_from(&recorded);
+            if !own_vote {
+                let state = &mut it["consensus_state"]["round_state"];
+                state["height_vote_set"][0]["prevotes"][3] = "nil-Vote".into();
+            }
+        });
+        let verdict = stage.adapter.after(&before, SOON).await;
+        assert!(verdict.effect == effect && verdict.difference.contains("stalled"), "{verdict:?}");
+    }
+}
+
+fn set_commit_time(answers: &mut Value, time: &str) {
+    let votes = answers["commit"]["signed_header"]["commit"]["signatures"].as_array_mut();
+    votes.unwrap().iter_mut().for_each(|vote| vote["timestamp"] = time.into());
+}
+
+/// Dates the recording's blocks, and leaves only the one with evidence in the list of headers.
+fn dated(mut recorded: Value, minutes_ago: i64) -> Value {
+    let time = (jiff::Timestamp::now() - jiff::SignedDuration::from_mins(minutes_ago)).to_string();
+    set_commit_time(&mut recorded, &time);
+    recorded["blockchain"]["block_metas"].as_array_mut().unwrap().truncate(1);
+    // On a chain that waits for transactions, a new block's own time may be long past.
+    recorded["blockchain"]["block_metas"][0]["header"]["time"] = "2001-01-01T00:00:00Z".into();
+    recorded
+}
+
+#[tokio::test]
+async fn a_duplicate_vote_of_the_last_hour_is_found_if_it_verifies() {
+    for recorded in recordings() {
+        let stage = Stage::new(&dated(recorded.clone(), 50), "").await;
+        // A block that the node does not give at once is asked for again.
+        let block = recorded["block"].clone();
+        stage.edit(|it| drop(it.as_object_mut().unwrap().remove("block")));
+        assert!(stage.adapter.conflicts(SOON).await.is_empty());
+        stage.edit(|it| it["block"] = block.clone());
+        let found = stage.adapter.conflicts(SOON).await;
+        assert_eq!(found[0].signer, ValidatorName::Member("n4".parse().unwrap()));
+        let pieces = extract(block.to_string().as_bytes()).unwrap();
+        assert!(pieces.contains(found[0].evidence.as_ref().unwrap()));
+        assert_eq!(stage.adapter.conflicts(SOON).await, found, "it stays");
+
+        let old = Stage::new(&dated(recorded.clone(), 70), "").await;
+        assert!(old.adapter.conflicts(SOON).await.is_empty());
+        let mut forged = dated(recorded, 0);
+        for piece in forged["block"]["block"]["evidence"]["evidence"].as_array_mut().unwrap() {
+            piece["value"]["vote_b"]["block_id"]["parts"]["total"] = 7.into();
+        }
+        assert!(Stage::new(&forged, "").await.adapter.conflicts(SOON).await.is_empty());
+    }
+}
+
+#[test]
+fn evidence_is_read_from_every_form_of_an_answer() {
+    for recorded in recordings() {
+        let check = |member: &str, evidence: &Value| {
+            let key = CometBft::key(recorded["keys"][member].as_str().unwrap()).unwrap();
+            CometBft::conflict(&evidence.to_string(), &key, &"recorded".to_owned())
+        };
+        let cut = |evidence: &Value| extract(evidence.to_string().as_bytes());
+        let piece = recorded["block"]["block"]["evidence"]["evidence"][0].clone();
+        let height: u64 = piece["value"]["vote_a"]["height"].as_str().unwrap().parse().unwrap();
+        let canonical = cut(&piece).unwrap().remove(0);
+
+        let mut respelled = piece["value"].clone();
+        (respelled["vote_a"], respelled["vote_b"]) =
+            (piece["value"]["vote_b"].clone(), piece["value"]["vote_a"].clone());
+        let hash = &mut respelled["vote_a"]["block_id"]["hash"];
+        *hash = hash.as_str().unwrap().to_lowercase().into();
+        assert_eq!(cut(&respelled), Ok(vec![canonical.clone()]));
+
+        let (mut other, mut forged) = (piece.clone(), piece.clone());
+        other["value"]["vote_a"]["validator_address"] = "00".into();
+        forged["value"]["vote_a"]["height"] = "999".into();
+        let attack = json!({ "type": "tendermint/LightClientAttackEvidence", "value": {} });
+        let (list, mut result) = (json!([other, attack, forged, piece]), recorded["block"].clone());
+        result["block"]["evidence"]["evidence"] = list.clone();
+        let whole = json!({ "jsonrpc": "2.0", "id": -1, "result": result });
+        for form in [&whole, &result, &result["block"], &result["block"]["evidence"], &list] {
+            assert_eq!(check("n4", form), Ok(height));
+            assert!(check("n2", form).unwrap_err().contains("other validators"));
+            assert_eq!(cut(form).map(|all| (all.len(), all[2] == canonical)), Ok((3, true)));
+        }
+        assert_eq!(check("n4", &serde_json::from_slice(&canonical).unwrap()), Ok(height));
+        assert!(check("n4", &json!([other, forged])).unwrap_err().contains("no valid signature"));
+
+        for none in [json!([]), Value::Null] {
+            result["block"]["evidence"]["evidence"] = none;
+            assert_eq!(cut(&result), Ok(Vec::new()));
+            assert!(check("n4", &result).unwrap_err().contains("holds no duplicate vote"));
+        }
+        assert!(cut(&json!({ "error": { "code": -32603 } })).unwrap_err().contains("an error"));
+        assert!(cut(&recorded["status"]).unwrap_err().contains("no DuplicateVoteEvidence"));
+    }
+}
+
+#[test]
+fn timeouts_are_read_as_go_writes_them() {
+    assert_eq!(Settings::parse("").unwrap().timeouts, Timeouts::default());
+    assert_eq!(Timeouts::default().rounds(2), Duration::from_millis(11_500));
+    let slow = Settings::parse("[consensus]\ntimeout_commit = '1m0s'\ntimeout_propose = '0.5s'");
+    let slow = slow.unwrap().timeouts;
+    assert_eq!((slow.commit.as_secs(), slow.rounds(1).as_millis()), (60, 2_500));
+    for bad in ["'soon'", "'2h'", "5"] {
+        let refused = Settings::parse(&format!("[consensus]\ntimeout_commit = {bad}")).unwrap_err();
+        assert!(refused.contains("timeout_commit is no time"), "{refused}");
+    }
+}
+
+#[test]
+fn a_bad_table_is_refused() {
+    let key = "key = '49LRDHCKDHHpWNNGGbE7fGeGpPYEe4TTpOCmDHY05sg='";
+    let node = |member: &str, key: &str| {
+        format!("{{ member = '{member}', rpc = 'http://a:1', p2p = 'a:2', {key} }}")
+    };
+    let n1 = node("n1", key);
+    for (nodes, expected) in [
+        (node("n2", key), "own member is not among them"),
+        (format!("{n1}, {n1}"), "listed twice"),
+        (format!("{n1}, {}", node("n2", key)), "n1 has the same key"),
+        (node("n1", "key = 'secret'"), "not an Ed25519 public key"),
+        (n1.replace("a:2", "a"), "expected HOST:PORT"),
+    ] {
+        let refused = build("n1", &format!("nodes = [{nodes}]")).unwrap_err();
+        assert!(refused.contains(expected) && !refused.contains("secret"), "{refused}");
+    }
+}
