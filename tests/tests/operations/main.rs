@@ -2,6 +2,7 @@
 //! programs.
 
 mod board;
+mod cometbft;
 mod containers;
 mod data;
 mod drills;
