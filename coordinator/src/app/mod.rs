@@ -222,7 +222,7 @@ impl ServerInputs<'_> {
             presence: crate::tasks::presence::Presence::start(
                 replica.handle.clone(),
                 config.data_dir.clone(),
-                readings,
+                readings.clone(),
                 stop.clone(),
             ),
             inspections: check::inspections(config.clone(), files.tls.clone()),
