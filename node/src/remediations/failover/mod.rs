@@ -15,6 +15,7 @@ mod isolate;
 mod loss;
 mod promote;
 pub(crate) mod replication;
+mod restart;
 pub(crate) mod revoke_key;
 pub(crate) mod route;
 mod survey;

@@ -18,7 +18,7 @@ use super::loss;
 use super::replication::Group;
 use super::survey::Survey;
 use crate::action::fencing::{GATE_PARAM, LOST_PARAM, TO_PARAM};
-use crate::action::role::Roles;
+use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, MemberReader, Observation, Order, Parameter,
     Parameters, Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
@@ -331,7 +331,14 @@ impl Adapter for Promote {
     fn roles(&self) -> Roles<'_> {
         let is_member = self.group.members.contains(&self.fence.own);
         let reader: &dyn MemberReader = &*self.group.driver;
-        Roles { detector: Some(self), reader: is_member.then_some(reader), ..Roles::default() }
+        let group: &dyn ClusterView = &self.group;
+        Roles {
+            // A driver that sees no disk has nothing to check, and must not displace another judge.
+            cluster: (is_member && self.group.driver.reads_disks()).then_some(group),
+            detector: Some(self),
+            reader: is_member.then_some(reader),
+            ..Roles::default()
+        }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {

@@ -83,10 +83,11 @@ impl Adapter for JudgedRestart {
         }
         let left = deadline.saturating_sub(start.elapsed()).max(JUDGING_MIN);
         let data = self.judge.after(&prepared.witness, left).await;
+        let parts = [data.difference, process.difference].into_iter().filter(|it| !it.is_empty());
         Verdict {
             effect: data.effect,
             after: data.after.merged(&process.after),
-            difference: format!("{}; {}", data.difference, process.difference),
+            difference: parts.collect::<Vec<_>>().join("; "),
         }
     }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 
@@ -32,7 +33,61 @@ impl Others {
     }
 }
 
+/// The data that a restart would start the member on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Data {
+    Present,
+    /// It held data on this host, and holds none now.
+    Lost,
+    /// It holds none, and is not known to have held any on this host.
+    Blank,
+}
+
+impl Data {
+    /// Judges the answer of `has_data`, with the source and position of the last reading.
+    fn of(has_data: bool, last: Option<(Source, u64)>) -> Self {
+        match (has_data, last) {
+            (false, Some((_, 1..))) => Self::Lost,
+            // A start that never joined leaves files, which read as empty.
+            (false, _) | (true, Some((Source::Disk, 0))) => Self::Blank,
+            (true, _) => Self::Present,
+        }
+    }
+}
+
 impl FileAdapter {
+    /// Returns whether another member holds data. Without any position, the log decides.
+    async fn cluster_has_data(&self) -> bool {
+        let best = self.agent.cluster_readings().await.ok().and_then(|all| {
+            let others = all.iter().filter(|(name, _)| **name != self.here.member);
+            others.filter_map(|(_, note)| note?.reading.position).max()
+        });
+        let has_run = self.agent.view().history().is_some_and(|it| it.has_run(&self.here.cluster));
+        best.map_or(has_run, |position| position > 0)
+    }
+
+    /// Returns a failed condition if the member needs a rejoin. Started without one, it would answer
+    /// its probe outside the cluster, and a member that answers is not rejoined.
+    async fn lacks_data(&self, has_data: bool) -> Option<Precondition> {
+        let own = self.agent.readings().and_then(|readings| readings.own());
+        let last = own.and_then(|note| Some((note.source, note.reading.position?)));
+        let why = match Data::of(has_data, last) {
+            Data::Present => return None,
+            Data::Lost => "has lost its data, which no restart brings back",
+            Data::Blank => {
+                if !self.here.file.join.has_steps() || !Box::pin(self.cluster_has_data()).await {
+                    return None;
+                }
+                "has no data, and joins only by the steps of [join]"
+            }
+        };
+        let member = &self.here.member;
+        let rejoin = shell::quorate("proposal create rejoin")
+            .argument(format_args!("member:{member}"))
+            .option("--reason", "data lost");
+        Some(Precondition::of("has-data", Err(format!("{member} {why}: {rejoin}"))))
+    }
+
     async fn others(&self) -> Others {
         let view = self.agent.view();
         let known = view.history().and_then(|log| log.cluster(&self.here.cluster));
@@ -86,17 +141,10 @@ impl RestartJudge for FileAdapter {
             // The locks of a reading would look like a member that has not stopped.
             drop(self.disk.take(PATIENCE).await);
         }
-        let (member, last) = (&self.here.member, self.lineage.last().unwrap_or_default());
+        let last = self.lineage.last().unwrap_or_default();
         let has_data = self.here.has_data(&self.values()).await != Ok(false);
         let mut conditions = vec![Precondition::of("rejoins", self.rejoins(has_data).await)];
-        if !has_data && last.position > Some(0) {
-            let rejoin = shell::quorate("proposal create rejoin")
-                .argument(format_args!("member:{member}"))
-                .option("--reason", "data lost");
-            let fact =
-                format!("{member} has lost its data, which no restart brings back: {rejoin}");
-            conditions.push(Precondition::of("has-data", Err(fact)));
-        }
+        conditions.extend(self.lacks_data(has_data).await);
         (witness_of(&last), conditions)
     }
 
@@ -131,6 +179,34 @@ impl RestartJudge for FileAdapter {
                 why
             };
             return Verdict { effect: Effect::Ineffective, after, difference };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::systems::file::SystemFile;
+
+    #[test]
+    fn a_new_host_is_blank_before_its_first_reading_and_after_a_start_that_never_joined() {
+        for (has_data, last, expected) in [
+            (false, None, Data::Blank),
+            (false, Some((Source::Disk, 0)), Data::Blank),
+            (true, Some((Source::Disk, 0)), Data::Blank),
+            (false, Some((Source::Memory, 7)), Data::Lost),
+            (true, None, Data::Present),
+            (true, Some((Source::Memory, 0)), Data::Present),
+            (true, Some((Source::Disk, 7)), Data::Present),
+        ] {
+            assert_eq!(Data::of(has_data, last), expected, "{has_data} {last:?}");
+        }
+    }
+
+    #[test]
+    fn of_the_shipped_systems_only_galera_joins_by_an_ordinary_start() {
+        for (name, has_steps) in [("galera", false), ("consul", true), ("mongodb", true)] {
+            assert_eq!(SystemFile::load(name).unwrap().join.has_steps(), has_steps, "{name}");
         }
     }
 }

@@ -131,6 +131,13 @@ pub(super) struct Join {
     pub(super) keeps_data: bool,
 }
 
+impl Join {
+    /// Returns whether a member without data needs more than an ordinary start to join.
+    pub(super) fn has_steps(&self) -> bool {
+        self.steps != Steps::default() || self.on_survivor.is_some()
+    }
+}
+
 impl SystemFile {
     /// Loads the file at `name`, or else the shipped file of that name. This call blocks.
     pub fn load(name: &str) -> Result<Self, SystemFileError> {

@@ -247,6 +247,18 @@ fn a_member_without_data_returns_only_after_the_copy_that_its_preflight_names() 
 }
 
 #[test]
+#[ignore = "needs root, PostgreSQL and fence-agents"]
+fn automation_does_not_restart_a_standby_without_data() {
+    let site = Site::start();
+    // The server ends by itself within a minute, once it misses its lock file.
+    std::fs::remove_dir_all(site.path("quorate/agent-n3/member")).expect("the data directory");
+    site.wait("the restart is declined", || {
+        site.guarded.deployment.agent_log("n3").contains("holds no data")
+    });
+    site.wait("status names the copy", || site.quorate("status").1.contains("setup-member.sh"));
+}
+
+#[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
 fn a_stolen_login_is_revoked_and_a_mistyped_one_is_refused() {
     let site = Site::start();
