@@ -5,9 +5,9 @@ mod advice;
 mod restriction;
 pub mod start;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_attest::id::{ClusterId, Origin};
+use quorate_attest::id::{ClusterId, MemberId, Origin};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::position::Position;
@@ -145,7 +145,8 @@ pub async fn advise(
     context: Option<&str>,
 ) -> Result<Option<Recovery>, Failure> {
     let readings = readings(session, cluster).await;
-    if !advice::is_damaged(cluster) && readings.serves() != Some(false) {
+    let has_idle = advice::has_idle(&readings);
+    if !advice::is_damaged(cluster) && readings.serves() != Some(false) && !has_idle {
         return Ok(None);
     }
     let facts = session.newest_facts(&cluster.name, "").await?;
@@ -160,12 +161,20 @@ pub async fn advise(
     }
     let incarnation = status.origin.parse::<Origin>().ok().map(|origin| origin.incarnation);
     let names_cluster = status.clusters.len() > 1;
-    let situation = Situation { incarnation, names_cluster, context, ..situation };
+    let mut in_force = Vec::new();
+    if fails_over || has_idle {
+        in_force = restrictions(session, status, context).await?;
+        in_force.retain(|it| it.cluster == cluster.name);
+    }
+    let mut restricted: BTreeSet<String> = in_force.iter().map(|it| it.target.clone()).collect();
+    if has_idle {
+        restricted.extend(Box::pin(banned(session, cluster)).await);
+    }
+    let situation = Situation { restricted, incarnation, names_cluster, context, ..situation };
     let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
     let has_no_leader = status.leader_id == 0 || age > AGE_MAX_SECONDS;
     let recovery = if fails_over {
-        let all = restrictions(session, status, context).await?.into_iter();
-        let isolated = all.filter(|it| it.cluster == cluster.name && it.state == "isolated");
+        let isolated = in_force.into_iter().filter(|it| it.state == "isolated");
         failover::advise(&situation, &isolated.map(|it| it.target).collect::<Vec<_>>())
     } else {
         advice::advise(&situation)
@@ -175,6 +184,13 @@ pub async fn advise(
             if has_no_leader { advice::without_coordinators(recovery) } else { recovery }
         },
     ))
+}
+
+/// Returns the targets of the bans in force in `cluster`. A released coordinator names none.
+async fn banned(session: &Session, cluster: &ClusterStatus) -> Vec<String> {
+    let all = session.client.cluster_readings().await.unwrap_or_default();
+    let own = all.into_iter().filter(|it| it.cluster == cluster.name);
+    own.flat_map(|it| it.bans).map(|ban| ban.target).collect()
 }
 
 /// Returns whether an agent signs the fact `recovery` with this word.
@@ -242,8 +258,16 @@ async fn situation<'a>(
     // Coordinators without a quorum may not answer, and then decide nothing anyway.
     let charter = session.charter().await.ok();
     let named = charter.as_ref().zip(cluster.name.parse::<ClusterId>().ok());
-    let enforcers = named.map(|(charter, name)| charter.enforcers(&name)).unwrap_or_default();
+    let enforcers = named.as_ref().map(|(charter, name)| charter.enforcers(name));
+    let enforcers = enforcers.unwrap_or_default();
     readings.set_enforcers(enforcers.clone());
+    let declaration = newest_first.next();
+    let amended = named.filter(|(charter, _)| {
+        declaration.as_ref().is_some_and(|decision| decision.epoch < charter.epoch.get())
+    });
+    let new_hosts: BTreeSet<MemberId> = amended
+        .map(|(charter, name)| charter.member_addresses(&name).into_keys().collect())
+        .unwrap_or_default();
     // Under older rules the charter makes a moment without participation count as a stall.
     let charter = charter.filter(|_| has_dead || has_silent || failover::fails_over(cluster));
     Ok(Situation {
@@ -251,11 +275,13 @@ async fn situation<'a>(
         facts,
         readings,
         proposals,
-        declaration: newest_first.next(),
+        declaration,
         earlier: newest_first.collect(),
         has_second_choice: has_dead && charter.as_ref().is_some_and(|it| it.is_v3()),
         charter,
         enforcers,
+        new_hosts,
+        restricted: BTreeSet::new(),
         incarnation: None,
         contexts: &session.context.contexts,
         context: None,

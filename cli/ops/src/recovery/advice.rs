@@ -4,6 +4,7 @@
 
 mod compare;
 pub(super) mod failover;
+mod idle;
 mod second_choice;
 mod stalled;
 mod start;
@@ -24,6 +25,7 @@ use quorate_proto::pb::v1::{
 };
 use quorate_proto::shell;
 
+pub(super) use self::idle::has_idle;
 pub(super) use self::second_choice::has_failed;
 pub(super) use self::start::{is_start, start_members};
 use crate::files::AGENT_CONFIG;
@@ -49,6 +51,10 @@ pub(super) struct Situation<'a> {
     pub(super) charter: Option<Charter>,
     /// The members that have no part in the quorum, if a coordinator has answered.
     pub(super) enforcers: BTreeSet<MemberId>,
+    /// The members whose hosts may have joined after the newest declaration.
+    pub(super) new_hosts: BTreeSet<MemberId>,
+    /// The targets of the bans, isolations and halts in force, if a member runs without participating.
+    pub(super) restricted: BTreeSet<String>,
     pub(super) incarnation: Option<Incarnation>,
     /// The contexts of the caller's configuration.
     pub(super) contexts: &'a [String],
@@ -68,7 +74,7 @@ pub(super) fn declares(cluster: &ClusterStatus, facts: &[Fact]) -> bool {
     systems::declaration(&cluster.adapter).is_some() || has_word(facts, DECLARE_WORD)
 }
 
-/// Returns the advice, unless no member is missing and no start is due.
+/// Returns the advice, unless no member is missing or idle, and no start is due.
 pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
     let first = situation.start_due().or_else(|| situation.declaration_under_way());
     let mut recovery = first.or_else(|| {
@@ -137,8 +143,19 @@ fn start(member: &MemberStatus, why: &str) -> Step {
     step(Action::StartMember, Some(member), why, &words)
 }
 
+/// Lists the members that do not do their part, for the end of a summary.
+fn absences(missing: &[&MemberStatus], idle: &[&MemberStatus]) -> String {
+    let lists = [("missing", missing), ("not participating", idle)].into_iter();
+    let lists = lists.filter(|(_, members)| !members.is_empty());
+    let parts = lists.map(|(state, members)| format!("{state}: {}", names(members)));
+    parts.collect::<Vec<_>>().join("; ")
+}
+
 fn hold(member: &MemberStatus, why: &str) -> Step {
-    let reason = "quorum lost";
+    hold_for("quorum lost", member, why)
+}
+
+fn hold_for(reason: &str, member: &MemberStatus, why: &str) -> Step {
     let words =
         ["quorate", "agent", "hold", "--config", AGENT_CONFIG, "--reason", reason, "--wait"];
     step(Action::Hold, Some(member), why, &words)
@@ -547,7 +564,9 @@ impl<'a> Situation<'a> {
             self.cluster.members.iter().filter(|one| !one.removed || is_joining(one)).collect();
         let missing: Vec<&MemberStatus> =
             members.iter().copied().filter(|one| is_missing(one) || is_joining(one)).collect();
-        if missing.is_empty() {
+        let mut idle = self.idle_members();
+        idle.retain(|_| self.readings.serves() == Some(true));
+        if missing.is_empty() && idle.is_empty() {
             return None;
         }
         if let [only] = self.voters().as_slice()
@@ -561,12 +580,13 @@ impl<'a> Situation<'a> {
             return Some(self.recovery(true, "has lost quorum: its only member is down", next));
         }
         let summary = format!(
-            "runs with {} of {} members; missing: {}",
-            members.len() - missing.len(),
+            "runs with {} of {} members; {}",
+            members.len() - missing.len() - idle.len(),
             members.len(),
-            names(&missing)
+            absences(&missing, &idle)
         );
-        let next = missing.iter().flat_map(|member| self.bring_back(member)).collect();
+        let mut next: Vec<Step> = missing.iter().flat_map(|one| self.bring_back(one)).collect();
+        next.extend(idle.iter().flat_map(|one| self.reconnect(one)));
         Some(self.recovery(false, &summary, next))
     }
 
@@ -605,6 +625,23 @@ impl<'a> Situation<'a> {
         self.as_caller(Action::Restart, Some(member), &why, &words)
     }
 
+    /// Returns the steps that start a member which does not answer, on its own data.
+    fn start_again(&self, member: &MemberStatus) -> Vec<Step> {
+        let name = &member.member;
+        if self.has_signed_stop(member) {
+            let why = format!(
+                "{name} is held. If its data is intact, run `quorate agent release` on its host, then:"
+            );
+            return vec![start(member, &why)];
+        }
+        let why = format!("If the data of {name} is intact, start it on its host:");
+        vec![start(member, &why), self.restart(member)]
+    }
+
+    fn open_readmission(&self, member: &MemberStatus) -> Option<&Proposal> {
+        self.proposals.iter().find(|one| is_readmission_of(&one.kind, &one.target, member))
+    }
+
     fn bring_back(&self, member: &MemberStatus) -> Vec<Step> {
         let restarts = |one: &&Decision| {
             one.kind == Kind::Restart.to_string()
@@ -614,8 +651,7 @@ impl<'a> Situation<'a> {
         if let Some(decision) = self.joining(member).or(self.in_slot().filter(restarts)) {
             return vec![self.follow(decision, Some(member))];
         }
-        let mut proposals = self.proposals.iter();
-        let open = proposals.find(|one| is_readmission_of(&one.kind, &one.target, member));
+        let open = self.open_readmission(member);
         if let Some(open) = open.filter(|_| has_agent(member)) {
             return self.votes(open, Some(member));
         }
@@ -636,8 +672,7 @@ impl<'a> Situation<'a> {
             steps.push(run_agent(Some(member), &why));
             steps.push(self.join_request(member));
         } else if !is_tombstoned(member) && !self.reseats() {
-            let why = format!("If the data of {name} is intact, start it on its host:");
-            steps.extend([start(member, &why), self.restart(member)]);
+            steps.extend(self.start_again(member));
         }
         if let Some(open) = open {
             steps.extend(self.votes(open, Some(member)));
@@ -669,6 +704,10 @@ impl<'a> Situation<'a> {
         // Without a joiner, a readmission only opens the gate. The next `status` then starts the member.
         let joins = systems::declaration(&self.cluster.adapter).is_some();
         if !joins && !is_tombstoned(member) {
+            return steps;
+        }
+        if has_agent(member) && !is_tombstoned(member) && self.holds_more(member) {
+            steps.push(self.keep_data(member));
             return steps;
         }
         let (kind, effect) = if joins { ("rejoin", "join") } else { ("readmit", "start again") };

@@ -28,3 +28,21 @@ fn a_survivor_goes_on_alone_by_a_call_that_uses_the_gates_permission() {
 fn a_new_host_does_not_follow_the_first_start_and_joins_by_the_advised_rejoin() {
     run("new_host");
 }
+
+#[test]
+#[ignore = "waits for an automatic restart; needs jq"]
+fn automation_does_not_start_the_empty_member_of_a_new_host() {
+    run("empty_host");
+}
+
+#[test]
+#[ignore = "replaces a host; needs jq"]
+fn a_member_that_answers_outside_its_cluster_is_advised_to_stop_and_rejoin() {
+    run("idle");
+}
+
+#[test]
+#[ignore = "replaces a host; needs jq"]
+fn the_open_rejoin_of_a_member_that_answers_completes_by_the_advice() {
+    run("idle_rejoin");
+}

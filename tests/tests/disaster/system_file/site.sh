@@ -57,3 +57,21 @@ rejoin() { eventually opens rejoin "member:n$1"; }
 
 # Succeeds if the record of the last decision, by the agent of member $1, matches $2.
 recorded() { says "$2" cat prod/agent-n"$1"/data/evidence/kv/"$DECISION"-*.json; }
+
+# Gives n3 the new host `host3`, with an empty disk, and waits until its agent has verified the log.
+replace_n3() {
+    stop prod/agent-n3
+    mv "$(data 3)" lost-disk
+    mkdir "$(data 3)"
+    quorate join request host3 --network "$NETWORK" --agent "n3=$(address 3)" --agent-port $((PORT + 14))
+    quorate join approve host3/join.request --replace agent/n3 "${KEYS[@]}"
+    quorate join accept host3 host3/join.grant
+    sed -i '1i automation = "off"' host3/agent/agent.toml
+    start host3/agent/agent.toml
+    eventually test -e host3/agent/data/gate.state
+}
+
+on_host3() { quorate agent "$@" --config host3/agent/agent.toml; }
+
+# Succeeds if a command that `status` prints contains $1.
+advises() { holds "any(.recovery[]?.next[]?.command; contains(\"$1\"))" status; }

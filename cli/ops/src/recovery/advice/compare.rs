@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use quorate_attest::reading::{Reading, Source};
+use quorate_attest::reading::{Reading, Role, Source};
 use quorate_attest::start::DISK_PENDING;
 use quorate_node::action::{DATA_GONE, DISK_UNREADABLE};
 use quorate_proto::pb::v1::MemberStatus;
@@ -54,6 +54,27 @@ impl Situation<'_> {
     pub(super) fn is_ahead(&self, member: &MemberStatus, other: &MemberStatus) -> bool {
         let (own, other) = (self.reading(member), self.reading(other));
         !has_left(&other, &own) && own.ahead_of(&other).known > 0
+    }
+
+    /// Returns whether `member` has data now that no member which takes writes is known to have, and
+    /// that no vote has given up (*last-copy*).
+    pub(super) fn holds_more(&self, member: &MemberStatus) -> bool {
+        let note = self.note(member).filter(|note| note.source != Source::Memory);
+        let Some(own) = note.map(|note| &note.reading).filter(|it| it.position > Some(0)) else {
+            return false;
+        };
+        let others = self.readings.current().filter(|(name, note)| {
+            let Reading { serving, role, position, .. } = note.reading;
+            let leads = serving == Some(true) || role == Some(Role::Writer);
+            name.as_str() != member.member
+                && note.source == Source::Running
+                && leads
+                && position.is_some()
+        });
+        let lacks_some = |other: &Reading| {
+            !has_left(other, own) && (!own.is_related_to(other) || own.ahead_of(other).known > 0)
+        };
+        others.map(|(_, note)| lacks_some(&note.reading)).min() == Some(true)
     }
 
     /// Returns how far `member` is known to be behind. An unrelated history does not count, nor

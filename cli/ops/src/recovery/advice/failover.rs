@@ -9,7 +9,7 @@ use quorate_node::profile::SETUP_FILE;
 use quorate_node::systems;
 use quorate_proto::pb::v1::{ClusterStatus, MemberStatus};
 
-use super::{Situation, has_agent, is_failing, is_up, names, run_agent, start, step};
+use super::{Situation, absences, has_agent, is_failing, is_up, run_agent, step};
 use crate::files::AGENT_CONFIG;
 use crate::recovery::{Action, Recovery, Step};
 
@@ -23,8 +23,8 @@ pub(in crate::recovery) fn fails_over(cluster: &ClusterStatus) -> bool {
     template.is_some_and(|template| template.fails_over())
 }
 
-/// Returns the advice, unless no member is missing. `isolated` has the targets of the isolations in
-/// force, oldest first.
+/// Returns the advice, unless no member is missing or idle. `isolated` has the targets of the isolations
+/// in force, oldest first.
 pub(in crate::recovery) fn advise(
     situation: &Situation<'_>,
     isolated: &[String],
@@ -81,7 +81,9 @@ impl<'a> Replicas<'a> {
     fn advise(&self) -> Option<Recovery> {
         let missing = self.members().filter(|one| is_failing(one) || self.is_isolated(one));
         let missing: Vec<&MemberStatus> = missing.collect();
-        let primary = self.primary().filter(|_| !missing.is_empty())?;
+        let mut idle = self.situation.idle_members();
+        idle.retain(|one| self.role(one) == Some(Role::Follower) && !self.is_isolated(one));
+        let primary = self.primary().filter(|_| !missing.is_empty() || !idle.is_empty())?;
         if missing.iter().any(|one| one.member == primary.member) {
             let state = if self.is_isolated(primary) { "is isolated" } else { "does not answer" };
             let summary = format!("takes no writes: its primary {} {state}", primary.member);
@@ -90,12 +92,14 @@ impl<'a> Replicas<'a> {
         let count = self.members().count();
         let is_blocked = self.situation.readings.serves() == Some(false);
         let summary = format!(
-            "runs with {} of {count} members{}; missing: {}",
-            count - missing.len(),
+            "runs with {} of {count} members{}; {}",
+            count - missing.len() - idle.len(),
             if is_blocked { ", and takes no writes" } else { "" },
-            names(&missing)
+            absences(&missing, &idle)
         );
-        let next = missing.iter().flat_map(|one| self.bring_back(one, primary)).collect();
+        let mut next: Vec<Step> =
+            missing.iter().flat_map(|one| self.bring_back(one, primary)).collect();
+        next.extend(idle.iter().flat_map(|one| self.reconnect(one, primary)));
         Some(self.situation.recovery(is_blocked, &summary, next))
     }
 
@@ -120,8 +124,32 @@ impl<'a> Replicas<'a> {
             let why = format!("If the host of {name} can come back, start it, and there:");
             return vec![run_agent(Some(member), &why)];
         }
-        let why = format!("If the data of {name} is intact, start it on its host:");
-        vec![start(member, &why), self.situation.restart(member)]
+        self.situation.start_again(member)
+    }
+
+    /// Returns the steps for a standby that answers, but does not follow `primary`.
+    fn reconnect(&self, member: &MemberStatus, primary: &MemberStatus) -> Vec<Step> {
+        let (situation, name) = (self.situation, &member.member);
+        if let Some(decision) = situation.in_slot() {
+            return vec![situation.follow(decision, Some(member))];
+        }
+        let wait = format!(
+            "{name} answers, but does not follow {}. Its alarm names the cause. Wait if it replays its \
+             log; otherwise repair that, and look again:",
+            primary.member
+        );
+        let restart = if situation.holds_more(member) {
+            format!(
+                "{name} holds data that {} lacks, so keep its data directory. To restart it:",
+                primary.member
+            )
+        } else {
+            format!(
+                "If {name} needs a new copy, stop it with `quorate agent hold` on its host, and \
+                 `quorate status` prints the next step. To restart it instead:"
+            )
+        };
+        vec![situation.look_again(member, &wait), situation.restart_idle(member, &restart)]
     }
 
     fn propose(&self, action: Action, kind: Kind, member: &MemberStatus, why: &str) -> Step {
@@ -188,11 +216,17 @@ impl<'a> Replicas<'a> {
             return steps;
         }
         let mut steps = if is_isolated { Vec::new() } else { self.revive(member) };
+        let then = if is_isolated {
+            "end its isolation"
+        } else if self.situation.has_signed_stop(member) {
+            "release and start it"
+        } else {
+            "start it"
+        };
         let why = format!(
             "If the data of {name} is lost or damaged, move it aside and copy that of {}, by your own \
-             means or on the host of {name} with this script. Then {}:",
+             means or on the host of {name} with this script. Then {then}:",
             primary.member,
-            if is_isolated { "end its isolation" } else { "start it" },
         );
         let script = Path::new(AGENT_CONFIG).with_file_name(SETUP_FILE).display().to_string();
         // The script knows only the addresses of the time at which it was written.

@@ -8,7 +8,7 @@ use crate::recovery::{Action, Recovery, Step};
 
 impl Situation<'_> {
     /// Returns whether `member` participates, if it answers and has a fresh reading that tells.
-    fn participates(&self, member: &MemberStatus) -> Option<bool> {
+    pub(super) fn participates(&self, member: &MemberStatus) -> Option<bool> {
         let reading = &self.readings.renewed(&member.member.parse().ok()?)?.reading;
         reading.participating.filter(|_| is_up(member))
     }
@@ -28,7 +28,7 @@ impl Situation<'_> {
     }
 
     /// Returns whether `member` has answered without participating for more than a moment.
-    fn is_idle(&self, member: &MemberStatus) -> bool {
+    pub(super) fn is_idle(&self, member: &MemberStatus) -> bool {
         let is_reported = self.facts.iter().any(|fact| {
             fact.key == IDLE_FACT
                 && fact.agent == member.agent

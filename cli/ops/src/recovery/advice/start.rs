@@ -139,9 +139,12 @@ impl Situation<'_> {
         let note = self.note(member).filter(|note| note.decided < decision.number)?;
         let is_on_its_way = self.has_signed_stop(member) || note.source != Source::Disk;
         let has_starts = StartKind::ALL.iter().any(|kind| self.needs(*kind));
+        // An agent follows only a start that has listed its host.
+        let is_listed = self.new_hosts.iter().all(|it| it.as_str() != member.member);
+        let may_start = is_listed && has_agent(member) && !is_tombstoned(member);
         let why =
             format!("The agent of {} is starting it. Wait until it has joined:", member.member);
-        (has_starts && is_recent && is_on_its_way && has_agent(member) && !is_tombstoned(member))
+        (has_starts && is_recent && is_on_its_way && may_start)
             .then(|| self.as_caller(Action::Wait, Some(member), &why, &["quorate", "status"]))
     }
 }

@@ -40,6 +40,8 @@ fn situation(cluster: &ClusterStatus) -> Situation<'_> {
         has_second_choice: true,
         charter: None,
         enforcers: BTreeSet::new(),
+        new_hosts: BTreeSet::new(),
+        restricted: BTreeSet::new(),
         incarnation: None,
         contexts: &[],
         context: None,
@@ -395,7 +397,8 @@ fn an_election_leads_neither_to_a_declaration_nor_to_a_rejoin() {
     let electing = taking_part(&down, [false; 3], &[]);
     assert_eq!(outline(&electing), (false, "StartMember n2, Restart n2, Wait -".to_owned()));
     let one_idle = taking_part(&down, [true, false, false], &["n3"]);
-    assert_eq!(outline(&one_idle), (false, "StartMember n2, Restart n2, Rejoin n2".to_owned()));
+    let expected = "StartMember n2, Restart n2, Rejoin n2, Wait n3";
+    assert_eq!(outline(&one_idle), (false, expected.to_owned()));
 }
 
 #[test]
@@ -555,5 +558,134 @@ fn a_cluster_with_one_primary_is_advised_to_fail_over_and_to_copy_standbys() {
             (advice.quorum_lost, advice.next.iter().map(step).collect::<Vec<_>>().join(", "))
         });
         assert_eq!(advice, expected.map(|(is_lost, steps)| (is_lost, steps.to_owned())));
+    }
+}
+
+/// Returns a cluster that serves, beside n3, which answers without participating.
+fn beside_idle(cluster: &ClusterStatus) -> Situation<'_> {
+    taking_part(cluster, [true, true, false], &["n3"])
+}
+
+/// Changes the last reading of `member`.
+fn reread(situation: &mut Situation<'_>, member: &str, change: impl FnOnce(&mut ReadingNote)) {
+    let id: MemberId = member.parse().unwrap();
+    let mut note = situation.readings.of(&id).unwrap().clone();
+    change(&mut note);
+    situation.readings.insert(&id, note);
+}
+
+#[test]
+fn an_idle_member_gets_time_to_catch_up_and_is_then_stopped_and_rejoined() {
+    let up = cluster(&[(Up, true, 9), (Up, true, 9), (Up, true, 0)]);
+    let idle = beside_idle(&up);
+    assert!(has_idle(&idle.readings));
+    assert_eq!(outline(&idle), (false, "Wait n3, Hold n3".to_owned()));
+    let advice = advise(&idle).expect("advice");
+    assert_eq!(advice.summary, "Cluster kv runs with 2 of 3 members; not participating: n3");
+    // The scripted operator of `system test` waits for a minute because of this word.
+    assert!(advice.next[0].why.contains("election"));
+
+    let down = cluster(&[(Up, true, 9), (Up, true, 9), (Down, true, 0)]);
+    let held = Situation { facts: vec![stop("n3")], ..beside_idle(&down) };
+    assert_eq!(outline(&held), (false, "StartMember n3, Rejoin n3".to_owned()));
+    assert!(advise(&held).expect("advice").next[0].why.contains("`quorate agent release`"));
+}
+
+#[test]
+fn an_open_rejoin_of_an_idle_member_asks_for_its_stop_and_the_missing_votes() {
+    let up = cluster(&[(Up, true, 9), (Up, true, 9), (Up, true, 0)]);
+    let ben = Voter {
+        name: "q.org/operator/ben".to_owned(),
+        role: ValidatorRole::Operator.into(),
+        ..Default::default()
+    };
+    let open = Proposal {
+        kind: "readmit".to_owned(),
+        target: "member:n3".to_owned(),
+        tally: Some(Tally { missing: vec![ben], ..Default::default() }),
+        ..Default::default()
+    };
+    let waiting = Situation { proposals: vec![open], ..beside_idle(&up) };
+    assert_eq!(outline(&waiting), (false, "Hold n3, Vote n3".to_owned()));
+}
+
+#[test]
+fn a_member_that_is_idle_for_a_moment_or_by_a_decision_gets_no_advice() {
+    let up = cluster(&[(Up, true, 9); 3]);
+    assert!(!has_idle(&taking_part(&up, [true; 3], &[]).readings));
+    assert!(advise(&taking_part(&up, [true, true, false], &[])).is_none());
+    let restricted = ["member:n3".to_owned()].into();
+    assert!(advise(&Situation { restricted, ..beside_idle(&up) }).is_none());
+    let enforcers = ["n3".parse::<MemberId>().unwrap()].into();
+    assert!(advise(&Situation { enforcers, ..beside_idle(&up) }).is_none());
+}
+
+#[test]
+fn an_idle_member_is_not_stopped_during_an_action_or_if_the_quorum_may_need_it() {
+    let mut busy = cluster(&[(Up, true, 9); 3]);
+    busy.action.get_or_insert_default().decision =
+        decision("restart", "member:n3", DecisionState::Executing);
+    assert_eq!(first_command(&beside_idle(&busy)), "quorate decision show kv/1 --wait");
+    assert_eq!(outline(&beside_idle(&busy)).1, "Wait n3");
+    let up = cluster(&[(Up, true, 9); 3]);
+    let needed = taking_part(&up, [true, false, false], &["n2", "n3"]);
+    assert_eq!(outline(&needed).1, "Wait n2, Wait n3");
+}
+
+#[test]
+fn an_idle_member_of_a_system_without_a_rejoin_is_restarted() {
+    let own = ClusterStatus { adapter: "exec".to_owned(), ..cluster(&[(Up, true, 9); 3]) };
+    assert_eq!(outline(&beside_idle(&own)).1, "Wait n3, Restart n3");
+}
+
+#[test]
+fn no_rejoin_is_advised_for_data_that_the_serving_members_lack() {
+    for (health, history, position, expected) in [
+        (Up, "new", 12, "Wait n3"),
+        (Up, "foreign", 3, "Wait n3"),
+        (Up, "old", 12, "Wait n3, Hold n3"),
+        (Up, "new", 9, "Wait n3, Hold n3"),
+        (Down, "new", 12, "StartMember n3, Restart n3, Wait n3"),
+        (Down, "new", 9, "StartMember n3, Restart n3, Rejoin n3"),
+    ] {
+        let cluster = cluster(&[(Up, true, 9), (Up, true, 9), (health, true, position)]);
+        let mut situation = beside_idle(&cluster);
+        for serving in ["n1", "n2"] {
+            reread(&mut situation, serving, |note| {
+                note.reading.history = "new".parse().ok();
+                note.reading.forks = vec!["old 5".parse().unwrap()];
+            });
+        }
+        reread(&mut situation, "n3", |note| note.reading.history = history.parse().ok());
+        assert_eq!(outline(&situation).1, expected, "{health:?} {history} {position}");
+    }
+}
+
+#[test]
+fn a_new_host_is_not_awaited_as_a_member_that_follows_a_recent_start() {
+    let up = cluster(&[(Up, true, 9), (Up, true, 9), (Up, true, 0)]);
+    let mut situation = beside_idle(&up);
+    situation.facts.push(recovery("first"));
+    situation.declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
+    let execution = pb::Execution { finished: Some(Default::default()), ..Default::default() };
+    situation.declaration.as_mut().expect("a decision").executions.push(execution);
+    assert_eq!(outline(&situation).1, "Wait n3");
+    situation.new_hosts.insert("n3".parse().unwrap());
+    assert_eq!(outline(&situation).1, "Wait n3, Hold n3");
+}
+
+#[test]
+fn an_idle_standby_is_restarted_or_copied_unless_it_is_ahead_of_its_primary() {
+    use quorate_attest::reading::Role::{Follower, Writer};
+    for (position, remedy) in [(7, "needs a new copy"), (12, "keep its data directory")] {
+        let cluster = cluster(&[(Up, true, 9), (Up, true, 9), (Up, true, position)]);
+        let mut situation = beside_idle(&cluster);
+        for (member, role) in [("n1", Writer), ("n2", Follower), ("n3", Follower)] {
+            reread(&mut situation, member, |note| note.reading.role = Some(role));
+        }
+        let next = failover::advise(&situation, &[]).expect("advice").next;
+        let actions: Vec<Action> = next.iter().map(|step| step.action).collect();
+        assert_eq!(actions, [Action::Wait, Action::Restart]);
+        assert!(next[1].why.contains(remedy), "{}", next[1].why);
     }
 }
