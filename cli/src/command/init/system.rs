@@ -104,7 +104,7 @@ pub(super) struct SystemArgs {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct ChainArgs {
-    /// neo-go's configuration file; may contain {member}. Needed for view changes and bans
+    /// neo-go's file or neo-rs's .toml; may contain {member}. Needed for view changes and bans
     #[arg(long, value_name = "FILE", group = "chain")]
     neo_config: Option<String>,
     /// CometBFT's home folder; may contain {member}. Needed for readings and bans

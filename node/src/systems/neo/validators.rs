@@ -1,22 +1,39 @@
-//! The facts about neo-go validators that `init` takes from its flags, or else from their files where
-//! those exist on this host.
+//! The facts about Neo nodes that `init` takes from its flags, or else from their files where those
+//! exist on this host.
 
 use std::collections::BTreeSet;
 use std::path::Path;
+use std::time::Duration;
 
 use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
-use quorate_attest::id::MemberId;
 use quorate_proto::file;
 
-use super::NeoGoConfig;
-use crate::profile::{FlagError, Flags, HostPort, SystemMember, Validator};
+use super::neo_rs::NeoRsConfig;
+use super::{NeoGoConfig, VERIFY_BLOCKS};
+use crate::profile::{FlagError, Flags, HostPort, SystemMember, Validator, chain};
 
-/// Adds the validators' facts to `members`. Without `--data-dir`, each validator runs in the folder of
-/// its configuration.
+/// The facts that one node's files give.
+#[derive(Debug, Default)]
+struct NodeFiles {
+    key: Option<String>,
+    /// Its first P2P listener, `[host]:port[:announced port]`.
+    p2p: Option<String>,
+    block_window: Option<Duration>,
+    /// The setting that a validator lacks for a view change.
+    lacks: Option<&'static str>,
+}
+
+/// Returns whether a configuration file is neo-rs's, which is TOML. neo-go's is YAML.
+pub(super) fn is_neo_rs(config: &str) -> bool {
+    Path::new(config).extension().is_some_and(|it| it.eq_ignore_ascii_case("toml"))
+}
+
+/// Adds the nodes' facts to `members`. Without `--data-dir`, each node runs in the folder of its
+/// configuration.
 pub(super) fn complete(flags: &Flags, members: &mut [SystemMember]) -> Result<(), FlagError> {
     let Some(template) = flags.get("--neo-config") else { return Ok(()) };
-    let p2p = by_member("--p2p", flags, members, str::parse::<HostPort>)?;
-    let keys = by_member("--validator-keys", flags, members, parse_key)?;
+    let p2p = chain::by_member("--p2p", flags, members, str::parse::<HostPort>)?;
+    let keys = chain::by_member("--validator-keys", flags, members, parse_key)?;
     // One path for all members is this host's own file, and says nothing of the others' identities.
     let is_own = template.contains("{member}");
     for ((member, p2p), key) in members.iter_mut().zip(p2p).zip(keys) {
@@ -24,63 +41,66 @@ pub(super) fn complete(flags: &Flags, members: &mut [SystemMember]) -> Result<()
         if !flags.has("--data-dir") {
             member.data_dir = file::parent(Path::new(&path)).to_string_lossy().into_owned();
         }
-        let config = read(&path)?;
-        let wallet = config.as_ref().and_then(|config| config.wallet.as_ref());
-        let wallet = wallet.filter(|_| is_own).map(|it| Path::new(&member.data_dir).join(it));
-        let key = key.or_else(|| wallet_key(&wallet?));
-        if key.is_none() {
+        let files = Path::new(&path).exists().then(|| read(&path, Path::new(&member.data_dir)));
+        let files =
+            files.transpose().map_err(|why| FlagError::new(format!("--neo-config: {why}")))?;
+        let is_missing = files.is_none();
+        let files = files.unwrap_or_default();
+        let is_validator = !flags.is_full_node(&member.name);
+        let key = key.or(files.key.filter(|_| is_own && is_validator));
+        if is_validator && key.is_none() {
             member.warnings.push(
                 "the validators' keys are not all known, so the agents get no [evidence] table \
                  and only operators can ban; add --validator-keys"
                     .to_owned(),
             );
         }
-        if config.is_none() && p2p.is_none() {
+        if is_missing && p2p.is_none() {
             member.warnings.push(format!(
                 "{template} is not on this host, so each P2P port is taken to be the one above \
                  the RPC port; add --p2p if it is not"
             ));
         }
-        let config = config.unwrap_or_default();
-        if !config.logs_consensus() {
+        if is_missing && is_neo_rs(&path) {
             member.warnings.push(format!(
-                "{path}: set LogLevel to info; a view change is refused unless the log shows \
-                 that the validator has not committed"
+                "check that {template} exists on each member's host; without it neo-rs joins MainNet"
             ));
         }
-        let p2p = p2p.unwrap_or_else(|| listener(&config, &member.client, is_own));
-        let block_window = config.block_window();
-        member.neo = Some(Validator { config: path, p2p, key, block_window });
-    }
-    check_distinct(members)
-}
-
-fn read(path: &str) -> Result<Option<NeoGoConfig>, FlagError> {
-    let path = Path::new(path);
-    let config = path.exists().then(|| NeoGoConfig::read(path)).transpose();
-    config.map_err(|why| FlagError::new(format!("--neo-config: {why}")))
-}
-
-/// Parses a list of `NAME=VALUE` into one optional value for each member.
-fn by_member<T>(
-    flag: &str,
-    flags: &Flags,
-    members: &[SystemMember],
-    parse: impl Fn(&str) -> Result<T, String>,
-) -> Result<Vec<Option<T>>, FlagError> {
-    let mut values: Vec<Option<T>> = members.iter().map(|_| None).collect();
-    for entry in flags.list(flag) {
-        let refused = |why: &str| FlagError::new(format!("{flag} {entry}: {why}"));
-        let (name, value) = entry.split_once('=').ok_or_else(|| refused("expected NAME=VALUE"))?;
-        let mut places = members.iter().zip(&mut values);
-        let (_, place) = places
-            .find(|(member, _)| member.name.as_str() == name.trim())
-            .ok_or_else(|| refused("--members has no member of that name"))?;
-        if place.replace(parse(value.trim()).map_err(|why| refused(&why))?).is_some() {
-            return Err(refused("that member is named twice"));
+        if let Some(setting) = files.lacks.filter(|_| is_validator) {
+            member.warnings.push(format!(
+                "{path}: set {setting}; a view change is refused unless the validator's own record \
+                 shows that it has not committed"
+            ));
         }
+        let p2p = p2p.unwrap_or_else(|| listener(files.p2p.as_deref(), &member.client, is_own));
+        member.set_validator(Validator {
+            config: path,
+            p2p,
+            key,
+            block_window: files.block_window,
+        });
     }
-    Ok(values)
+    Ok(())
+}
+
+/// Reads the configuration of a node that runs in `directory`, and the files that it names.
+fn read(path: &str, directory: &Path) -> Result<NodeFiles, String> {
+    if is_neo_rs(path) {
+        let config = NeoRsConfig::read(Path::new(path))?;
+        return Ok(NodeFiles {
+            block_window: config.block_time(directory).map(|it| it.saturating_mul(VERIFY_BLOCKS)),
+            lacks: config.data_dir.is_none().then_some("storage.data_dir"),
+            key: config.key,
+            p2p: config.p2p,
+        });
+    }
+    let config = NeoGoConfig::read(Path::new(path))?;
+    Ok(NodeFiles {
+        key: config.wallet.as_ref().and_then(|wallet| wallet_key(&directory.join(wallet))),
+        p2p: config.p2p_addresses.first().cloned(),
+        block_window: config.block_window(),
+        lacks: (!config.logs_consensus()).then_some("LogLevel to info"),
+    })
 }
 
 fn parse_key(text: &str) -> Result<String, String> {
@@ -108,10 +128,10 @@ fn wallet_key(path: &Path) -> Option<String> {
     keys.pop_first().filter(|_| keys.is_empty())
 }
 
-/// Returns the first P2P listener of a configuration. Its host is that of `rpc`, unless the file is the
+/// Returns the P2P address of a configured listener. Its host is that of `rpc`, unless the file is the
 /// member's own and names one.
-fn listener(config: &NeoGoConfig, rpc: &HostPort, is_own: bool) -> HostPort {
-    let configured = config.p2p_addresses.first().and_then(|address| {
+fn listener(configured: Option<&str>, rpc: &HostPort, is_own: bool) -> HostPort {
+    let configured = configured.and_then(|address| {
         let (host, ports) = match address.strip_prefix('[') {
             Some(bracketed) => bracketed.split_once("]:")?,
             None => address.split_once(':')?,
@@ -121,23 +141,4 @@ fn listener(config: &NeoGoConfig, rpc: &HostPort, is_own: bool) -> HostPort {
         Some(HostPort { host: if is_named { host.to_owned() } else { rpc.host.clone() }, port })
     });
     configured.unwrap_or_else(|| HostPort { port: rpc.port.saturating_add(1), ..rpc.clone() })
-}
-
-fn check_distinct(members: &[SystemMember]) -> Result<(), FlagError> {
-    let mut addresses: BTreeSet<&HostPort> = members.iter().map(|one| &one.client).collect();
-    let mut keys = BTreeSet::new();
-    let refused = |name: &MemberId, what: String, flag: &str| {
-        Err(FlagError::new(format!("{what} of {name} is used twice"))
-            .help(format!("give each validator its own with {flag}")))
-    };
-    for member in members {
-        let Some(Validator { p2p, key, .. }) = &member.neo else { continue };
-        if !addresses.insert(p2p) {
-            return refused(&member.name, format!("the P2P address {p2p}"), "--p2p");
-        }
-        if let Some(key) = key.as_ref().filter(|key| !keys.insert(*key)) {
-            return refused(&member.name, format!("the key {key}"), "--validator-keys");
-        }
-    }
-    Ok(())
 }
