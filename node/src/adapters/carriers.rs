@@ -244,6 +244,7 @@ impl Adapters {
     #[must_use]
     pub(crate) fn judging_restarts(mut self) -> Self {
         let judge = self.by_kind.values().find_map(|listed| listed.adapter.restart_judge());
+        let judge = judge.or_else(|| self.guarded.judge());
         if let (Some(judge), Some(listed)) = (judge, self.by_kind.get_mut(&Kind::Restart)) {
             let restarter = Arc::clone(&listed.adapter);
             listed.adapter = Arc::new(JudgedRestart { restarter, judge });

@@ -31,8 +31,12 @@ impl Adapters {
         let Ok(target) = format!("member:{member}").parse() else { return BTreeMap::new() };
         let action = Action { kind: Kind::Restart, target, params: Vec::new() };
         let (mut seen, mut calls) = (BTreeSet::new(), Vec::new());
-        for kind in Kind::ALL.iter().copied() {
-            let Ok(adapter) = self.of(kind) else { continue };
+        let mut all: Vec<_> =
+            Kind::ALL.iter().filter_map(|kind| Some((*kind, self.of(*kind).ok()?))).collect();
+        // The cluster's adapter may execute no kind.
+        let own = self.guarded.adapters.iter().find(|it| it.describe().system == system.as_str());
+        all.extend(own.cloned().map(|adapter| (Kind::Restart, adapter)));
+        for (kind, adapter) in all {
             let name = adapter.describe().system;
             let is_main = kind == Kind::Restart || name == system.as_str();
             if seen.insert(name) && is_main == (asked == AdapterGroup::Main) {

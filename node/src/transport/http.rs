@@ -1,7 +1,7 @@
 //! HTTP requests, made with reqwest.
 //!
 //! One connection per request, with no proxy, redirect or retry: a request reaches the configured
-//! server at most once. At most 1 MiB of the answer is read.
+//! server at most once. At most 1 MiB of the answer is read, unless the caller allows more.
 
 use std::fmt;
 use std::io;
@@ -14,7 +14,7 @@ use super::failure::{causes, root_cause, tls_cause};
 use super::{Access, Failure, Server};
 
 const ALPN: &str = "http/1.1";
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const ANSWER_MIB_MAX: usize = 1;
 
 /// A server, a path on it, and the conditions that a probe puts on the JSON answer.
 #[derive(Clone, PartialEq, Eq)]
@@ -98,9 +98,20 @@ impl HttpAddress {
         headers: &[(&str, &str)],
         body: &[u8],
     ) -> Result<HttpAnswer, Failure> {
-        match self.request_prefix(method, headers, body).await? {
+        self.request_up_to(ANSWER_MIB_MAX, method, headers, body).await
+    }
+
+    /// Like [`Self::request`], for an answer of at most `mib` MiB.
+    pub(crate) async fn request_up_to(
+        &self,
+        mib: usize,
+        method: &str,
+        headers: &[(&str, &str)],
+        body: &[u8],
+    ) -> Result<HttpAnswer, Failure> {
+        match self.exchange(mib, method, headers, body).await? {
             (answer, true) => Ok(answer),
-            (_, false) => Err(Failure::Malformed("the answer is longer than 1 MiB".into())),
+            (_, false) => Err(Failure::Malformed(format!("the answer is longer than {mib} MiB"))),
         }
     }
 
@@ -111,9 +122,21 @@ impl HttpAddress {
         headers: &'a [(&'a str, &'a str)],
         body: &'a [u8],
     ) -> BoxFuture<'a, Result<(HttpAnswer, bool), Failure>> {
+        self.exchange(ANSWER_MIB_MAX, method, headers, body)
+    }
+
+    fn exchange<'a>(
+        &'a self,
+        mib: usize,
+        method: &'a str,
+        headers: &'a [(&'a str, &'a str)],
+        body: &'a [u8],
+    ) -> BoxFuture<'a, Result<(HttpAnswer, bool), Failure>> {
         Box::pin(async move {
             let request = self.build(method, headers, body).await?;
-            let result = Box::pin(receive(request)).await.map_err(|error| self.failure_of(&error));
+            let result = Box::pin(receive(request, mib << 20))
+                .await
+                .map_err(|error| self.failure_of(&error));
             let maybe_tls = match &result {
                 // Go and nginx answer plain text on a TLS port with 400.
                 Ok((answer, _)) => answer.status == 400 && !self.server.is_secure(),
@@ -220,12 +243,15 @@ impl FieldCondition {
     }
 }
 
-async fn receive(request: reqwest::RequestBuilder) -> reqwest::Result<(HttpAnswer, bool)> {
+async fn receive(
+    request: reqwest::RequestBuilder,
+    max: usize,
+) -> reqwest::Result<(HttpAnswer, bool)> {
     let mut response = request.send().await?;
     let (status, headers) = (response.status().as_u16(), response.headers().clone());
     let mut answer = HttpAnswer { status, headers, body: Vec::new() };
     while let Some(chunk) = response.chunk().await? {
-        if answer.body.len() + chunk.len() > ANSWER_BYTES_MAX {
+        if answer.body.len() + chunk.len() > max {
             return Ok((answer, false));
         }
         answer.body.extend_from_slice(&chunk);

@@ -23,6 +23,8 @@ use crate::transport::HttpAddress;
 const PAGE: u64 = 100;
 /// The largest validator set. The commit of a larger one does not fit into an answer.
 const VALIDATORS_MAX: u64 = 3_000;
+/// The largest answer with a block. A block of the default maximum, 21 MB, takes 28 MB in base64.
+const BLOCK_MIB_MAX: usize = 64;
 /// The most headers in one answer.
 pub(super) const HEADERS_MAX: u64 = 20;
 /// The `block_id_flag` of a precommit for the block. The others mean an absent vote, or one for nil.
@@ -206,7 +208,7 @@ impl Node {
         let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "block", "params": params });
         let (rpc, body) = (self.current_rpc(), call.to_string());
         let headers = [("content-type", "application/json")];
-        let answer = rpc.request("POST", &headers, body.as_bytes()).await;
+        let answer = rpc.request_up_to(BLOCK_MIB_MAX, "POST", &headers, body.as_bytes()).await;
         let answer = answer.map_err(|why| why.to_string())?;
         if answer.is_ok() { Ok(answer.body) } else { Err(format!("HTTP status {}", answer.status)) }
     }
