@@ -86,7 +86,9 @@ impl Records {
     fn stalls(&self) -> Vec<Stall> {
         let stall = |samples: &[Sample]| {
             let (first, last) = (samples.first()?, samples.last()?);
-            let is_explained = samples.iter().any(|it| it.is_explained);
+            // The alarm of the stall before may outlast the one block between them.
+            let is_explained =
+                samples.iter().any(|it| it.is_explained && it.at > first.at + ROUND_MS);
             Some(Stall { height: first.tip, began: first.at, ended: last.at, is_explained })
         };
         let all = self.samples.chunk_by(|one, next| one.tip == next.tip).filter_map(stall);

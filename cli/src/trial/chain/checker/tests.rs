@@ -122,6 +122,12 @@ fn a_long_stall_needs_an_explanation_while_it_lasts() {
 }
 
 #[test]
+fn an_alarm_that_ends_just_after_the_last_block_explains_nothing() {
+    let records = chain(50..100).since(40, |sample| sample.is_explained = sample.at < 53_000);
+    assert_eq!(records.violates(), Some(Requirement::ExplainedStall));
+}
+
+#[test]
 fn the_outcome_of_a_ban_agrees_with_the_offenders_height() {
     let ban = |effects: &[Effect]| chain(0..0).with(Kind::BanPeer, "n4", 50, effects);
     assert_eq!(ban(&[Effective]).violates(), Some(Requirement::TrueOutcome));
