@@ -170,13 +170,23 @@ impl NeoAdapter {
             }
             None => None,
         };
+        if guide.is_none() && diagnosis.stall.needs_guide() {
+            steps.push(
+                "validators have committed in several views, and an unguided restart could join \
+                 the wrong one; `quorate status` explains the stall"
+                    .to_owned(),
+            );
+            return Execution::refused(steps.join("; "));
+        }
         match self.kill_uncommitted(running, height).await {
             Ok(()) => steps.push(format!("killed {}", running.text())),
             Err(Spared::Unsafe(why)) => return Execution::refused(why),
             Err(Spared::Unknown(why)) => return Execution::unknown(why),
             Err(Spared::Wrapper) => {
                 let why = "member_process names a wrapper, and the node ran on while it was frozen";
-                return match self.may_signal(&diagnosis, why) {
+                // Seconds may have passed since the last check.
+                let uncommitted = Precondition::require(&[self.not_committed(height).await]);
+                return match uncommitted.and_then(|()| self.may_signal(&diagnosis, why)) {
                     Ok(()) => self.signal(running).await,
                     Err(why) => Execution::refused(why),
                 };

@@ -87,7 +87,7 @@ impl Stall {
         let Some(target) = self.commits().filter(can_end).max_by_key(rank) else {
             return Cure::Locked;
         };
-        if target.recovery.is_none() && self.commits().any(|it| it.view != target.view) {
+        if target.recovery.is_none() && self.views().len() > 1 {
             return Cure::Unguided;
         }
         let mut helpers = helpers(target);
@@ -100,6 +100,11 @@ impl Stall {
             (self.seats[*at].activity != Activity::Silent, Reverse(self.turn(*at)))
         });
         if helpers.is_empty() { Cure::Wait } else { Cure::Join { target: target.clone(), helpers } }
+    }
+
+    /// Returns whether a plain restart could commit in the wrong view, and so lock the chain for good.
+    pub(super) fn needs_guide(&self) -> bool {
+        self.views().len() > 1 && !matches!(self.cure(), Cure::Revive(_))
     }
 
     /// Lists those that may have stopped in the order of their turns. A restarted primary proposes at
@@ -123,8 +128,7 @@ impl Stall {
             ("no consensus messages from".to_owned(), lacks(Activity::Silent)),
             ("this node has logged no vote of".to_owned(), lacks(Activity::Unlogged)),
         ];
-        let views: BTreeSet<u8> = self.commits().map(|commit| commit.view).collect();
-        groups.extend(views.into_iter().map(|view| {
+        groups.extend(self.views().into_iter().map(|view| {
             let is_in = |it: &Seat| it.commit.as_ref().is_some_and(|commit| commit.view == view);
             (format!("committed in view {view}:"), self.those(is_in))
         }));
@@ -191,6 +195,11 @@ impl Stall {
 
     fn commits(&self) -> impl Iterator<Item = &Commit> {
         self.seats.iter().filter_map(|seat| seat.commit.as_ref())
+    }
+
+    /// Returns the views in which validators have committed.
+    fn views(&self) -> BTreeSet<u8> {
+        self.commits().map(|commit| commit.view).collect()
     }
 
     /// Counts the Commits that are, or may be, for the proposal of `target`.
@@ -282,6 +291,16 @@ mod tests {
                 Cure::Wait | Cure::Unguided | Cure::Locked => format!("{cure:?}").to_lowercase(),
             };
             assert_eq!(found, wanted, "{letters}");
+        }
+    }
+
+    #[test]
+    fn commits_in_several_views_rule_out_a_plain_restart() {
+        for letters in ["1w01", "CwAC", "ACwd"] {
+            assert!(stall(letters).needs_guide(), "{letters}");
+        }
+        for letters in ["wwss", "AAww", "ABAw", "01uuuuu"] {
+            assert!(!stall(letters).needs_guide(), "{letters}");
         }
     }
 
