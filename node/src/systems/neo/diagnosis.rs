@@ -79,7 +79,7 @@ impl NeoAdapter {
             Ok(true) => return Some("it has committed".to_owned()),
             Err(why) => return Some(format!("it may have committed: {why}")),
         }
-        let config = self.go_config();
+        let config = self.go_config().await;
         if config.is_consensus_off {
             return Some("its configuration says Consensus.Enabled: false; set it to true".into());
         }
@@ -90,7 +90,7 @@ impl NeoAdapter {
                 config.min_peers
             ));
         }
-        self.method(diagnosis).err()
+        self.method(diagnosis, &config).err()
     }
 
     pub(super) async fn diagnose(&self, chain: &Survey<'_>, height: u64) -> Diagnosis {

@@ -11,12 +11,12 @@ use rustix::process::Signal;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use super::NeoAdapter;
 use super::consensus_log::{self, Round};
 use super::diagnosis::Diagnosis;
 use super::guide::Guide;
 use super::nodes::Survey;
 use super::stall::Cure;
+use super::{NeoAdapter, NeoGoConfig};
 use crate::action::{Execution, Precondition};
 use crate::host::Running;
 use crate::host::launch::Launch;
@@ -73,20 +73,24 @@ impl NewLog {
 
 impl NeoAdapter {
     /// Chooses how the own validator is restarted, or says why no method can help.
-    pub(super) fn method(&self, diagnosis: &Diagnosis) -> Result<(Running, RestartBy), String> {
+    pub(super) fn method(
+        &self,
+        diagnosis: &Diagnosis,
+        config: &NeoGoConfig,
+    ) -> Result<(Running, RestartBy), String> {
         let supervisor = self.process.supervisor();
         let running = supervisor.find().ok_or_else(|| {
             let file = supervisor.config().pid_file.display();
             format!("its process is unknown; write its id to {file}")
         })?;
-        match self.cannot_kill(running) {
+        match self.cannot_kill(running, config) {
             None => Ok((running, self.restart_by.unwrap_or(RestartBy::Agent))),
             Some(why) => self.may_signal(diagnosis, &why).map(|()| (running, RestartBy::Signal)),
         }
     }
 
     /// Returns the reason why a killed process would not come back and take part.
-    fn cannot_kill(&self, running: Running) -> Option<String> {
+    fn cannot_kill(&self, running: Running, config: &NeoGoConfig) -> Option<String> {
         let supervisor = self.process.supervisor();
         let by_agent = match self.restart_by {
             Some(RestartBy::Signal) => return Some("restart_by is \"signal\"".to_owned()),
@@ -104,7 +108,7 @@ impl NeoAdapter {
             return Some(why);
         }
         let node = self.listener.node()?;
-        let peers = node.peers + self.local_peers(&self.go_config());
+        let peers = node.peers + self.local_peers(config);
         (peers < node.min_peers).then(|| {
             format!("a new process would wait for {} peers; lower MinPeers", node.min_peers)
         })
@@ -150,8 +154,9 @@ impl NeoAdapter {
         height: u64,
         end: Instant,
     ) -> Execution {
+        let config = self.go_config().await;
         let diagnosis = self.diagnose(chain, height).await;
-        let (running, by) = match self.method(&diagnosis) {
+        let (running, by) = match self.method(&diagnosis, &config) {
             Ok((running, RestartBy::Signal)) => return self.signal(running).await,
             Ok(method) => method,
             Err(why) => return Execution::refused(why),

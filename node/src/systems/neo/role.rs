@@ -87,8 +87,9 @@ impl Chain for NeoAdapter {
 
 impl NeoAdapter {
     /// Returns neo-go's configuration, or the defaults where none can be read.
-    pub(super) fn go_config(&self) -> NeoGoConfig {
-        self.files.as_ref().and_then(|files| files.config().ok()).unwrap_or_default()
+    pub(super) async fn go_config(&self) -> NeoGoConfig {
+        let Some(files) = self.files.clone() else { return NeoGoConfig::default() };
+        blocking::run(move || files.config()).await.ok().and_then(Result::ok).unwrap_or_default()
     }
 
     /// Returns the connections that a restarted node would get from the listener. That waits for the
@@ -104,10 +105,10 @@ impl NeoAdapter {
             Some((keys, magic)) => self.read_votes(magic, keys, status.height).await?,
             None => Vec::new(),
         };
-        let (block_time, config) = (status.block_time(), self.go_config());
+        let (block_time, config) = (status.block_time(), self.go_config().await);
         let usual = block_time.saturating_mul(STALL_BLOCKS);
         let more = usual.saturating_mul(extra_thresholds(&validators, status.height));
-        let threshold = self.threshold(block_time).unwrap_or(usual);
+        let threshold = self.stall.unwrap_or(config.idle_time().saturating_add(usual));
         let overdue_at = self.stall.unwrap_or(threshold.saturating_add(more));
         let node = self.own_node(&status, &config, status.age() >= threshold / 2).await;
         self.listener.note_node(node);
