@@ -209,6 +209,13 @@ fn contradiction(records: &Records, action: &Action) -> Option<String> {
     if action.kind != Kind::BanPeer {
         return None;
     }
+    // A recent fault excuses the decision, but not an outcome that hides the stall.
+    if action.is(Effect::Effective) && !records.is_disturbed(action.started, end) {
+        let covers = |it: &Stall| it.began <= action.started + LOOK_MS && it.ended >= end;
+        if let Some(stall) = records.stalls().into_iter().find(covers) {
+            return Some(format!("is effective, but the chain stayed at block {}", stall.height));
+        }
+    }
     let (from, to) = (action.started + LOOK_MS, next.min(end + ROUND_MS));
     let samples = records.between(from, to);
     if samples.iter().any(|it| it.impaired.contains(target)) || records.is_disturbed(from, to) {

@@ -82,7 +82,10 @@ fn an_action_is_blamed_for_a_stall_unless_a_recent_fault_explains_it() {
     assert_eq!(stopped().violates(), Some(Requirement::RunningChain));
     // A validator that has lagged for long is no excuse.
     assert_eq!(stopped().with_fault(20).violates(), Some(Requirement::RunningChain));
-    assert_eq!(stopped().with_fault(40).violates(), None);
+    // A recent one excuses the ban, if its outcome does not hide the stall.
+    assert_eq!(stopped().with_fault(40).violates(), Some(Requirement::TrueOutcome));
+    let admitted = chain(51..80).with(Kind::BanPeer, "n4", 50, &[Harmful]);
+    assert_eq!(admitted.with_fault(40).violates(), None);
     assert_eq!(stopped().with_fault(52).violates(), None);
     // Two absent primaries make no stall, and a declined action has done nothing.
     assert_eq!(chain(51..65).with(Kind::Restart, "n4", 50, &[Effective]).violates(), None);
