@@ -67,7 +67,8 @@ impl<'a> Situation<'a> {
         if let Some(decision) = self.in_slot() {
             return vec![self.follow(decision, Some(member))];
         }
-        if self.holds_more(member) {
+        let has_rejoin = systems::declaration(&self.cluster.adapter).is_some();
+        if has_rejoin && self.holds_more(member) {
             return vec![self.keep_data(member)];
         }
         let name = &member.member;
@@ -97,7 +98,7 @@ impl<'a> Situation<'a> {
              check that it reaches the others. An election ends by itself, so go on only if this lasts \
              for a minute:"
         );
-        let remedy = if systems::declaration(&self.cluster.adapter).is_some() {
+        let remedy = if has_rejoin {
             let why = format!(
                 "Otherwise stop {name} on its host. `quorate status` then prints how to start it \
                  again, or to rejoin it:"

@@ -636,6 +636,9 @@ fn an_idle_member_is_not_stopped_during_an_action_or_if_the_quorum_may_need_it()
 fn an_idle_member_of_a_system_without_a_rejoin_is_restarted() {
     let own = ClusterStatus { adapter: "exec".to_owned(), ..cluster(&[(Up, true, 9); 3]) };
     assert_eq!(outline(&beside_idle(&own)).1, "Wait n3, Restart n3");
+    let members = cluster(&[(Up, true, 9), (Up, true, 9), (Up, true, 12)]);
+    let ahead = ClusterStatus { adapter: "exec".to_owned(), ..members };
+    assert_eq!(outline(&beside_idle(&ahead)).1, "Wait n3, Restart n3");
 }
 
 #[test]
