@@ -215,6 +215,9 @@ impl Trial {
             Verb::Split => self.inject(Self::split),
             Verb::Twin => self.twin(first),
             Verb::DoubleCommit => self.double_commit(first),
+            Verb::Banned if !self.done.contains(&Verb::DoubleCommit) => {
+                Ok(Err("no double Commit was sent".to_owned()))
+            }
             Verb::Banned => self.await_ban(first).map(Ok),
             Verb::Unban => self.unban(first),
             Verb::Watch => self.watch().map(Ok),

@@ -19,6 +19,8 @@ const SPLIT_MAX: Duration = Duration::from_secs(45);
 /// The longest gap between two blocks of a running chain: two absent primaries in a row.
 const GAP_MAX: Duration = Duration::from_secs(15);
 const ECHO_MAX: Duration = Duration::from_secs(3);
+/// The time in which a double Commit is sent again until a node passes it on.
+const ATTEMPTS_MAX: Duration = Duration::from_secs(30);
 
 /// Passes each message to each node, or not, at random.
 pub(super) fn lose_messages(hub: &mut Hub, span: Duration) {
@@ -121,8 +123,11 @@ fn conflicting_commits(validator: usize, height: u32) -> Option<[Vec<u8>; 2]> {
 }
 
 /// Sends two conflicting Commits just after a block, since the nodes keep them only until the next.
+///
+/// A new hub first gets the blocks that were made while it connected, so the first attempts may be late.
 pub(super) fn commit_twice(hub: &mut Hub, validator: usize) -> io::Result<()> {
-    for _ in 0..3 {
+    let last_attempt = Instant::now() + ATTEMPTS_MAX;
+    while Instant::now() < last_attempt {
         let end = Instant::now() + GAP_MAX;
         while let Some(News::Message(_)) = hub.receive(end) {}
         let commits = conflicting_commits(validator, hub.height.saturating_add(1));
@@ -138,7 +143,7 @@ pub(super) fn commit_twice(hub: &mut Hub, validator: usize) -> io::Result<()> {
             }
         }
     }
-    Err(io::Error::other("no node passed both Commits on, in three rounds"))
+    Err(io::Error::other("no node passed both Commits on"))
 }
 
 #[cfg(test)]
