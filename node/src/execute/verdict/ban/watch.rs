@@ -306,7 +306,7 @@ mod tests {
         let mut watch = watch(&running(100, Some(97)));
         watch.votes_show_within = 4;
         let found =
-            (0..120).find_map(|at| watch.by_own(&running(100 + at * 2, Some(97)), seconds(at * 3)));
+            (0..120).find_map(|at| watch.by_own(&running(100 + at * 2, Some(97)), seconds(at * 6)));
         assert_eq!(found, Some(goes_on(104, Votes::EndedAt(97))));
     }
 
