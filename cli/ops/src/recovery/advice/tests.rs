@@ -670,7 +670,9 @@ fn a_new_host_is_not_awaited_as_a_member_that_follows_a_recent_start() {
     let mut situation = beside_idle(&up);
     situation.facts.push(recovery("first"));
     situation.declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
-    let execution = pb::Execution { finished: Some(Default::default()), ..Default::default() };
+    let seconds = i64::try_from(situation.readings.now().get() / 1_000).unwrap();
+    let finished = Some(quorate_proto::wkt::Timestamp { seconds, nanos: 0 });
+    let execution = pb::Execution { finished, ..Default::default() };
     situation.declaration.as_mut().expect("a decision").executions.push(execution);
     assert_eq!(outline(&situation).1, "Wait n3");
     situation.new_hosts.insert("n3".parse().unwrap());
