@@ -9,13 +9,14 @@ use quorate_proto::foreign::ledger::read_service_client::ReadServiceClient;
 use quorate_proto::foreign::ledger::vault_service_client::VaultServiceClient;
 use quorate_proto::foreign::ledger::write_service_client::WriteServiceClient;
 use quorate_proto::foreign::ledger::{
-    CheckIntegrityRequest, CheckIntegrityResponse, GetClusterInfoRequest, GetClusterInfoResponse,
-    GetNodeInfoRequest, GetNodeInfoResponse, GetTipRequest, GetTipResponse, HealthCheckRequest,
-    HealthCheckResponse, JoinClusterRequest, JoinClusterResponse, LeaveClusterRequest,
-    LeaveClusterResponse, ListEntitiesRequest, ListEntitiesResponse, ListOrganizationsRequest,
-    ListOrganizationsResponse, ListRelationshipsRequest, ListRelationshipsResponse,
-    ListVaultsRequest, ListVaultsResponse, OrganizationSlug, ReadRequest, ReadResponse,
-    RecoverVaultRequest, RecoverVaultResponse, UserSlug, VaultSlug, WriteRequest, WriteResponse,
+    CheckIntegrityRequest, CheckIntegrityResponse, GetBlockRequest, GetClusterInfoRequest,
+    GetClusterInfoResponse, GetNodeInfoRequest, GetNodeInfoResponse, GetTipRequest, GetTipResponse,
+    HealthCheckRequest, HealthCheckResponse, JoinClusterRequest, JoinClusterResponse,
+    LeaveClusterRequest, LeaveClusterResponse, ListEntitiesRequest, ListEntitiesResponse,
+    ListOrganizationsRequest, ListOrganizationsResponse, ListRelationshipsRequest,
+    ListRelationshipsResponse, ListVaultsRequest, ListVaultsResponse, OrganizationSlug,
+    ReadRequest, ReadResponse, RecoverVaultRequest, RecoverVaultResponse, UserSlug, VaultSlug,
+    WriteRequest, WriteResponse,
 };
 use tonic::{Response, Status};
 
@@ -203,6 +204,18 @@ impl Client {
         let request = GetTipRequest { organization: organization(vault), vault: vault_slug(vault) };
         let ask = |channel| async move { ReadServiceClient::new(channel).get_tip(request).await };
         self.call(deadline, ask).await
+    }
+
+    /// Checks whether this node holds the first block of a vault.
+    pub(super) async fn has_first_block(
+        &self,
+        vault: Vault,
+        deadline: Duration,
+    ) -> Result<bool, String> {
+        let (organization, vault) = (organization(vault), vault_slug(vault));
+        let request = GetBlockRequest { organization, vault, height: 1 };
+        let ask = |channel| async move { ReadServiceClient::new(channel).get_block(request).await };
+        Ok(self.call(deadline, ask).await?.block.is_some())
     }
 
     /// `HealthService.Check` of a vault. A word of the server; used against it only.

@@ -74,6 +74,8 @@ pub(super) struct NodeStatus {
     /// 0 if it knows none.
     pub(super) leader: u64,
     pub(super) tips: BTreeMap<Vault, Tip>,
+    /// The first vault whose blocks are gone, at version A.
+    emptied: Option<Vault>,
     /// The vaults that it says have diverged.
     pub(super) diverged: BTreeSet<Vault>,
 }
@@ -105,10 +107,9 @@ impl NodeStatus {
         self.tips.values().fold(0, |sum, tip| sum.saturating_add(tip.height))
     }
 
-    /// Finds a vault that has kept its height and lost its blocks, as after a restart of version A.
-    pub(super) fn emptied(&self) -> Option<Vault> {
-        let mut tips = self.tips.iter().filter(|_| self.version == Version::A);
-        tips.find(|(_, tip)| tip.lacks_root()).map(|(vault, _)| *vault)
+    /// Returns a vault that has kept its height and lost its blocks, as after a restart of version A.
+    pub(super) const fn emptied(&self) -> Option<Vault> {
+        self.emptied
     }
 }
 
@@ -185,8 +186,26 @@ impl Node {
         for vault in self.vaults(version, caller, deadline).await? {
             tips.insert(vault, self.tip(vault, (version, caller), deadline).await?);
         }
-        let (id, leader) = (node.node_id, cluster.leader_id);
-        Ok(NodeStatus { id, version, members, addresses, leader, tips, diverged: BTreeSet::new() })
+        let emptied = match version {
+            Version::A => self.find_emptied(&tips, deadline).await,
+            Version::B => None,
+        };
+        let (id, leader, diverged) = (node.node_id, cluster.leader_id, BTreeSet::new());
+        Ok(NodeStatus { id, version, members, addresses, leader, tips, emptied, diverged })
+    }
+
+    /// Finds a vault that a start of version A has emptied. It has no root until the next write, and
+    /// after that only its first block is still missing. A call that fails proves no loss.
+    async fn find_emptied(&self, tips: &BTreeMap<Vault, Tip>, deadline: Duration) -> Option<Vault> {
+        if let Some((vault, _)) = tips.iter().find(|(_, tip)| tip.lacks_root()) {
+            return Some(*vault);
+        }
+        for (vault, tip) in tips {
+            if tip.height > 1 && self.client.has_first_block(*vault, deadline).await == Ok(false) {
+                return Some(*vault);
+            }
+        }
+        None
     }
 
     /// Pages to the end: a count of one page is no count.

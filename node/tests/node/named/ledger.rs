@@ -41,6 +41,8 @@ pub(crate) struct World {
     pub(crate) started: BTreeSet<u64>,
     /// The replicas that report an old root until their next block.
     pub(crate) stale: BTreeSet<(u64, Key)>,
+    /// The replicas that have lost their earlier blocks in a start.
+    pub(crate) emptied: BTreeSet<(u64, Key)>,
     /// The nodes that still answer reads, and apply nothing more.
     pub(crate) crashed: BTreeSet<u64>,
     pub(crate) diverged: BTreeSet<Key>,
@@ -154,7 +156,10 @@ impl World {
     /// Empties a node as a start of version A does: only its heights remain.
     pub(crate) fn empty(&mut self, id: u64) {
         self.entities.remove(&id);
-        self.tips.entry(id).or_default().values_mut().for_each(|tip| tip.1 = NO_ROOT);
+        for (key, tip) in self.tips.entry(id).or_default() {
+            tip.1 = NO_ROOT;
+            self.emptied.extend((tip.0 > 0).then_some((id, *key)));
+        }
     }
 
     /// Checks whether crashed nodes keep the leader from committing.
@@ -423,6 +428,14 @@ impl ReadService for Node {
         let block_height =
             self.world.lock().await.tips[&self.id][&key(asked.organization, asked.vault)].0;
         Ok(Response::new(ListRelationshipsResponse { block_height, ..Default::default() }))
+    }
+
+    /// Only the first block is ever asked for.
+    async fn get_block(&self, request: Request<GetBlockRequest>) -> Answer<GetBlockResponse> {
+        let asked = request.into_inner();
+        let replica = (self.id, key(asked.organization, asked.vault));
+        let is_gone = self.world.lock().await.emptied.contains(&replica);
+        Ok(Response::new(GetBlockResponse { block: (!is_gone).then_some(Block {}) }))
     }
 
     /// The block hash differs between healthy replicas.

@@ -47,6 +47,13 @@ async fn add_blocks(dead: &DeadCluster, blocks: u64) {
     }
 }
 
+/// Gives a node one more block in each vault, and with it a root, also after a restart.
+async fn write_to_every_vault(dead: &DeadCluster, id: u64) {
+    for tip in dead.world.lock().await.tips.entry(id).or_default().values_mut() {
+        *tip = (tip.0 + 1, 77);
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn one_survivor_grows_to_three_nodes_and_a_lost_one_is_replaced() {
     let dead = two_nodes().await;
@@ -196,6 +203,9 @@ async fn a_survivor_that_was_restarted_has_no_position_and_is_refused() {
     let survivor = dead.beside("n1", &Permits::default(), "");
     assert_eq!(unmet(&prepared(&*survivor, &dead.reseat()).await), "has-data");
     assert_eq!(survivor.position(SOON).await, None);
+    write_to_every_vault(&dead, 1).await;
+    assert_eq!(unmet(&prepared(&*survivor, &dead.reseat()).await), "has-data");
+    assert_eq!(survivor.position(SOON).await, None);
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -244,6 +254,9 @@ async fn a_leader_is_the_writer_only_with_a_majority() {
     pair.world.lock().await.empty(1);
     let emptied = read(&pair, "n1").await;
     assert_eq!((emptied.participating, emptied.position), (Some(false), None));
+    write_to_every_vault(&pair, 1).await;
+    let written = read(&pair, "n1").await;
+    assert_eq!((written.participating, written.position), (Some(false), None));
 }
 
 #[tokio::test]
