@@ -9,10 +9,13 @@ use quorate_proto::pb::v1::{
 use super::{at, lasts, read_line, short, span_ms};
 use crate::output::{Paper, Tone, View, items, time::span};
 
+const NOTHING_RUNS: &str =
+    "no remediation is running; `quorate status` shows bans, halts and isolations";
+
 /// Draws the running action of one cluster.
 pub(super) fn draw_action(paper: &mut Paper, action: &Action) {
     let Some(decision) = &action.decision else {
-        paper.line(format_args!("{}: no remediation is running", action.cluster));
+        paper.line(format_args!("{}: {NOTHING_RUNS}", action.cluster));
         return;
     };
     let stuck = if action.stuck { paper.tone(Tone::Bad, "STUCK ") } else { String::new() };
@@ -38,9 +41,7 @@ impl View for ListActionsResponse {
             draw_action(paper, action);
         }
         if self.actions.is_empty() {
-            paper.line(
-                "no remediation is running; `quorate status` shows bans, halts and isolations",
-            );
+            paper.line(NOTHING_RUNS);
         }
     }
 
