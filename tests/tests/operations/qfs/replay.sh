@@ -11,6 +11,7 @@ TOTAL=$((OBJECTS + 6))
 stop application
 start_application 0 copies
 says '^0 $' app intact "$OBJECTS"
+eventually says 'n1 does not participate: n1 is not registered' quorate status
 
 # Replays the archive $1, which should reach HASH.
 replay() {
@@ -43,6 +44,7 @@ says '^0 $' app intact "$OBJECTS"
 propose promote-replay archive:main "${S7[@]}" --param "state-hash=$HASH"
 says effective decide
 says "^$OBJECTS \$" app intact "$OBJECTS"
+eventually reported "$OBJECTS" 5
 says "expected=$HASH" bridge archive promoted
 says 'writes are halted' app write refused
 propose resume cluster:kv "${S9[@]}"

@@ -2,8 +2,10 @@
 # S4: the engine alone moves no shard, so the node is taken back.
 
 deploy_qfs none
+eventually reported "$OBJECTS" 5
 HELD=$(app shards n5)
 app down n5
+eventually says 'n5 does not participate: the node fails its probe' quorate status
 isolate
 advance
 fails "ineffective.*$HELD shards are on nodes that are not active" redistribute member:n5 "${S1[@]}"
