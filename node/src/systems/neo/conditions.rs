@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_attest::remediation::Kind;
 use quorate_proto::{blocking, resolve};
 use serde_json::{Value, json};
+use tokio::time::Instant;
 
 use super::consensus_log::{self, Round};
 use super::nodes::Survey;
@@ -138,15 +139,17 @@ impl NeoAdapter {
         }
     }
 
-    /// Checks cheaply, on the own node alone, whether the newest block is old enough for a stall.
-    pub(super) async fn may_be_stalled(&self) -> bool {
+    /// Returns the own node's height if it has stood there long enough for a stall. No other is asked.
+    pub(super) async fn overdue_height(&self) -> Option<u64> {
         if !self.own.validator {
-            return false;
+            return None;
         }
-        let tip = resolve::timeout(ASK, self.own.tip()).await.ok().flatten();
-        tip.is_some_and(|tip| {
-            tip.age >= self.stall.unwrap_or(tip.block_time.saturating_mul(STALL_BLOCKS))
-        })
+        let tip = resolve::timeout(ASK, self.own.tip()).await.ok()??;
+        let stall = self.stall.unwrap_or(tip.block_time.saturating_mul(STALL_BLOCKS));
+        let now = Instant::now();
+        self.arrival.send_modify(|arrival| arrival.note(tip.height, now));
+        let is_new = self.arrival.borrow().is_within(stall, now);
+        (tip.age >= stall && !is_new).then_some(tip.height)
     }
 
     /// Finds that this node alone has lost its peers.

@@ -33,8 +33,7 @@ impl Diagnosis {
 
 impl NeoAdapter {
     /// Lists the candidates of a stall, best first; none unless the own validator is to be restarted.
-    pub(super) async fn candidates(&self, chain: &Survey<'_>) -> Option<Vec<Finding>> {
-        let height = chain.height()?;
+    pub(super) async fn candidates(&self, chain: &Survey<'_>, height: u64) -> Option<Vec<Finding>> {
         Precondition::require(&self.stalled(chain, height)).ok()?;
         let diagnosis = self.diagnose(chain, height).await;
         let cure = diagnosis.stall.cure();
@@ -76,7 +75,11 @@ impl NeoAdapter {
     async fn obstacle(&self, diagnosis: &Diagnosis, height: u64) -> Option<String> {
         match self.has_committed(height).await {
             Ok(false) => {}
-            Ok(true) => return Some("it has committed".to_owned()),
+            Ok(true) => {
+                let why =
+                    "it has committed; `quorate status -o json` has the other agents' reasons";
+                return Some(why.to_owned());
+            }
             Err(why) => return Some(format!("it may have committed: {why}")),
         }
         let config = self.go_config().await;

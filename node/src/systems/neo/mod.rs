@@ -9,6 +9,7 @@
 //!
 //! Beside neo-go, `listener` fetches the consensus messages into `traffic`, which `role` reports.
 
+mod arrival;
 mod conditions;
 mod consensus_log;
 mod database;
@@ -44,8 +45,10 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 use serde::Deserialize;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
+use self::arrival::Arrival;
 use self::listener::Listener;
 use self::message::Key;
 use self::neo_go::Files;
@@ -174,6 +177,7 @@ pub(crate) fn build(
         stall: config.stall_ms.map(Duration::from_millis),
         verify: config.verify_ms.map(Duration::from_millis),
         files,
+        arrival: watch::Sender::new(Arrival::default()),
         warned_at: AtomicU64::new(u64::MAX),
         peer_store: config.peer_store.map(|store| site.path(&store)),
     }))
@@ -197,6 +201,7 @@ struct NeoAdapter {
     verify: Option<Duration>,
     /// neo-go's configuration and log.
     files: Option<Files>,
+    arrival: watch::Sender<Arrival>,
     /// The height of the last stall that this agent warned of.
     warned_at: AtomicU64,
     peer_store: Option<PathBuf>,
@@ -361,8 +366,9 @@ impl Detector for NeoAdapter {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind == Kind::ResetPeers {
             Vec::from_iter(self.isolation(&self.survey(deadline).await))
-        } else if kind == Kind::ForceViewChange && self.may_be_stalled().await {
-            self.candidates(&self.survey(deadline).await).await.unwrap_or_default()
+        } else if kind == Kind::ForceViewChange {
+            let Some(height) = self.overdue_height().await else { return Vec::new() };
+            self.candidates(&self.survey(deadline).await, height).await.unwrap_or_default()
         } else {
             Vec::new()
         }

@@ -29,9 +29,13 @@ impl MemberReader for NeoAdapter {
         if let Some(lag) = lag(&self.nodes, &self.own, &tip, OTHERS.min(deadline / 3)).await {
             let keeps_up = lag <= u64::from(LAG_MAX);
             reading.participating = Some(keeps_up);
-            reading.problem = (!keeps_up).then(|| {
-                format!("it is {lag} blocks behind the others; check its peers and its log")
-            });
+            let next = if self.context.is_some() {
+                "if it has no peers and is not banned, propose `reset-peers`"
+            } else {
+                "check its peers and its log"
+            };
+            reading.problem =
+                (!keeps_up).then(|| format!("it is {lag} blocks behind the others; {next}"));
         }
         Ok(reading)
     }

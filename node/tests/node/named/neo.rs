@@ -229,6 +229,33 @@ async fn a_stall_finding_names_its_height_if_this_validator_may_end_it() {
     assert!(found(&committed, Kind::ForceViewChange).await.is_empty(), "it has committed");
 }
 
+/// The block that ends a stall has the time of its proposal, here a minute ago.
+#[tokio::test]
+async fn an_old_block_that_has_just_arrived_is_no_stall() {
+    let site = site("committed = [\"/bin/echo\", '{\"committed\":false}']\nstall_ms = 59000").await;
+    assert_eq!(site.adapter.find(Kind::ForceViewChange, SOON).await.len(), N);
+    fs::write(site.directory.path().join("signalled"), "").expect("the chain goes on");
+    assert!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_neo_rs_that_is_behind_names_the_action_that_makes_it_redial() {
+    let site = site_of("neo-rs", "").await;
+    site.net.lock().await.behind = 10;
+    let reader = site.adapter.roles().reader.expect("a reader");
+    let problem = reader.read_running(SOON).await.expect("a reading").problem;
+    assert!(problem.as_ref().is_some_and(|it| it.contains("`reset-peers`")), "{problem:?}");
+}
+
+#[tokio::test]
+async fn a_committed_validator_points_to_the_other_agents_explanations() {
+    let site = told(r#"{"committed":true}"#).await;
+    let chain = site.adapter.roles().chain.expect("a chain");
+    let state = chain.state(SOON).await.expect("a state");
+    let explained = chain.explain_stall(&state, SOON).await;
+    assert!(explained.contains("it has committed; `quorate status -o json`"), "{explained}");
+}
+
 /// The signal was sent and the call said so; what counts is that nothing moved.
 #[tokio::test]
 async fn a_signal_without_progress_is_ineffective() {
