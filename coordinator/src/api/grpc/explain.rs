@@ -55,13 +55,18 @@ impl Context {
         shown: &mut pb::Decision,
     ) -> Result<(), Status> {
         let mut causes = Vec::new();
+        let kind = placed.decision.proposal.kind;
+        // Only the notes name a promoted member, or say what the verdict on a ban has not checked.
+        let mut shows_notes = matches!(kind, Kind::Failover | Kind::ActivateRegion | Kind::BanPeer);
         for execution in &mut shown.executions {
             let Ok(agent) = execution.agent.parse::<KeyName>() else { continue };
             execution.detail = self.detail(placed, &agent).await.unwrap_or_default();
             if !execution.detail.is_empty() {
                 causes.push(by(&agent, &execution.detail));
-            } else if let Some(promotion) = self.promotion(placed, &agent).await {
-                execution.detail = promotion;
+            } else if shows_notes && let Some(notes) = self.effective_notes(placed, &agent).await {
+                execution.detail = notes;
+                // Every agent executes a ban, and one finding stands for all.
+                shows_notes = kind != Kind::BanPeer;
             }
         }
         let earlier = self.harm_before(placed).await?;
@@ -115,12 +120,10 @@ impl Context {
         }
     }
 
-    /// Returns the notes of an effective failover. Only they name the promoted member.
-    async fn promotion(&self, placed: &LocatedDecision, agent: &KeyName) -> Option<String> {
-        let promotes =
-            matches!(placed.decision.proposal.kind, Kind::Failover | Kind::ActivateRegion);
+    /// Returns the notes of an executor's report, if that is effective.
+    async fn effective_notes(&self, placed: &LocatedDecision, agent: &KeyName) -> Option<String> {
         let report = placed.reports().find(|report| report.agent == *agent);
-        self.recorded_notes(report.filter(|it| promotes && it.effect == Effect::Effective)?).await
+        self.recorded_notes(report.filter(|it| it.effect == Effect::Effective)?).await
     }
 
     /// Returns the adapter's notes from the record that `report` names, if this coordinator has it.

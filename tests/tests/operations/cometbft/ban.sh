@@ -7,8 +7,8 @@ double_sign
 eventually has_evidence
 eventually says 'member:n4 has double-signed' quorate status
 ends 1 EFFECTIVE
-says 'ban-peer member:n4' quorate decision show 1
-has 'the chain goes on'
+eventually says 'the chain goes on' quorate decision show 1
+has 'ban-peer member:n4'
 for n in 1 2 3 5; do eventually blocks_n4 "$n"; done
 more_blocks 1 3
 eventually holds '.readings[0].members[] | select(.member == "n4") | .participating == false' status

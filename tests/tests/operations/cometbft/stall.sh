@@ -19,6 +19,6 @@ has 'with 20 of 40 voting power.*Quorate forces no view change'
 quorate automation resume --reason 'restart them'
 ends 1 EFFECTIVE
 says 'restart member:n[34]' quorate decision show 1
-has 'has joined consensus|it votes again'
+grep -RE 'has joined consensus|it votes again' prod --include=1-restart.json
 is_above 1 "$before"
 eventually alarms '[]'
