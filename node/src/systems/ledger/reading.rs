@@ -22,7 +22,11 @@ const OTHERS: Duration = Duration::from_secs(1);
 impl MemberReader for LedgerAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let own = self.own_status(deadline.mul_f32(0.7)).await.map_err(|why| {
-            format!("{why}; start the node, or check it in `nodes` of [adapter.inferadb-ledger]")
+            let next = match self.version_on_disk() {
+                Some(Version::A) => "a start would empty the node, so rejoin it if it has stopped",
+                Some(Version::B) | None => "start the node",
+            };
+            format!("{why}; {next}, or check it in `nodes` of [adapter.inferadb-ledger]")
         })?;
         let has_quorum = self.has_quorum(&own, OTHERS.min(deadline / 4)).await;
         let problem = match own.emptied() {
@@ -31,7 +35,11 @@ impl MemberReader for LedgerAdapter {
                 Some("it is not a voter; add it, or wait until it is promoted".to_owned())
             }
             None => (has_quorum == Some(false)).then(|| {
-                "no majority of the voters follows its leader; start or reconnect them".to_owned()
+                let next = match own.version {
+                    Version::A => "reconnect them, but restart no node: a start empties it",
+                    Version::B => "start or reconnect them",
+                };
+                format!("no majority of the voters follows its leader; {next}")
             }),
         };
         let mut reading = Reading::at(own.emptied().is_none().then(|| own.position()));

@@ -52,7 +52,7 @@ impl RestartJudge for LedgerAdapter {
 
 impl LedgerAdapter {
     /// Tells the version when no node answers: only version B writes a file `cluster_id`.
-    fn version_on_disk(&self) -> Option<Version> {
+    pub(super) fn version_on_disk(&self) -> Option<Version> {
         let directory = self.directory.as_ref()?;
         if directory.join("cluster_id").exists() {
             return Some(Version::B);

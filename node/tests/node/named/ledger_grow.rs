@@ -246,6 +246,7 @@ async fn a_leader_is_the_writer_only_with_a_majority() {
     let alone = read(&dead, "n1").await;
     assert_eq!((alone.participating, alone.serving), (Some(false), Some(false)));
     assert_eq!((alone.role, alone.position), (Some(Role::Follower), Some(15)));
+    assert!(alone.problem.is_some_and(|problem| problem.contains("restart no node")));
 
     let pair = two_nodes().await;
     let both = [read(&pair, "n1").await, read(&pair, "n2").await];
@@ -273,4 +274,19 @@ async fn only_a_disk_without_data_has_a_position() {
     let fresh = built(&table, "n2", &dead.seat, &permits).expect("the table is good");
     let reading = fresh.roles().reader.expect("a reader").read_disk(SOON).await;
     assert_eq!(reading.expect("a reading").position, Some(0));
+}
+
+#[tokio::test]
+async fn no_start_is_advised_for_a_stopped_node_of_version_a() {
+    let dead = DeadCluster::new(RESTS).await;
+    let data = dead.base.path().join("stopped");
+    std::fs::create_dir(&data).expect("a directory");
+    let (table, permits) = (dead.table(&data, ""), Permits::default());
+    let stopped = built(&table, "n2", &dead.seat, &permits).expect("the table is good");
+    let reader = stopped.roles().reader.expect("a reader");
+    for (file, advice) in [("raft.db", "a start would empty"), ("cluster_id", "start the node")] {
+        std::fs::write(data.join(file), "").expect("a file");
+        let why = reader.read_running(SOON).await.expect_err("it is stopped");
+        assert!(why.contains(advice), "{why}");
+    }
 }
