@@ -37,13 +37,6 @@ impl LocatedDecision {
     fn is_answered(&self) -> bool {
         self.history.outcomes.len() >= self.decision.proposal.executor.len()
     }
-
-    /// Returns whether the decision after this one orders the rollback.
-    fn ended_in_harm(&self) -> bool {
-        self.decision.proposal.rollback().is_some()
-            && self.is_answered()
-            && self.reports().any(|report| report.effect == Effect::Harmful)
-    }
 }
 
 impl Context {
@@ -77,7 +70,7 @@ impl Context {
             if placed.is_answered() && shown.state() != DecisionState::Voided {
                 shown.set_state(DecisionState::Harmful);
             }
-        } else if placed.ended_in_harm() {
+        } else if self.ended_in_harm(placed) {
             let rollback = self.last_continuation(placed).await?;
             shown.outcome =
                 rollback.as_ref().map_or("harmful, not rolled back", harm_outcome).to_owned();
@@ -98,6 +91,19 @@ impl Context {
         }
         shown.cause = causes.join("; ");
         Ok(())
+    }
+
+    /// Returns whether the decision after `placed` orders the rollback.
+    fn ended_in_harm(&self, placed: &LocatedDecision) -> bool {
+        let proposal = &placed.decision.proposal;
+        // Under rules version 3, the rollback of a ban does not wait for the other reports.
+        let ends_early = || {
+            proposal.kind == Kind::BanPeer
+                && self.handle.in_force().is_some_and(|it| it.charter.is_v3())
+        };
+        proposal.rollback().is_some()
+            && placed.reports().any(|report| report.effect == Effect::Harmful)
+            && (placed.is_answered() || ends_early())
     }
 
     /// Returns the cause of one executor's failure or wait; none after an effective report.
@@ -171,7 +177,7 @@ impl Context {
         for _ in 0..CHAIN_MAX {
             let Some(earlier) = self.linked(placed, before).await? else { break };
             before = earlier.decision.continues;
-            if earlier.ended_in_harm() {
+            if self.ended_in_harm(&earlier) {
                 harm = Some(earlier);
             }
         }

@@ -42,6 +42,7 @@ fn a_ban_that_cuts_a_validators_only_path_is_harmful_and_lifted() {
     let decisions = chain.until_decision("HARMFUL");
     assert!(!decisions.contains(&BANNED[0].to_owned()), "{decisions:?}");
     chain.until("the ban is lifted", || chain.enforcing(4).is_empty().then_some(()));
+    chain.until_printed(&["decision", "list"], "harmful, rolled back");
     network.wait_for_blocks(3);
 }
 
