@@ -111,13 +111,14 @@ impl Network {
         file
     }
 
-    /// Returns a line with a Commit of view 0 that a validator's key signs for a random block.
+    /// Returns a line with a Commit that a validator's key signs for a random block. No round reaches
+    /// its view: neo-go would put a Commit of the current view into the block, and stall on that.
     #[must_use]
     pub fn sign_commit(&self, at: usize, height: u64) -> String {
         let mut command = Command::new("bash");
         command.args(["-c", include_str!("../../../../docs/neo-commit.sh"), "neo-commit.sh"]);
         command.arg(&self.validator(at).wallet);
-        command.args([self.magic().to_string(), at.to_string(), height.to_string()]);
+        command.args([self.magic().to_string(), at.to_string(), height.to_string()]).arg("5");
         let output = command.output().expect("bash runs");
         assert!(output.status.success(), "neo-commit.sh: {output:?}");
         String::from_utf8_lossy(&output.stdout).into_owned()
