@@ -1,4 +1,4 @@
-//! What `quorate system test` needs to know of a chain.
+//! The recipe by which `quorate system test` runs and disturbs a chain.
 
 use std::fmt::Debug;
 use std::io;

@@ -1,6 +1,6 @@
 //! Runs the histories of a chain: crashes, stalls, lost messages and double signers.
 //!
-//! Nobody helps Quorate here. The trial causes [`faults`], and [`waits`] while it records the validators'
+//! No scripted operator runs. The trial causes [`faults`], and [`waits`] while it records the validators'
 //! heights and `status`. The [`checker`] judges those records and the signed log's [`actions`].
 
 mod actions;

@@ -104,7 +104,7 @@ impl Search {
 impl CometAdapter {
     pub(super) async fn find_conflicts(&self, deadline: Duration) -> Vec<Conflict> {
         let mut search = self.search.lock().await;
-        // What fails is tried again in the next search. The reading reports a node that does not answer.
+        // The next search repeats a failed call. The reading reports a node that does not answer.
         if let Ok(status) = within(deadline / 4, self.own.status()).await
             && !status.is_catching_up
         {

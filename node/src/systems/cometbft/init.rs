@@ -1,6 +1,6 @@
 //! The configuration that `init` writes for an agent beside a CometBFT node.
 //!
-//! What the flags do not give is read from the nodes' home folders, where those exist on this host.
+//! Settings that no flag gives are read from the nodes' home folders, where those exist on this host.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

@@ -22,7 +22,7 @@ struct RoundVotes {
     precommits: Vec<String>,
 }
 
-/// What the node waits for.
+/// The step of a round, by the event that ends it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Step {
     /// The end of `timeout_commit`.

@@ -17,7 +17,7 @@ pub(super) struct Timeouts {
     pub(super) commit: Duration,
     /// The three timeouts of round 0 together.
     first_round: Duration,
-    /// What each further round adds to them.
+    /// The increase of those timeouts with each further round.
     growth: Duration,
 }
 
