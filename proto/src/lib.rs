@@ -5,7 +5,7 @@
 //! * [`error_code`], [`exit_code`], [`grpc_code`]: the error table. [`problem`]: an error on the
 //!   wire.
 //! * [`convert`], [`page`]: conversions and paging. [`record`]: execution records.
-//! * [`inspection`]: the checks that a daemon makes of its host.
+//! * [`inspection`]: the checks that a daemon makes of its host. [`cost`]: what a vote gives up.
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
 //! * [`file`](mod@file), [`resolve`], [`blocking`], [`shell`]: files, name lookups, blocking work
 //!   and shell quoting.
@@ -22,6 +22,7 @@ pub mod blocking;
 #[cfg(feature = "client")]
 pub mod client;
 pub mod convert;
+pub mod cost;
 pub mod error_code;
 pub mod evidence;
 pub mod exit_code;
