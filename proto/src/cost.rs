@@ -10,6 +10,8 @@ use crate::pb::v1 as pb;
 
 /// The name of the preflight check whose fact is the unit of positions, in the plural.
 pub const UNIT_CHECK: &str = "unit";
+/// The label of the measured loss among [`Cost::lines`].
+pub const LOSS_LABEL: &str = "data loss";
 /// The most members of one set that the sentence names.
 const NAMED_MAX: usize = 8;
 
@@ -96,7 +98,7 @@ impl Cost {
         let mut lines = vec![("survivor", self.param("survivor").unwrap_or_default().to_owned())];
         lines.push(("source", self.source().unwrap_or_default()));
         lines.extend(self.given_up().map(|(label, members)| (label, members.join(", "))));
-        lines.push(("data loss", self.loss()));
+        lines.push((LOSS_LABEL, self.loss()));
         lines.push(("accepted loss", self.accepted()));
         lines.push(("readings", readings.join(", ")));
         lines.retain(|(_, text)| !text.is_empty());

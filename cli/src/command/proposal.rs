@@ -1,10 +1,12 @@
 //! `quorate proposal`: creates, shows, withdraws and vetoes proposals.
 
+pub(super) mod guide;
 mod list;
 mod open;
 mod preflight;
 mod rejoin;
 pub(super) mod restart;
+mod stage;
 mod wait;
 
 use std::path::PathBuf;
@@ -31,7 +33,7 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 
 pub(super) use open::{approve, danger_of, proposer, warn_of_attestations};
-pub(super) use preflight::show_before_vote;
+pub(super) use preflight::{show_before_vote, show_cost, with_cost};
 pub(super) use wait::{wait_for, wait_for_outcome};
 
 /// Subcommands of `proposal`.

@@ -159,9 +159,13 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> CommandResult {
         .await?;
         let (statement, shown) = fetch(&session, &id).await?;
         if verdict == Verdict::Approve {
-            proposal::show_before_vote(&session, &statement, shown, env).await?;
+            let has_ended = shown.leaf_index.is_some();
+            let preflights = proposal::show_before_vote(&session, &statement, shown, env).await?;
+            let cost =
+                if has_ended { None } else { proposal::show_cost(&statement, &preflights, env) };
+            confirm(&args, &statement, env)
+                .map_err(|refusal| proposal::with_cost(refusal, cost.as_ref()))?;
         }
-        confirm(&args, verdict, &statement, env)?;
         signed(&signer, &statement, verdict, env)?
     } else {
         join(&args.notes, verdict)?
@@ -182,14 +186,9 @@ async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> CommandResult {
 }
 
 /// Asks for confirmation before approving an irreversible action. Other votes need none.
-fn confirm(
-    args: &CastArgs,
-    verdict: Verdict,
-    statement: &Proposal,
-    env: &Env,
-) -> Result<(), Failure> {
+fn confirm(args: &CastArgs, statement: &Proposal, env: &Env) -> Result<(), Failure> {
     let danger = proposal::danger_of(statement.kind.class());
-    if verdict == Verdict::Reject || danger < Danger::Irreversible || args.submit.mutation.dry_run {
+    if danger < Danger::Irreversible || args.submit.mutation.dry_run {
         return Ok(());
     }
     proposal::warn_of_attestations(statement, env);

@@ -24,7 +24,7 @@ pub(crate) mod tls;
 
 pub(crate) use decision::{WithLosses, draw_losses, outcome as decision_outcome};
 pub(crate) use incident::draw_checklist;
-pub(crate) use preflight::draw as draw_preflight;
+pub(crate) use preflight::{draw as draw_preflight, draw_cost};
 pub(crate) use proposal::next_votes;
 pub(crate) use tally::{progress, tally_lines};
 

@@ -1,6 +1,8 @@
-//! An executor's preflight: the data loss first, then the positions and the checks.
+//! An executor's preflight: the data loss first, then the positions and the checks. Also the
+//! cost of a vote.
 
 use quorate_attest::preflight::Loss;
+use quorate_proto::cost::{Cost, LOSS_LABEL, UNIT_CHECK, loss_in_words, unit_of};
 use quorate_proto::pb::v1::{MemberPosition, Preflight};
 
 use super::{at, last, ms, span_ms};
@@ -21,13 +23,13 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
         space.iter().filter_map(|(count, word)| Some(format!("{} {word}", bytes((*count)?))));
     paper.facts(&[
         ("result", result),
-        ("loss", loss(paper, &preflight.loss)),
+        ("loss", loss_in(paper, &preflight.loss, unit_of(preflight))),
         ("space", space.collect::<Vec<_>>().join(", ")),
         ("estimate", span_ms(preflight.estimate.as_ref()).map(span).unwrap_or_default()),
         ("measured", at(paper, preflight.time.as_ref())),
     ]);
     draw_positions(paper, &preflight.positions);
-    for check in &preflight.checks {
+    for check in preflight.checks.iter().filter(|check| check.name != UNIT_CHECK) {
         let (sign, tone) = match check.result.as_str() {
             "passed" => ("✔", Tone::Good),
             "failed" => ("✖", Tone::Bad),
@@ -61,19 +63,32 @@ pub(super) fn draw_positions(paper: &mut Paper, positions: &[MemberPosition]) {
     }
 }
 
+/// Draws what a vote gives up.
+pub(crate) fn draw_cost(paper: &mut Paper, cost: &Cost) {
+    let tone = cost.measured().map_or(Tone::Warn, tone_of);
+    let colored = |(label, text): (&'static str, String)| {
+        (label, if label == LOSS_LABEL { paper.tone(tone, text) } else { text })
+    };
+    let lines: Vec<_> = cost.lines().into_iter().map(colored).collect();
+    paper.heading("What it costs");
+    paper.facts(&lines);
+}
+
 /// Describes a loss in words.
 pub(super) fn loss(paper: &Paper, loss: &str) -> String {
+    loss_in(paper, loss, None)
+}
+
+fn loss_in(paper: &Paper, loss: &str, unit: Option<&str>) -> String {
     let Ok(loss) = loss.parse::<Loss>() else { return String::new() };
-    let behind = format!(
-        "{loss}: DATA WOULD BE LOST. What is kept is {} behind the highest known position",
-        loss.known
-    );
-    let since = "a member may have taken writes that no reading shows";
+    paper.tone(tone_of(loss), loss_in_words(loss, unit))
+}
+
+fn tone_of(loss: Loss) -> Tone {
     match (loss.known, loss.has_unknown) {
-        (0, false) => paper.tone(Tone::Good, "none, as of the last known positions"),
-        (0, true) => paper.tone(Tone::Warn, format!("unknown: {since}")),
-        (_, false) => paper.tone(Tone::Bad, behind),
-        (_, true) => paper.tone(Tone::Bad, format!("{behind}, and {since}")),
+        (0, false) => Tone::Good,
+        (0, true) => Tone::Warn,
+        _ => Tone::Bad,
     }
 }
 

@@ -139,15 +139,12 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> CommandResult {
     checked?;
     let assessment = assessed.assessment.unwrap_or_default();
     let act = format!("{} {}", proposal.kind, proposal.target);
-    let mut asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
-    let accepted = proposal.single(ACCEPT_LOSS_PARAM);
-    asked.impact.extend(accepted.map(|param| format!("accept loss {}", param.value)));
+    let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
+    let cost = super::show_cost(&proposal, &preflights, env);
     super::warn_of_attestations(&proposal, env);
-    let answering = asked.settle(
-        &args.submit.confirmation,
-        args.submit.expect.expect_answering,
-        &env.printer,
-    )?;
+    let answering = asked
+        .settle(&args.submit.confirmation, args.submit.expect.expect_answering, &env.printer)
+        .map_err(|refusal| super::with_cost(refusal, cost.as_ref()))?;
     let sent = request(&proposal, &args, answering, Some(args.submit.mutation.request_id()));
     let mut response = session.client.open_proposal(sent).await?;
     let voted = match &signer {
@@ -155,7 +152,11 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> CommandResult {
         None => Ok(()),
     };
     add_dry_run(&mut response);
-    report(&response, &session.context.contexts, env)?;
+    env.printer.print(&response)?;
+    // The wait prints the same commands, once they are needed.
+    if args.submit.wait.span().is_none() || voted.is_err() {
+        ask_for_votes(&response, &session.context.contexts, env);
+    }
     voted?;
     match (args.submit.wait.span(), &response.proposal) {
         (Some(limit), Some(proposal)) => wait_for(&session, &proposal.id, limit, env).await,
@@ -370,9 +371,8 @@ fn draft(
     Ok(draft)
 }
 
-/// Prints the new proposal, and the vote commands for the remaining operators.
-fn report(response: &OpenProposalResponse, contexts: &[String], env: &Env) -> Result<(), Failure> {
-    env.printer.print(response)?;
+/// Prints the vote commands for the remaining operators.
+fn ask_for_votes(response: &OpenProposalResponse, contexts: &[String], env: &Env) {
     if let Some(proposal) = &response.proposal {
         let lines = next_votes(proposal, contexts);
         if !lines.is_empty() {
@@ -382,7 +382,6 @@ fn report(response: &OpenProposalResponse, contexts: &[String], env: &Env) -> Re
             env.printer.say(format!("  {line}"));
         }
     }
-    Ok(())
 }
 
 /// Returns the exit code that the real command would have with `--wait`, from its first obstacle.

@@ -1,37 +1,36 @@
-//! Printing of the executors' preflights.
+//! Printing of the executors' preflights, and of the cost that follows from them.
 
 use std::time::Duration;
 
-use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss, Purpose};
+use quorate_attest::preflight::{self, AcceptedLoss, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::fetch;
 use quorate_ops::proposal::preflight::{LOOK, verified};
 use quorate_ops::session::Session;
+use quorate_proto::cost::Cost;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::pb::v1::ProposalState;
 use tokio::time::Instant;
 
 use crate::env::Env;
+use crate::output::time::now_ms;
 use crate::view;
 
 /// The time that a vote waits for the preflight of an open proposal.
 const BEFORE_VOTE_MAX: Duration = Duration::from_secs(15);
 
 /// Shows the preflights of an open proposal before a vote on it, and waits briefly for missing ones.
+/// Returns those that it has verified.
 pub(in crate::command) async fn show_before_vote(
     session: &Session,
     proposal: &Proposal,
     mut shown: pb::Proposal,
     env: &Env,
-) -> Result<(), Failure> {
+) -> Result<Vec<pb::Preflight>, Failure> {
     let charter = session.charter().await?;
     if !preflight::is_required(&charter, proposal) {
-        if proposal.params(ACCEPT_LOSS_PARAM).next().is_some() {
-            env.printer
-                .explain(format!("this vote accepts a loss of: {}", AcceptedLoss::of(proposal)));
-        }
-        return Ok(());
+        return Ok(Vec::new());
     }
     let is_open = |shown: &pb::Proposal| {
         matches!(shown.state(), ProposalState::Open | ProposalState::Approved)
@@ -39,7 +38,7 @@ pub(in crate::command) async fn show_before_vote(
     let is_pending =
         |shown: &pb::Proposal| is_open(shown) && shown.preflights.len() < proposal.executor.len();
     let opened = view::ms(shown.opened.as_ref()).unwrap_or(0);
-    let age = Duration::from_millis(crate::output::time::now_ms().saturating_sub(opened));
+    let age = Duration::from_millis(now_ms().saturating_sub(opened));
     let end = Instant::now() + BEFORE_VOTE_MAX.saturating_sub(age);
     if is_pending(&shown) && Instant::now() < end {
         env.printer.explain("waiting for the executor's preflight (at most 15s)");
@@ -49,7 +48,7 @@ pub(in crate::command) async fn show_before_vote(
         (_, shown) = fetch(session, &shown.id).await?;
     }
     if !is_open(&shown) {
-        return Ok(());
+        return Ok(Vec::new());
     }
     let accepted = AcceptedLoss::of(proposal);
     let mut results = Vec::new();
@@ -62,10 +61,28 @@ pub(in crate::command) async fn show_before_vote(
         env.printer
             .explain("an executor has not reported its preflight; nothing is decided until it has");
     }
-    if results.is_empty() || results.iter().any(|result| !result.loss.is_empty()) {
-        env.printer.explain(format!("this vote accepts a loss of: {accepted}"));
+    Ok(results)
+}
+
+/// Prints on standard error what an approval of `proposal` gives up, and returns that.
+pub(in crate::command) fn show_cost(
+    proposal: &Proposal,
+    preflights: &[pb::Preflight],
+    env: &Env,
+) -> Option<Cost> {
+    let cost = Cost::of(proposal, preflights, now_ms())?;
+    let mut paper = env.printer.aside();
+    view::draw_cost(&mut paper, &cost);
+    env.printer.explain_page(paper);
+    Some(cost)
+}
+
+/// Adds the cost to a refused confirmation, which is all that a script with `-o json` reads.
+pub(in crate::command) fn with_cost(refusal: Failure, cost: Option<&Cost>) -> Failure {
+    match cost {
+        Some(cost) => refusal.with("cost", cost.sentence()),
+        None => refusal,
     }
-    Ok(())
 }
 
 /// Prints preflights on standard error.
