@@ -54,9 +54,7 @@ impl Question {
     ) -> Result<Option<u32>, Failure> {
         match &flags.confirm {
             Some(name) => self.by_flag(name.as_deref(), expect_answering),
-            None if std::io::stdin().is_terminal() && std::io::stderr().is_terminal() => {
-                self.by_person(expect_answering, printer)
-            }
+            None if can_ask() => self.by_person(expect_answering, printer),
             None => Err(self.refused("this needs a confirmation")),
         }
     }
@@ -124,7 +122,13 @@ impl Question {
     }
 }
 
-fn ask(question: &str) -> Result<String, Failure> {
+/// Returns whether a person is there to answer a prompt.
+pub(crate) fn can_ask() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
+/// Prompts on standard error, and returns the trimmed answer.
+pub(crate) fn ask(question: &str) -> Result<String, Failure> {
     let failed = |error| {
         Failure::local(LocalReason::NotConfirmed, format!("cannot read the answer: {error}"))
     };

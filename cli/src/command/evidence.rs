@@ -1,7 +1,5 @@
 //! `quorate evidence`: submit evidence against a peer, and read it back.
 
-use std::collections::BTreeSet;
-use std::convert::Infallible;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -12,7 +10,6 @@ use quorate_attest::log_time::Span;
 use quorate_attest::shell;
 use quorate_node::systems;
 use quorate_ops::failure::Failure;
-use quorate_ops::proposal::{abstentions, fetch};
 use quorate_ops::session::Session;
 use quorate_ops::{files, signing};
 use quorate_proto::evidence::EVIDENCE_BYTES_MAX;
@@ -26,8 +23,6 @@ use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 use crate::view::short;
 
-/// The interval between two looks for abstentions.
-const LOOK: Duration = Duration::from_secs(1);
 /// The largest answer of a chain's RPC: a block of 100 MiB takes less in JSON.
 const ANSWER_BYTES_MAX: u64 = 256 << 20;
 
@@ -109,10 +104,7 @@ async fn submit(args: &SubmitArgs, env: &Env) -> CommandResult {
         env.printer.say(format!("The observers now verify it. For their votes or reasons: {show}"));
         return Ok(Exit::Ok);
     };
-    tokio::select! {
-        done = proposal::wait_for(&session, &id, limit, env) => done,
-        never = show_abstentions(&session, &id, env) => match never {},
-    }
+    proposal::wait_for(&session, &id, limit, env).await
 }
 
 /// Returns what the coordinators are to store: the file as it is, or if that is too large, the evidence
@@ -140,21 +132,6 @@ fn fit(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
         };
     }
     Err(refusal)
-}
-
-/// Prints each observer's reason for not voting when it appears.
-async fn show_abstentions(session: &Session, id: &str, env: &Env) -> Infallible {
-    let mut shown = BTreeSet::new();
-    loop {
-        tokio::time::sleep(LOOK).await;
-        // The wait beside this loop reports coordinators that do not answer.
-        let Ok((_, open)) = fetch(session, id).await else { continue };
-        for line in abstentions(&open, session).await.unwrap_or_default() {
-            if shown.insert(line.clone()) {
-                env.printer.say(line);
-            }
-        }
-    }
 }
 
 async fn get(args: &GetArgs, env: &Env) -> CommandResult {

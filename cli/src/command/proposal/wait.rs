@@ -1,12 +1,12 @@
-//! `--wait`: follows a proposal, its decision and the outcome, with progress on standard error.
+//! Follows a proposal, its decision and the outcome, with each stage on standard error.
 
 use std::pin::pin;
 use std::time::Duration;
 
 use quorate_attest::shell;
-use quorate_attest::terminal::escape;
 use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::proposal::abstentions;
 use quorate_ops::proposal::successor::Successor;
 use quorate_ops::session::Session;
 use quorate_proto::client::CallError;
@@ -17,16 +17,17 @@ use quorate_proto::pb::v1::{
 };
 use tokio::time::Instant;
 
+use super::stage::{self, Stage, Ticker};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
-use crate::output::time::{now_ms, span};
-use crate::view::{WithLosses, decision_outcome, ms, progress, short, word};
+use crate::output::time::now_ms;
+use crate::view::{WithLosses, short};
 
 /// The interval at which a decision is polled.
 const LOOK: Duration = Duration::from_millis(300);
-/// A line that differs only in its numbers, such as the time left, is printed this often.
-const REPEAT_AFTER: Duration = Duration::from_secs(10);
+/// The time allowed for reading why observers abstain.
+const ASK_MAX: Duration = Duration::from_secs(2);
 /// The time to wait for the cause of a failure, which the agent sends apart from its report.
 const CAUSE_MAX: Duration = Duration::from_secs(3);
 
@@ -97,22 +98,8 @@ async fn within(
     Err(failure.help(help()))
 }
 
-/// The progress that was printed last.
-#[derive(Default)]
-struct Ticker(Option<(String, Instant)>);
-
-impl Ticker {
-    /// Prints `stage` and `wait` if either has changed, or to update the time left in `wait`.
-    fn show(&mut self, env: &Env, stage: &str, wait: &str) {
-        let is_time = |word: &&str| word.contains(|letter: char| letter.is_ascii_digit());
-        let key: String = wait.split(' ').filter(|word| !is_time(word)).chain([stage]).collect();
-        let is_recent =
-            |(last, at): &(String, Instant)| *last == key && at.elapsed() < REPEAT_AFTER;
-        if !self.0.as_ref().is_some_and(is_recent) {
-            env.printer.say_lines(format!("{stage}  {wait}").trim_end());
-            self.0 = Some((key, Instant::now()));
-        }
-    }
+fn say(lines: Vec<String>, env: &Env) {
+    lines.into_iter().for_each(|line| env.printer.say(line));
 }
 
 /// Prints the progress until the proposal has ended, and returns it.
@@ -123,67 +110,43 @@ async fn until_ended(session: &Session, id: &str, env: &Env) -> Result<Proposal,
         ..WatchProposalsRequest::default()
     });
     let mut ticker = Ticker::default();
-    let mut show = |proposal: &Proposal| {
-        ticker.show(env, &proposal_stage(proposal), &proposal_wait(proposal, now_ms()));
+    let stages = |proposal: &Proposal, abstaining: &[String]| {
+        let mut stages = stage::of_proposal(proposal, &session.context.contexts, now_ms());
+        stages.extend(abstaining.iter().cloned().map(Stage::line));
+        stages
     };
     let mut newest: Option<Proposal> = None;
+    let mut abstaining = Vec::new();
     loop {
         let mut next = pin!(watch.next());
         let event = loop {
             match tokio::time::timeout(Duration::from_secs(1), &mut next).await {
                 // The proposal goes on while the coordinators are out of reach.
                 Ok(Err(CallError::Unreachable { .. })) if newest.is_some() => {
-                    env.printer.say("waiting: the coordinators do not answer");
+                    say(ticker.add(Stage::unreachable(), Instant::now()), env);
                     break None;
                 }
                 Ok(event) => break event?.event,
-                Err(_) => newest.iter().for_each(&mut show),
+                Err(_) => {
+                    let Some(proposal) = &newest else { continue };
+                    // The watch reports coordinators that do not answer.
+                    let asked = tokio::time::timeout(ASK_MAX, abstentions(proposal, session));
+                    if let Ok(Ok(lines)) = Box::pin(asked).await {
+                        abstaining = lines;
+                    }
+                    for stage in stages(proposal, &abstaining) {
+                        say(ticker.add(stage, Instant::now()), env);
+                    }
+                }
             }
         };
         let Some(Event::Proposal(proposal)) = event else { continue };
-        show(&proposal);
-        if !is_undecided(&proposal) {
+        say(ticker.advance(stages(&proposal, &abstaining), Instant::now()), env);
+        if !stage::is_undecided(&proposal) {
             return Ok(proposal);
         }
         newest = Some(proposal);
     }
-}
-
-fn is_undecided(proposal: &Proposal) -> bool {
-    use ProposalState::{Approved, Open, Unspecified};
-    matches!(proposal.state(), Open | Approved | Unspecified)
-}
-
-/// Returns for example `votes 2/3 (of 4)  proposal 9f3c41…  approved`.
-fn proposal_stage(proposal: &Proposal) -> String {
-    let votes = proposal.tally.as_ref().map(|tally| format!("votes {}  ", progress(tally)));
-    let state = word!(ProposalState, proposal.state, "PROPOSAL_STATE_");
-    format!("{}proposal {}  {state}", votes.unwrap_or_default(), short(&proposal.id))
-}
-
-/// Returns the current waits with their causes and the time left, or the proposal's end.
-fn proposal_wait(proposal: &Proposal, now: u64) -> String {
-    if !proposal.token.is_empty() {
-        return format!("→ decision {}, token {}", proposal.decision_number, proposal.token);
-    }
-    if !is_undecided(proposal) {
-        return escape(&proposal.end_detail).into_owned();
-    }
-    let left = |time| ms(time).map(|time| span(time.saturating_sub(now)));
-    let mut line = left(proposal.expires.as_ref())
-        .map_or_else(String::new, |left| format!("expires in {left}"));
-    if proposal.state() == ProposalState::Open {
-        line += "\n  waiting: more votes";
-    }
-    for refusal in &proposal.waiting_for {
-        line += &format!("\n  waiting: {}", escape(&crate::view::proposal::obstacle(refusal)));
-        match left(refusal.next_allowed.as_ref()) {
-            Some(left) => line += &format!(", {left} left"),
-            None if refusal.command.is_empty() => {}
-            None => line += &format!("\n    {}", escape(&refusal.command)),
-        }
-    }
-    line
 }
 
 /// Prints the progress until the action has an outcome: exit code 0 if it was effective, else 3.
@@ -197,7 +160,6 @@ async fn until_outcome(
     let mut ended: Option<Instant> = None;
     let mut was_answered = false;
     loop {
-        let name = format!("decision {}/{}", of.cluster, of.number);
         let request = GetDecisionRequest {
             decision: Some(of.clone()),
             consistency: session.consistency,
@@ -208,7 +170,7 @@ async fn until_outcome(
             Err(CallError::Unreachable { .. } | CallError::OutcomeUnknown { .. })
                 if was_answered =>
             {
-                ticker.show(env, &name, "waiting: the coordinators do not answer");
+                say(ticker.add(Stage::unreachable(), Instant::now()), env);
                 tokio::time::sleep(LOOK).await;
                 continue;
             }
@@ -216,8 +178,7 @@ async fn until_outcome(
         };
         was_answered = true;
         let decision = response.decision.clone().unwrap_or_default();
-        let stage = format!("{name}  {}", decision_outcome(&decision));
-        ticker.show(env, &stage, &decision_wait(&decision, now_ms()));
+        say(ticker.advance(stage::of_decision(&decision, now_ms()), Instant::now()), env);
         // A re-issue or the rollback goes on under the next number.
         if decision.continued_by > 0 {
             of.number = decision.continued_by;
@@ -253,26 +214,5 @@ fn exit_of(decision: &Decision) -> Option<Exit> {
         | DecisionState::Inconclusive
         | DecisionState::Continued
         | DecisionState::Unspecified => None,
-    }
-}
-
-/// Returns the current wait of a decision with the time left, or the cause of its outcome.
-fn decision_wait(decision: &Decision, now: u64) -> String {
-    let cause = escape(&decision.cause).into_owned();
-    let left = |time| ms(time).and_then(|time| time.checked_sub(now)).map(span);
-    let state = decision.state();
-    if state == DecisionState::Decided {
-        return "waiting: the coordinators' cosignatures".to_owned();
-    }
-    if state != DecisionState::Certified {
-        return cause;
-    }
-    if let Some(left) = left(decision.not_before.as_ref()) {
-        return format!("waiting: until no gate can act on older state, {left} left");
-    }
-    let why = if cause.is_empty() { "the executor's claim".to_owned() } else { cause };
-    match left(decision.expires.as_ref()) {
-        Some(left) => format!("waiting: {why}, {left} left to start"),
-        None => format!("waiting: {why}"),
     }
 }
