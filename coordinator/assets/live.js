@@ -16,6 +16,7 @@ let clockOffset = Number(page.now) - Date.now();
 let lastUpdate = Date.now();
 let isPaused = false;
 let isLost = false;
+let title = document.title;
 
 function spanText(ms) {
   const seconds = Math.floor(ms / 1000);
@@ -47,6 +48,9 @@ function showBanner() {
   ];
   setText(banner, notices.filter(Boolean).join(" "));
   banner.hidden = banner.textContent === "";
+  // The title carries the verdict, which must not outlive its updates.
+  if (isLost) document.title = "No coordinator answers · Quorate";
+  else document.title = isPaused ? "Updates are paused · Quorate" : title;
 }
 
 /** Verifies a decision once. A failure is tried again after the next update. */
@@ -140,6 +144,7 @@ async function reload() {
     if (origin !== page.origin || pin !== page.pin) location.reload();
     Object.assign(page, { certified, epoch, refresh });
     [clockOffset, lastUpdate] = [Number(now) - Date.now(), Date.now()];
+    title = fresh.title;
     replaceSections(fresh);
     tick();
   } catch {
@@ -175,13 +180,15 @@ async function keepCurrent() {
     do {
       await new Promise((resume) => {
         wake = () => setTimeout(resume, 250);
-        setTimeout(resume, hasNews ? 250 : page.refresh === "always" || isLost ? POLL_MS : SLOW_POLL_MS);
+        // A hidden tab polls too, for its title.
+        const isUrgent = !document.hidden && (page.refresh === "always" || isLost);
+        setTimeout(resume, hasNews ? 250 : isUrgent ? POLL_MS : SLOW_POLL_MS);
       });
       hasNews = false;
-    } while (isPaused || document.hidden);
+    } while (isPaused);
     await reload();
     showBanner();
-    if (events.readyState === EventSource.CLOSED) follow();
+    if (events?.readyState === EventSource.CLOSED) follow();
   }
 }
 

@@ -1,8 +1,11 @@
 //! Decisions, proposals and incidents as several pages show them.
 
 use askama::{Template, filters::HtmlSafe};
-use quorate_attest::shell;
-use quorate_proto::pb::v1::{self as pb, DecisionState, ProposalState, ValidatorRole};
+use quorate_attest::{preflight::Loss, shell};
+use quorate_proto::{
+    cost::Cost,
+    pb::v1::{self as pb, ActionClass, AgentState, DecisionState, ProposalState, ValidatorRole},
+};
 
 use super::{
     Options,
@@ -87,13 +90,47 @@ pub(super) fn acknowledge(decision: &pb::Decision) -> Option<Command> {
     (!decision.acknowledged).then(|| Command::new("Acknowledge", line))
 }
 
-/// A proposal with its tally, and the commands of the operators who have not voted.
+/// The claim of a proposal on an operator's attention, the strongest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Weight {
+    /// It cannot be undone, or may lose data.
+    Grave,
+    Cluster,
+    Local,
+    /// It concerns one member, whose agent is silent or which is declared dead, so it cannot run.
+    Moot,
+}
+
+impl Weight {
+    fn of(proposal: &pb::Proposal, has_cost: bool, clusters: &[pb::ClusterStatus]) -> Self {
+        let cluster = clusters.iter().filter(|it| it.name == proposal.cluster);
+        let is_lost = |member: &pb::MemberStatus| {
+            proposal.executors == std::slice::from_ref(&member.agent)
+                && (member.agent_state() == AgentState::Silent || !member.tombstoned_by.is_empty())
+        };
+        let is_moot = cluster.flat_map(|it| &it.members).any(is_lost);
+        match proposal.class() {
+            ActionClass::Local if is_moot => Self::Moot,
+            ActionClass::Local => Self::Local,
+            ActionClass::Cluster if !has_cost => Self::Cluster,
+            ActionClass::Cluster
+            | ActionClass::Irreversible
+            | ActionClass::Charter
+            | ActionClass::Abandon
+            | ActionClass::Unspecified => Self::Grave,
+        }
+    }
+}
+
+/// A proposal with its cost and tally, and the commands of the operators who have not voted.
 #[derive(Template)]
 #[template(path = "parts/proposal.html")]
 pub(super) struct ProposalCard {
     proposal: pb::Proposal,
     short_id: String,
     state: Chip,
+    pub(super) weight: Weight,
+    cost: Option<CostBox>,
     votes: Facts,
     facts: Facts,
     waits: Vec<Wait>,
@@ -101,6 +138,24 @@ pub(super) struct ProposalCard {
 }
 
 impl HtmlSafe for ProposalCard {}
+
+/// The members and the data that an approval gives up.
+struct CostBox {
+    tone: Tone,
+    facts: Facts,
+}
+
+impl CostBox {
+    fn new(cost: &Cost) -> Self {
+        let tone = match cost.measured() {
+            Some(Loss::NONE) => Tone::Quiet,
+            Some(Loss::UNKNOWN) | None => Tone::Warn,
+            Some(_) => Tone::Bad,
+        };
+        let add = |facts: Facts, (label, text): (&'static str, String)| facts.text(label, text);
+        Self { tone, facts: cost.lines().into_iter().fold(Facts::default(), add) }
+    }
+}
 
 /// A condition that holds a proposal back.
 struct Wait {
@@ -150,9 +205,12 @@ impl ProposalCard {
             .text("Preflight failed", failed.join("; "))
             .time("Veto window ends", proposal.veto_until, now)
             .time("Expires", proposal.expires.filter(|_| is_live), now);
+        let cost = Cost::of_message(&proposal, now);
         Self {
             short_id: short(&proposal.id).to_owned(),
             state,
+            weight: Weight::of(&proposal, cost.is_some(), &frame.status.clusters),
+            cost: cost.as_ref().map(CostBox::new),
             votes: proposal.tally.as_ref().map(votes).unwrap_or_default(),
             facts,
             waits: proposal.waiting_for.iter().map(wait).collect(),
@@ -259,5 +317,42 @@ impl IncidentCard {
         let close = close.option("--cluster", &incident.cluster).option("--reason", "solved");
         let close = (needs_closing && !incident.closed).then(|| Command::new("Once solved", close));
         Self { incident, state, facts, close }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_vote_that_loses_data_comes_first_and_the_restart_of_a_lost_host_last() {
+        let member = |agent: &str, state: AgentState, tombstoned_by: &str| pb::MemberStatus {
+            agent: agent.to_owned(),
+            agent_state: state.into(),
+            tombstoned_by: tombstoned_by.to_owned(),
+            ..Default::default()
+        };
+        let members = vec![
+            member("n1", AgentState::Live, ""),
+            member("n2", AgentState::Silent, ""),
+            member("n3", AgentState::Live, "1.4"),
+        ];
+        let clusters = [pb::ClusterStatus { members, ..Default::default() }];
+        let weights = [
+            (ActionClass::Irreversible, "n2", false),
+            (ActionClass::Cluster, "n1", true),
+            (ActionClass::Cluster, "n2", false),
+            (ActionClass::Local, "n1", false),
+            (ActionClass::Local, "n2", false),
+            (ActionClass::Local, "n3", false),
+        ]
+        .map(|(class, executor, has_cost)| {
+            let executors = vec![executor.to_owned()];
+            let proposal = pb::Proposal { class: class.into(), executors, ..Default::default() };
+            Weight::of(&proposal, has_cost, &clusters)
+        });
+        use Weight::{Cluster, Grave, Local, Moot};
+        assert_eq!(weights, [Grave, Grave, Cluster, Local, Moot, Moot]);
+        assert!(weights.is_sorted());
     }
 }

@@ -1,4 +1,4 @@
-//! The header of every page: the deployment, its mode and the age of the data.
+//! The header of every page: the verdicts, the deployment, its mode and the age of the data.
 
 use quorate_proto::pb::v1 as pb;
 
@@ -6,11 +6,15 @@ use super::{
     Board,
     error::PageError,
     source::is_current,
+    verdict::VerdictCard,
     widgets::{Chip, Time, Tone, lasts, millis},
 };
 
 pub(super) struct Frame {
     pub(super) status: pb::GetStatusResponse,
+    pub(super) readings: Vec<pb::ClusterReading>,
+    /// The verdict on each cluster, the worst first.
+    pub(super) verdicts: Vec<VerdictCard>,
     pub(super) title: String,
     pub(super) now_ms: u64,
     /// The origin without its incarnation.
@@ -33,6 +37,7 @@ pub(super) struct Frame {
 impl Frame {
     pub(super) async fn read(board: &Board, title: impl Into<String>) -> Result<Self, PageError> {
         let status = board.source.status().await?;
+        let readings = board.source.readings().await?;
         let now_ms = board.source.now_ms();
         let network = status.origin.rsplit_once('/').map_or("", |(network, _)| network).to_owned();
         let has_part = |wanted: &str| network.split('/').any(|part| part == wanted);
@@ -42,6 +47,8 @@ impl Frame {
         let ends: Option<Vec<_>> = status.pauses.iter().map(|pause| pause.until).collect();
         let until = ends.and_then(|ends| ends.into_iter().max()).filter(|_| is_current);
         Ok(Self {
+            verdicts: VerdictCard::all(&status.clusters, &readings, now_ms),
+            readings,
             title: title.into(),
             now_ms,
             mode: mode(&status, is_current),
@@ -56,6 +63,21 @@ impl Frame {
             status,
         })
     }
+
+    /// Returns the worst verdict in a few words, for the title of the page.
+    pub(super) fn headline(&self) -> String {
+        let Some(worst) = self.verdicts.first() else { return "No cluster".to_owned() };
+        let sign = worst.state.tone.sign();
+        match self.verdicts.len() {
+            count @ 2.. if worst.is_serving() => format!("{sign} all {count} clusters are serving"),
+            _ => format!("{sign} {}", worst.headline),
+        }
+    }
+
+    /// Returns whether a verdict's next step also recovers the coordinators.
+    pub(super) fn advises_declaration(&self) -> bool {
+        self.verdicts.iter().any(|it| it.verdict.command.starts_with("quorate declare-dead "))
+    }
 }
 
 fn mode(status: &pb::GetStatusResponse, is_current: bool) -> Chip {
@@ -63,7 +85,7 @@ fn mode(status: &pb::GetStatusResponse, is_current: bool) -> Chip {
         return Chip::new(Tone::Bad, "NO QUORUM");
     }
     if status.pauses.is_empty() {
-        return Chip::new(Tone::Good, "AUTOMATIC");
+        return Chip::new(Tone::Quiet, "AUTOMATIC");
     }
     let pause = |pause: &pb::Pause| match pause.cluster.as_str() {
         "*" => format!("by {}", lasts(&pause.operators)),

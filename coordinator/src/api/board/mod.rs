@@ -4,9 +4,9 @@
 //! coordinator serves them about itself. `quorate board` renders them on the operator's host, so
 //! that neither the markup nor the verifier comes from a coordinator.
 //!
-//! `source` reads the API. `widgets`, `cards` and `timeline` turn its messages into the parts in
-//! `templates/parts`. `overview`, `log`, `proposal`, `incident`, `drills` and `tools` are the pages. `proofs`
-//! and `events` serve the script in `assets`, which verifies certificates.
+//! `source` reads the API. `widgets`, `verdict`, `cards` and `timeline` turn its messages into the
+//! parts in `templates/parts`. `overview`, `log`, `proposal`, `incident`, `drills` and `tools` are the
+//! pages. `proofs` and `events` serve the script in `assets`, which verifies certificates.
 
 mod assets;
 mod cards;
@@ -23,6 +23,7 @@ mod proposal;
 mod source;
 mod timeline;
 mod tools;
+mod verdict;
 mod widgets;
 
 use std::{io, sync::Arc};

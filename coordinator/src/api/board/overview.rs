@@ -2,14 +2,13 @@
 
 use askama::{Template, filters::HtmlSafe};
 use axum::extract::{Path, State};
-use quorate_attest::shell;
 use quorate_proto::pb::v1::{
     self as pb, AgentState, CoordinatorRole, DraftState, MemberState, ProposalState,
 };
 
 use super::{
     Board,
-    cards::{self, DecisionRow, IncidentCard, ProposalCard},
+    cards::{self, DecisionRow, IncidentCard, ProposalCard, Weight},
     error::{Page, PageError, render},
     frame::Frame,
     source::PAGE_MAX,
@@ -30,8 +29,12 @@ struct Overview {
     alarms: Vec<Notice>,
     drafts: Vec<DraftCard>,
     actions: Vec<ActionCard>,
-    bans: Vec<BanCard>,
+    restrictions: Vec<RestrictionCard>,
+    /// The proposals of [`Weight::Grave`], which precede everything but the verdicts.
+    grave: Vec<ProposalCard>,
     proposals: Vec<ProposalCard>,
+    /// The proposals of [`Weight::Moot`], which are folded.
+    moot: Vec<ProposalCard>,
     has_more_proposals: bool,
     incidents: Vec<IncidentCard>,
     clusters: Vec<Members>,
@@ -61,15 +64,15 @@ pub(super) async fn members(State(board): State<Board>) -> Page {
     let frame = Frame::read(&board, "Members").await?;
     let coordinators =
         Coordinators::new(board.source.coordinators(frame.is_current).await?, &frame);
-    let readings = board.source.readings().await?;
     let clusters = frame.status.clusters.iter();
-    let clusters = clusters.map(|it| Members::new(it, &readings, &frame, true)).collect();
+    let clusters = clusters.map(|it| Members::new(it, &frame, true)).collect();
     render(&MembersPage { frame, clusters, coordinators })
 }
 
 async fn overview(board: &Board, only: String) -> Page {
-    let frame = Frame::read(board, if only.is_empty() { "Overview" } else { &only }).await?;
+    let mut frame = Frame::read(board, if only.is_empty() { "Overview" } else { &only }).await?;
     let is_shown = |cluster: &str| only.is_empty() || only == cluster;
+    frame.verdicts.retain(|it| is_shown(&it.cluster));
     let clusters: Vec<_> = frame.status.clusters.iter().filter(|it| is_shown(&it.name)).collect();
     if clusters.is_empty() && !only.is_empty() {
         return Err(PageError::not_found(format!("the charter has no cluster {only}")));
@@ -94,11 +97,10 @@ async fn overview(board: &Board, only: String) -> Page {
     )?;
     // An older coordinator has no drafts to list. After another failure, they are shown as alarms.
     let drafts = source.list_drafts(pb::ListDraftsRequest::default()).await.ok();
-    let readings = source.readings().await?;
-    let (mut alarms, mut bans) = (Vec::new(), Vec::new());
-    for read in readings.iter().filter(|it| is_shown(&it.cluster)) {
+    let (mut alarms, mut restrictions) = (Vec::new(), Vec::new());
+    for read in frame.readings.iter().filter(|it| is_shown(&it.cluster)) {
         alarms.extend(read.agent_alarms.iter().map(|it| Notice::new(&read.cluster, it, &frame)));
-        bans.extend(read.bans.iter().map(|it| BanCard::new(&read.cluster, it, &frame)));
+        restrictions.extend(RestrictionCard::all(read, &frame));
     }
     alarms.extend(notices(&frame, drafts.is_some()));
     let drafts = drafts.into_iter().flat_map(|it| it.drafts).filter(|it| is_shown(&it.cluster));
@@ -113,18 +115,24 @@ async fn overview(board: &Board, only: String) -> Page {
     let budgets = budgets.budgets.into_iter().map(|budget| BudgetRow::new(budget, &frame));
     let (budgets, unused_budgets) = budgets.partition(|row| row.is_used);
     let card = |proposal| ProposalCard::new(proposal, &frame, &board.options);
+    let mut open: Vec<ProposalCard> = proposals.proposals.into_iter().map(card).collect();
+    open.sort_by_key(|it| it.weight);
+    let moot = open.split_off(open.partition_point(|it| it.weight < Weight::Moot));
+    let (grave, open) = open.into_iter().partition(|it| it.weight == Weight::Grave);
     render(&Overview {
         alarms,
-        bans,
+        restrictions,
         drafts: drafts.map(|draft| DraftCard::new(draft, &frame)).collect(),
         actions: clusters
             .iter()
             .filter_map(|it| ActionCard::new(it.action.as_ref()?, &frame))
             .collect(),
         has_more_proposals: !proposals.next_page_token.is_empty(),
-        proposals: proposals.proposals.into_iter().map(card).collect(),
+        grave,
+        proposals: open,
+        moot,
         incidents: incidents.map(|incident| IncidentCard::new(incident, &frame)).collect(),
-        clusters: clusters.iter().map(|it| Members::new(it, &readings, &frame, false)).collect(),
+        clusters: clusters.iter().map(|it| Members::new(it, &frame, false)).collect(),
         coordinators: Coordinators::new(coordinators, &frame),
         budgets,
         unused_budgets,
@@ -176,21 +184,32 @@ fn notices(frame: &Frame, has_draft_cards: bool) -> Vec<Notice> {
     alarms.chain(pauses).collect()
 }
 
-/// A ban in force.
-struct BanCard {
+/// A halt, an isolation or a ban in force.
+struct RestrictionCard {
+    /// `ban`, `halted` or `isolated`.
+    kind: String,
     summary: String,
     facts: Facts,
-    lift: Command,
+    lift: Option<Command>,
 }
 
-impl BanCard {
-    fn new(cluster: &str, ban: &pb::ActiveBan, frame: &Frame) -> Self {
-        let facts = Facts::default().time("Ends", ban.until, frame.now_ms);
-        Self {
-            summary: format!("{cluster}: {}", ban.summary),
-            facts: if ban.until.is_some() { facts } else { facts.text("Ends", "unknown") },
-            lift: Command::new("To lift it", ban.command.as_str()),
-        }
+impl RestrictionCard {
+    fn all(read: &pb::ClusterReading, frame: &Frame) -> Vec<Self> {
+        let card = |kind: &str, summary: &str, command: &str, facts: Facts| Self {
+            kind: kind.to_owned(),
+            summary: format!("{}: {summary}", read.cluster),
+            facts,
+            lift: Command::unless_empty("To lift it", command),
+        };
+        let ban = |ban: &pb::ActiveBan| {
+            let facts = Facts::default().time("Ends", ban.until, frame.now_ms);
+            let facts = if ban.until.is_some() { facts } else { facts.text("Ends", "unknown") };
+            card("ban", &ban.summary, &ban.command, facts)
+        };
+        let other = |it: &pb::ActiveRestriction| {
+            card(&it.state, &it.summary, &it.command, Facts::default())
+        };
+        read.restrictions.iter().map(other).chain(read.bans.iter().map(ban)).collect()
     }
 }
 
@@ -270,11 +289,10 @@ struct Members {
     name: String,
     adapter: String,
     survivor: String,
-    summary: Chip,
+    state: Option<Chip>,
     tiles: Vec<Tile>,
     /// The alarms that follow from the readings.
     alarms: Vec<(Chip, String)>,
-    next: Option<Command>,
 }
 
 impl HtmlSafe for Members {}
@@ -289,15 +307,13 @@ struct Tile {
 }
 
 impl Members {
-    fn new(
-        cluster: &pb::ClusterStatus,
-        readings: &[pb::ClusterReading],
-        frame: &Frame,
-        is_detailed: bool,
-    ) -> Self {
-        let read = readings.iter().find(|it| it.cluster == cluster.name);
-        let tile =
-            |member| Tile::new(member, &pb::MemberReading::of(member, read), frame, is_detailed);
+    fn new(cluster: &pb::ClusterStatus, frame: &Frame, is_detailed: bool) -> Self {
+        let read = frame.readings.iter().find(|it| it.cluster == cluster.name);
+        let card = frame.verdicts.iter().find(|it| it.cluster == cluster.name);
+        let tile = |member: &pb::MemberStatus| {
+            let is_missing = card.is_some_and(|it| it.verdict.missing.contains(&member.member));
+            Tile::new(member, &pb::MemberReading::of(member, read), is_missing, frame, is_detailed)
+        };
         let mut tiles: Vec<_> = cluster.members.iter().map(tile).collect();
         let alarms = read.into_iter().flat_map(|it| &it.alarms).map(|alarm| {
             let tone = if alarm.name == "two-writers" { Tone::Bad } else { Tone::Warn };
@@ -308,19 +324,14 @@ impl Members {
         });
         let (raised, alarms): (Vec<_>, Vec<_>) = (raised.collect(), alarms.collect());
         tiles.sort_by_key(Tile::tone);
-        let up = tiles.iter().filter(|tile| tile.state.tone == Tone::Good).count();
-        let worst = tiles.first().map_or(Tone::Quiet, Tile::tone);
-        let worst = raised.iter().chain(&alarms).map(|(chip, _)| chip.tone).fold(worst, Tone::min);
-        let next = Command::new("For the next step", shell::quorate("status"));
         Self {
             name: cluster.name.clone(),
             adapter: cluster.adapter.clone(),
             survivor: cluster.survivor.clone(),
-            summary: Chip::new(worst, format!("{up} of {} up", tiles.len())),
+            state: card.map(|it| it.state.clone()),
             tiles,
             // The overview has the agents' alarms at its top.
             alarms: if is_detailed { [raised, alarms].concat() } else { alarms },
-            next: (worst <= Tone::Warn).then_some(next),
         }
     }
 }
@@ -329,6 +340,7 @@ impl Tile {
     fn new(
         member: &pb::MemberStatus,
         reading: &pb::MemberReading,
+        is_missing: bool,
         frame: &Frame,
         is_detailed: bool,
     ) -> Self {
@@ -336,6 +348,10 @@ impl Tile {
         let is_known = member.health() != MemberState::Unspecified;
         let state = match if is_known { member.health() } else { member.state() } {
             _ if member.removed => Chip::new(Tone::Quiet, "removed"),
+            // A member can answer without doing its part, and no observation arrives without a quorum.
+            MemberState::Up | MemberState::Unspecified if is_missing => {
+                Chip::new(Tone::Warn, "out of service")
+            }
             MemberState::Up => Chip::new(Tone::Good, "up"),
             MemberState::Down => Chip::new(Tone::Bad, "down"),
             MemberState::Dead | MemberState::Fenced => Chip::new(Tone::Bad, "declared dead"),

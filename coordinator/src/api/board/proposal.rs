@@ -56,7 +56,8 @@ pub(super) async fn one(State(board): State<Board>, Path(id): Path<String>) -> P
 /// Reads a proposal by its id, with or without `sha256:`.
 pub(super) async fn read(board: &Board, id: &str) -> Result<pb::Proposal, PageError> {
     let id = format!("sha256:{}", id.trim_start_matches("sha256:"));
-    let request = pb::GetProposalRequest { id, ..Default::default() };
+    // Only the full view has the preflights, on which the cost rests.
+    let request = pb::GetProposalRequest { id, view: pb::View::Full.into(), ..Default::default() };
     Ok(board.source.get_proposal(request).await?.proposal.unwrap_or_default())
 }
 

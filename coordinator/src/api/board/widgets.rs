@@ -98,25 +98,35 @@ impl Chip {
     }
 }
 
-/// A command to paste, with a button that copies it.
+/// A command to paste, with a button that copies it. Advice in words gets no button.
 #[derive(Debug, Clone, Template)]
 #[template(path = "parts/command.html")]
 pub(super) struct Command {
     label: String,
     line: String,
+    is_command: bool,
 }
 
 impl HtmlSafe for Command {}
 
 impl Command {
     pub(super) fn new(label: impl Into<String>, line: impl Into<String>) -> Self {
-        Self { label: label.into(), line: line.into() }
+        let line: String = line.into();
+        Self { label: label.into(), is_command: is_command(&line), line }
     }
 
     /// Returns `None` for the empty line that the API sends where there is no command.
     pub(super) fn unless_empty(label: &str, line: &str) -> Option<Self> {
         (!line.is_empty()).then(|| Self::new(label, line))
     }
+}
+
+/// Returns whether `line` is a command and nothing else. In place of one, a refusal may have a
+/// sentence such as `quorate agent run, on the host of n2`.
+fn is_command(line: &str) -> bool {
+    let line = line.replace(r"\'", "");
+    let is_prose = |part: &str| [", ", ";", "`", "…"].iter().any(|mark| part.contains(*mark));
+    line.starts_with("quorate ") && !line.split('\'').step_by(2).any(is_prose)
 }
 
 /// The place for the browser's verdict on a decision. The server claims nothing. It lists the facts
@@ -187,5 +197,31 @@ impl Facts {
         let time = Time::of(time, now_ms);
         self.rows.extend(time.map(|time| Fact { name, text: String::new(), time: Some(time) }));
         self
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::shell;
+
+    use super::*;
+
+    fn can_be_copied(line: impl Into<String>) -> bool {
+        Command::new("To go ahead", line).render().unwrap().contains("data-copy")
+    }
+
+    #[test]
+    fn only_a_whole_command_can_be_copied() {
+        let restart = shell::quorate("restart").argument("n1,n2");
+        assert!(can_be_copied(restart.option("--reason", "it's slow, very; `top` says so")));
+        assert!(can_be_copied("quorate override sign --rule floor --print > override.note"));
+        for advice in [
+            "quorate agent run, on the host of n2",
+            "quorate proposal withdraw 9f --reason 'larger loss'; then create it again",
+            "quorate proposal create declare-dead --cluster kv … --dead n2=attest:HOW",
+            "wait until its start_ms has passed",
+        ] {
+            assert!(!can_be_copied(advice), "{advice}");
+        }
     }
 }
