@@ -157,6 +157,8 @@ async fn expected_data_loss_is_shown_approved_and_rechecked_and_harm_is_reported
 
     let behind = "What is kept is 40 behind";
     expect(&declare(&deployment, "n1", &[]), 6, &[behind, "warning: leases are lost"]);
+    let cost = ["n2 (attested: off), n3 (attested: off)", "up to 40, and what no reading shows"];
+    expect(&declare(&deployment, "n1", &["--approve"]), 6, &cost);
     expect(
         &declare(&deployment, "n1", &["--accept-loss=39"]),
         7,
@@ -168,6 +170,12 @@ async fn expected_data_loss_is_shown_approved_and_rechecked_and_harm_is_reported
     let (id, accepted) = open(&deployment).await;
     assert_eq!(accepted, "40+unknown");
     shown_with(&deployment, &id, &["passed", behind]).await;
+    let asked = deployment.quorate("o2", &["vote", "approve", &id]);
+    expect(&asked, 6, &["survivor       n1", cost[0], cost[1], "n2 at 140 ("]);
+    let asked = deployment.quorate("o2", &["vote", "approve", &id, "-o", "json"]);
+    let refusal: Value = serde_json::from_slice(&asked.stderr).expect("only JSON");
+    let said = refusal["error"]["metadata"]["cost"].as_str().expect("the cost");
+    assert!(said.starts_with("survivor n1; dead n2") && said.contains(behind), "{said}");
     set_position(&deployment, "n1", 90);
     let refused = "the data loss would be 50+unknown, and the proposal accepts 40+unknown";
     expect(&approve_and_wait(&deployment, &id), 3, &[behind, "left", refused]);

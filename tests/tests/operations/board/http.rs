@@ -51,6 +51,8 @@ async fn coordinators_and_the_command_serve_the_same_read_only_pages() {
         for (path, status, words) in [
             ("/", 200, "service:s1"),
             (&cluster, 200, "service:s1"),
+            ("/", 200, "data-testid=\"halted\""),
+            ("/help", 200, "data-testid=\"verdict\""),
             ("/", 200, "n2 is &#60;b&#62;down"),
             ("/", 200, "<code>quorate draft approve "),
             ("/members", 200, "n3"),

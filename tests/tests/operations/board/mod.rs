@@ -1,5 +1,6 @@
 //! The web board, in headless Chromium and over plain HTTP.
 
+mod first_screen;
 mod forged;
 mod http;
 mod outages;

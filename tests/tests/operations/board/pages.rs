@@ -14,7 +14,7 @@ use super::{Site, assert_has, id};
 
 const MARKUP: &str = "<script>window.ran=1</script>";
 
-fn screenshot(browser: &mut Browser, name: &str) {
+pub(super) fn screenshot(browser: &mut Browser, name: &str) {
     if let Some(folder) = std::env::var_os("QUORATE_SCREENSHOTS") {
         browser.screenshot(&Path::new(&folder).join(format!("{name}.png")));
     }
@@ -113,7 +113,7 @@ fn follow_the_links(site: &Site, board: &Board, browser: &mut Browser) {
         &["o1, o2 approved", "Certified", "Started by n1", "effective"],
     );
     screenshot(browser, "entry");
-    let acknowledge = browser.text(&format!("{} code", id("command")));
+    let acknowledge = browser.text(&format!("#entry {} code", id("command")));
     site.run("o3", acknowledge.strip_prefix("quorate ").expect("a command"));
     browser.wait_for_text(&id("timeline"), "Acknowledged by o3");
     click(browser, "a[href^='/proposals/']");
