@@ -7,9 +7,10 @@ use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::{Reading, ReadingNote, Source};
-use quorate_attest::remediation::{Class, Kind};
+use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
+use quorate_proto::cost::discards_data;
 use quorate_proto::file;
 
 use crate::action::DATA_GONE;
@@ -18,12 +19,6 @@ use crate::host::durable;
 const FIRST_LINE: &str = "quorate-reading-state/v1";
 /// A member that has not participated for this long is reported as idle. An election is shorter.
 const IDLE_AFTER: Span = Span::from_secs(3);
-
-/// Returns whether a decision of `kind` may discard acknowledged data.
-pub(crate) fn discards_data(kind: Kind) -> bool {
-    matches!(kind, Kind::Failover | Kind::RepairData)
-        || kind.class() == Class::Irreversible && !matches!(kind, Kind::Readmit | Kind::RevokeKey)
-}
 
 /// The result of one attempt to read the member.
 #[derive(Debug, Clone)]

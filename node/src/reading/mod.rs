@@ -18,11 +18,12 @@ pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain};
 pub(crate) use self::declared::{BEFORE, declared_loss, ended};
 pub use self::declared::{is_superseded, loss_of_surviving};
 pub(crate) use self::forecast::{Discard, Forecast};
-pub(crate) use self::memory::{Attempt, Memory, discards_data};
+pub(crate) use self::memory::{Attempt, Memory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
 use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};
 use crate::log::trust::{Succession, View};
+pub(crate) use quorate_proto::cost::discards_data;
 
 /// An agent's access to the readings of its cluster. Cheap to clone.
 #[derive(Debug, Clone)]

@@ -10,12 +10,13 @@ use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::{
-    Check, CheckResult, MemberPosition, Preflight, Purpose, REQUEST_CHECK,
+    CHECKS_MAX, Check, CheckResult, MemberPosition, Preflight, Purpose, REQUEST_CHECK,
 };
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, ReadingNote};
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
+use quorate_proto::cost::UNIT_CHECK;
 
 use super::start;
 use crate::action::plan;
@@ -24,6 +25,7 @@ use crate::adapters::Adapters;
 use crate::execute::versions::Versions;
 use crate::offline::Statements;
 use crate::reading::{Discard, Forecast, Readings};
+use crate::systems;
 
 /// Everything that a preflight uses. Cheap to clone.
 #[derive(Clone)]
@@ -68,6 +70,12 @@ impl Measurer {
         }
         preflight.position = lines(&all);
         preflight.check = [checks_of(&measured), checks].concat();
+        // The unit must neither displace a check nor let a preflight without one pass.
+        if preflight.loss.is_some() && (1..CHECKS_MAX).contains(&preflight.check.len()) {
+            let line = charter.cluster(&proposal.cluster);
+            let unit = line.and_then(|it| systems::profile(it.adapter.as_str())?.position_unit);
+            preflight.check.extend(unit.map(|it| Check::new(CheckResult::Passed, UNIT_CHECK, it)));
+        }
         preflight.free_bytes = measured.free_bytes;
         preflight.needed_bytes = measured.needed_bytes;
         preflight.estimate = measured.estimate.map(|estimate| {

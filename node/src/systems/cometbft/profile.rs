@@ -8,6 +8,7 @@ pub(super) const NAME: &str = "cometbft";
 pub(crate) fn profile() -> Profile {
     Profile {
         name: NAME.into(),
+        position_unit: Some("blocks"),
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec![init::HOME, "--unit"].into(),

@@ -22,6 +22,7 @@ echo "$keys" | cut -d / -f 2'''
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "etcd".into(),
+        position_unit: Some("revisions"),
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec![

@@ -6,6 +6,7 @@ use crate::profile::{Declaration, Profile};
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "inferadb-ledger".into(),
+        position_unit: Some("blocks"),
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--scratch-vault"].into(),

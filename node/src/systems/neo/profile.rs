@@ -6,6 +6,7 @@ use crate::profile::Profile;
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "neo".into(),
+        position_unit: Some("blocks"),
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--neo-config"].into(),

@@ -17,6 +17,7 @@ use crate::toolkit::table::Site;
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "postgres".into(),
+        position_unit: Some("WAL bytes"),
         adapter: Some((super::build, failover::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--unit", "--pg-bin"].into(),

@@ -6,6 +6,7 @@ use crate::profile::Profile;
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "qfs".into(),
+        position_unit: Some("objects"),
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--qfs-bridge"].into(),

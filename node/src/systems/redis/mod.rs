@@ -16,6 +16,7 @@ const PROGRAM: &str = "redis-server";
 pub(crate) fn profile() -> Profile {
     Profile {
         name: "redis".into(),
+        position_unit: Some("bytes"),
         port_probe: Some((6379, "redis://{address}".into())),
         reader: Some(reader::build),
         start: Some(Box::new(Check)),

@@ -47,7 +47,11 @@ async fn the_first_screen_says_what_is_down_and_a_vote_shows_its_cost() {
     let mut declare = stage.declaration("n1", &["n2", "n3"]);
     declare.push("--accept-loss=5000+unknown".to_owned());
     let proposal = stage.open(&declare).await;
-    let cost = ["n2 (attested: powered-off), n3 (attested: powered-off)", "up to 5000", "n1 at "];
+    let cost = [
+        "n2 (attested: powered-off), n3 (attested: powered-off)",
+        "up to 5000 revisions",
+        "n1 at ",
+    ];
     browser.wait_for_text(&format!("#grave {}", id("cost")), "n1 at ");
     assert_has(&browser.text(&id("cost")), &cost);
     assert_outage_is_first(&mut browser, &cluster, "vote");
