@@ -1,6 +1,5 @@
 //! Runs one history in a lab of its own, and has it checked after each recovery.
 
-mod export;
 mod faults;
 mod positions;
 
@@ -15,12 +14,11 @@ use super::checks::{self, Sequence};
 use super::event::{Event, Traits};
 use super::log::Log;
 use super::operator::{Goal, Operator};
-use super::printed::gist;
 use super::report::{EventKind, Gaps};
 use super::step::{History, Step, Verb};
-use super::testbed::{COMMAND_MAX, Disk, Testbed};
+use super::testbed::{Disk, Testbed};
 use super::violation::{Checked, Requirement, Violation};
-use super::{Engine, draw};
+use super::{Engine, draw, export};
 use crate::lab::{DEPLOYMENT, Host, Layout, Subject, WriteResult};
 use crate::output::time::{ms_of, now_ms};
 
@@ -285,10 +283,7 @@ impl Trial<'_> {
     }
 
     fn read_log(&mut self, has_recovered: bool) -> Checked {
-        let began = export::read(&mut self.log, has_recovered, || {
-            let output = self.testbed.lab.run(Host::WORKSTATION, "quorate log export", COMMAND_MAX);
-            if output.is_success() { Ok(output.stdout) } else { Err(gist(&output.stderr)) }
-        })?;
+        let began = export::read(&mut self.log, has_recovered, || export::once(&self.testbed.lab))?;
         self.logged = began.unwrap_or(self.logged);
         Ok(())
     }

@@ -11,6 +11,7 @@ mod checks;
 mod draw;
 mod engine;
 mod event;
+mod export;
 mod log;
 mod operator;
 mod page;

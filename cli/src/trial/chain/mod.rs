@@ -19,18 +19,14 @@ use quorate_attest::remediation::Kind;
 
 use self::checker::Records;
 use self::step::{CHECKS, History, Step, Verb, topology};
-use super::Engine;
 use super::checks::Sequence;
 use super::log::Log;
 use super::page::Page;
-use super::printed::gist;
 use super::report::{EventKind, Gaps};
-use super::testbed::{COMMAND_MAX, until};
-use super::violation::{Checked, Requirement, Violation};
+use super::violation::{Checked, Requirement};
+use super::{Engine, export};
 use crate::lab::{DEPLOYMENT, Host, Lab, Sentries, Subject, Topology};
 
-/// The time in which working coordinators export their log.
-const EXPORT_MAX: Duration = Duration::from_secs(60);
 /// The height at which a history begins. By then the agents have heard whole rounds.
 const FIRST_HEIGHT: u64 = 6;
 /// The faults that a campaign counts, each with its event's name.
@@ -235,16 +231,8 @@ impl Trial {
             let blocks = hashes.filter_map(|(name, hash)| Some((height, *name, hash?)));
             self.records.blocks.extend(blocks);
         }
-        let mut refusal = String::new();
-        let export = until(EXPORT_MAX, || {
-            let output = self.lab.run(Host::WORKSTATION, "quorate log export", COMMAND_MAX);
-            refusal = gist(&output.stderr);
-            output.is_success().then_some(output.stdout)
-        });
-        let export = export.ok_or_else(|| {
-            Violation::new(Requirement::SignedLog, format!("the log is not exported: {refusal}"))
-        })?;
-        self.records.actions = actions::of(&self.log.verify(&export)?);
+        let (_, text) = export::require(|| export::once(&self.lab))?;
+        self.records.actions = actions::of(&self.log.verify(&text)?);
         checker::check(&self.records)
     }
 }
