@@ -23,7 +23,7 @@ const ECHO_MAX: Duration = Duration::from_secs(3);
 const ATTEMPTS_MAX: Duration = Duration::from_secs(30);
 
 /// Passes each message to each node, or not, at random.
-pub(super) fn lose_messages(hub: &mut Hub, span: Duration) {
+pub(super) fn lose_messages(hub: &mut Hub, span: Duration) -> io::Result<()> {
     let end = Instant::now() + span;
     while let Some(news) = hub.receive(end) {
         let News::Message(message) = news else { continue };
@@ -31,6 +31,7 @@ pub(super) fn lose_messages(hub: &mut Hub, span: Duration) {
             hub.deliver(to, &message.payload);
         }
     }
+    hub.check_links()
 }
 
 /// One round, in which f + 1 validators commit in view 0 and the others move to view 1.
@@ -103,6 +104,7 @@ pub(super) fn split(hub: &mut Hub) -> io::Result<()> {
             }
         }
     }
+    hub.check_links()?;
     let (height, committed, changing) = (split.height, committed.len(), changing.len());
     Err(io::Error::other(format!(
         "the round for block {height} did not split: {committed} committed, and {changing} asked for \
@@ -130,6 +132,7 @@ pub(super) fn commit_twice(hub: &mut Hub, validator: usize) -> io::Result<()> {
     while Instant::now() < last_attempt {
         let end = Instant::now() + GAP_MAX;
         while let Some(News::Message(_)) = hub.receive(end) {}
+        hub.check_links()?;
         let commits = conflicting_commits(validator, hub.height.saturating_add(1));
         let mut unheard = Vec::from(commits.ok_or_else(|| io::Error::other("it has no key"))?);
         for commit in &unheard {
@@ -149,6 +152,16 @@ pub(super) fn commit_twice(hub: &mut Hub, validator: usize) -> io::Result<()> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn no_fault_counts_as_caused_without_a_link() {
+        let hub = || Hub::open(Vec::new(), 7).unwrap();
+        let results =
+            [lose_messages(&mut hub(), GAP_MAX), split(&mut hub()), commit_twice(&mut hub(), 0)];
+        for result in results {
+            assert_eq!(result.unwrap_err().to_string(), "every node has closed its link");
+        }
+    }
 
     #[test]
     fn two_commits_differ_only_in_their_block() {

@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::io::{self, Read as _, Write as _};
 use std::net::Shutdown;
 use std::os::unix::net::UnixStream;
-use std::sync::mpsc::{self, Receiver};
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -124,6 +124,8 @@ pub(super) struct Hub {
     /// The frames of all nodes, each with the number of its link.
     frames: Receiver<(usize, Frame)>,
     asked: HashSet<Vec<u8>>,
+    /// Whether every link has ended.
+    is_alone: bool,
     /// The height of the newest block.
     pub height: u32,
 }
@@ -133,7 +135,7 @@ impl Hub {
     pub(super) fn open(links: Vec<UnixStream>, height: u64) -> io::Result<Self> {
         let height = u32::try_from(height).map_err(io::Error::other)?;
         let (sender, frames) = mpsc::sync_channel(1_024);
-        let hub = Self { links, frames, asked: HashSet::new(), height };
+        let hub = Self { links, frames, asked: HashSet::new(), is_alone: false, height };
         for (at, link) in hub.links.iter().enumerate() {
             let failed = |why| io::Error::other(format!("a node refused the handshake: {why}"));
             greet(link, height).map_err(failed)?;
@@ -164,11 +166,18 @@ impl Hub {
     pub(super) fn receive(&mut self, end: Instant) -> Option<News> {
         loop {
             let left = end.checked_duration_since(Instant::now())?;
-            let (from, frame) = self.frames.recv_timeout(left).ok()?;
+            let received = self.frames.recv_timeout(left);
+            self.is_alone = matches!(received, Err(RecvTimeoutError::Disconnected));
+            let (from, frame) = received.ok()?;
             if let Some(news) = self.handle(from, &frame) {
                 return Some(news);
             }
         }
+    }
+
+    /// Fails if [`Self::receive`] has returned early, because no node is connected any more.
+    pub(super) fn check_links(&self) -> io::Result<()> {
+        if self.is_alone { Err(io::Error::other("every node has closed its link")) } else { Ok(()) }
     }
 
     fn handle(&mut self, from: usize, frame: &Frame) -> Option<News> {

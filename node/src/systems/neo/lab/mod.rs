@@ -123,8 +123,7 @@ sed -i '/Consensus:/s/false/true/' chain/{name}.yml; [ "$(stops)" != "$before" ]
     }
 
     fn lose_messages(&self, links: Vec<UnixStream>, height: u64, span: Duration) -> io::Result<()> {
-        faults::lose_messages(&mut Hub::open(links, height)?, span);
-        Ok(())
+        faults::lose_messages(&mut Hub::open(links, height)?, span)
     }
 
     fn split(&self, links: Vec<UnixStream>, height: u64) -> io::Result<()> {
