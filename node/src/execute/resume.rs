@@ -7,7 +7,6 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::history::Orders;
 use quorate_attest::id::Nonce;
 use quorate_attest::mutant;
-use quorate_attest::remediation::Kind;
 use tokio_util::sync::CancellationToken;
 
 use super::judge::StartCheck;
@@ -243,9 +242,9 @@ impl Executor {
 
     /// Returns whether `order` is the rollback of a ban, which waits for no other executor's verdict.
     fn lifts_ban(&self, order: &VerifiedDecision) -> bool {
+        let (view, kind) = (self.view.borrow().clone(), order.action.kind);
         order.orders == Orders::Rollback
-            && order.action.kind == Kind::BanPeer
-            && self.view.borrow().history().is_some_and(|history| history.charter().is_v3())
+            && view.history().is_some_and(|it| it.charter().rolls_back_at_first_harm(kind))
     }
 
     /// Declines a claimed order. The floors count a ban until every executor has found it lifted, so its

@@ -4,27 +4,36 @@
 //! A rollback is a decision of its own, and its executor reports `effective` when the rollback
 //! worked. The action is harmful all the same, and both decisions say so.
 
+use std::collections::BTreeSet;
+
 use quorate_attest::closing::SAMPLE_NOTE;
 use quorate_attest::{
     agent_statement::{Effect, Report},
+    charter::Charter,
     id::KeyName,
+    leaf::Decision,
     number::DecisionNumber,
     preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, printable},
+    proposal::Proposal,
     remediation::Kind,
+    signed::Signed,
 };
 use quorate_proto::{
+    blocking,
     pb::v1::{self as pb, AgentState, DecisionState},
     record::Record,
 };
 use tonic::Status;
 
-use super::{Context, history::LocatedDecision};
+use super::{Context, history::LocatedDecision, log::unread};
+use crate::storage::catalog;
 
 /// Longest detail of one executor, in bytes.
 pub(super) const DETAIL_BYTES_MAX: usize = 1_024;
 /// Most re-issues that are followed in either direction. Each takes an operator's request.
 const CHAIN_MAX: usize = 64;
 
+const NOT_ROLLED_BACK: &str = "harmful, not rolled back";
 /// The cause of a void that is no cancellation.
 const REFUSED: &str = "coordinators refused to certify it, because of a veto, a newer fact or their \
                        clocks; if it is still needed, propose it again";
@@ -34,8 +43,61 @@ impl LocatedDecision {
         self.history.outcomes.iter().map(|(_, report)| report)
     }
 
-    fn is_answered(&self) -> bool {
-        self.history.outcomes.len() >= self.decision.proposal.executor.len()
+    fn has_harm(&self) -> bool {
+        self.reports().any(|report| report.effect == Effect::Harmful)
+    }
+
+    /// Lists the executors that have not reported.
+    fn unanswered(&self) -> impl Iterator<Item = &KeyName> {
+        let executors = self.decision.proposal.executor.iter();
+        executors.filter(move |agent| self.reports().all(|report| report.agent != **agent))
+    }
+}
+
+/// The rules for one action's rollback, from the charter under which it was decided.
+#[derive(Default)]
+struct RollbackRules {
+    at_first_harm: bool,
+    /// The executors that a re-issue does not wait for.
+    spared: BTreeSet<KeyName>,
+}
+
+impl RollbackRules {
+    fn of(charter: &Charter, proposal: &Proposal) -> Self {
+        let spared = proposal.executor.iter().filter(|agent| charter.can_spare(proposal, agent));
+        Self {
+            at_first_harm: charter.rolls_back_at_first_harm(proposal.kind),
+            spared: spared.cloned().collect(),
+        }
+    }
+
+    /// Returns whether the decision after `placed` orders the rollback.
+    fn ended_in_harm(&self, placed: &LocatedDecision) -> bool {
+        placed.decision.proposal.rollback().is_some()
+            && placed.has_harm()
+            && (self.at_first_harm || placed.unanswered().next().is_none())
+    }
+
+    /// Returns whether every report that the `rollback` of `harm` waits for is in.
+    fn is_answered(&self, harm: &LocatedDecision, rollback: &LocatedDecision) -> bool {
+        let is_reissue = rollback.decision.continues != Some(harm.decision.number);
+        rollback.unanswered().all(|agent| is_reissue && self.spared.contains(agent))
+    }
+
+    /// Returns the outcome of a harmful action, by the state of its rollback.
+    fn outcome(&self, harm: &LocatedDecision, rollback: &LocatedDecision) -> &'static str {
+        let count = |effect| rollback.reports().filter(|report| report.effect == effect).count();
+        // An executor that never started the action has nothing to roll back, and reports no effect.
+        let (worked, idle) = (count(Effect::Effective), count(Effect::None));
+        if rollback.history.voided || rollback.history.abandoned {
+            NOT_ROLLED_BACK
+        } else if !self.is_answered(harm, rollback) {
+            "harmful, rolling back"
+        } else if worked > 0 && worked + idle == rollback.history.outcomes.len() {
+            "harmful, rolled back"
+        } else {
+            "harmful, rollback failed"
+        }
     }
 }
 
@@ -62,18 +124,21 @@ impl Context {
                 shows_notes = kind != Kind::BanPeer;
             }
         }
-        let earlier = self.harm_before(placed).await?;
+        let rules = self.rollback_rules(placed).await?;
+        let earlier = self.harm_before(placed, &rules).await?;
         shown.rollback = earlier.is_some();
         if let Some(harm) = &earlier {
-            shown.outcome = harm_outcome(placed).to_owned();
+            shown.outcome = rules.outcome(harm, placed).to_owned();
             causes = self.harm_and_rollback(harm, Some(placed)).await;
-            if placed.is_answered() && shown.state() != DecisionState::Voided {
+            if rules.is_answered(harm, placed) && shown.state() != DecisionState::Voided {
                 shown.set_state(DecisionState::Harmful);
             }
-        } else if self.ended_in_harm(placed) {
+        } else if rules.ended_in_harm(placed) {
             let rollback = self.last_continuation(placed).await?;
-            shown.outcome =
-                rollback.as_ref().map_or("harmful, not rolled back", harm_outcome).to_owned();
+            shown.outcome = rollback
+                .as_ref()
+                .map_or(NOT_ROLLED_BACK, |it| rules.outcome(placed, it))
+                .to_owned();
             causes = self.harm_and_rollback(placed, rollback.as_ref()).await;
             shown.set_state(DecisionState::Harmful);
         } else if shown.state() == DecisionState::Effective
@@ -93,17 +158,23 @@ impl Context {
         Ok(())
     }
 
-    /// Returns whether the decision after `placed` orders the rollback.
-    fn ended_in_harm(&self, placed: &LocatedDecision) -> bool {
-        let proposal = &placed.decision.proposal;
-        // Under rules version 3, the rollback of a ban does not wait for the other reports.
-        let ends_early = || {
-            proposal.kind == Kind::BanPeer
-                && self.handle.in_force().is_some_and(|it| it.charter.is_v3())
-        };
-        proposal.rollback().is_some()
-            && placed.reports().any(|report| report.effect == Effect::Harmful)
-            && (placed.is_answered() || ends_early())
+    /// Reads the rules of `placed` and of its continuations, which never leave its epoch.
+    async fn rollback_rules(&self, placed: &LocatedDecision) -> Result<RollbackRules, Status> {
+        let Decision { epoch, continues, proposal, .. } = &placed.decision;
+        let in_force = self.handle.in_force().filter(|_| continues.is_some() || placed.has_harm());
+        let Some(in_force) = in_force else { return Ok(RollbackRules::default()) };
+        if in_force.charter.epoch != *epoch
+            && let Some(index) = self.catalog.charter(epoch.get(), placed.index).await
+        {
+            let view = self.view()?;
+            let read = blocking::run(move || {
+                let note = catalog::charter_note(&view, index).ok()??;
+                Signed::<Charter>::parse(&note).ok().map(Box::new)
+            });
+            return Ok(RollbackRules::of(&unread(read.await)?.statement, proposal));
+        }
+        // The charter in force also stands in for one that the catalog has not reached yet.
+        Ok(RollbackRules::of(&in_force.charter, proposal))
     }
 
     /// Returns the cause of one executor's failure or wait; none after an effective report.
@@ -172,12 +243,13 @@ impl Context {
     async fn harm_before(
         &self,
         placed: &LocatedDecision,
+        rules: &RollbackRules,
     ) -> Result<Option<LocatedDecision>, Status> {
         let (mut before, mut harm) = (placed.decision.continues, None);
         for _ in 0..CHAIN_MAX {
             let Some(earlier) = self.linked(placed, before).await? else { break };
             before = earlier.decision.continues;
-            if self.ended_in_harm(&earlier) {
+            if rules.ended_in_harm(&earlier) {
                 harm = Some(earlier);
             }
         }
@@ -209,22 +281,6 @@ impl Context {
         let is_later = number > placed.decision.number.get();
         let near = if is_later { placed.index } else { self.catalog.near(cluster, number) };
         self.placed(near, cluster, number).await
-    }
-}
-
-/// Returns the outcome of a harmful action, by the state of its rollback.
-fn harm_outcome(rollback: &LocatedDecision) -> &'static str {
-    let count = |effect| rollback.reports().filter(|report| report.effect == effect).count();
-    // An executor that never started the action has nothing to roll back, and reports no effect.
-    let (worked, idle) = (count(Effect::Effective), count(Effect::None));
-    if rollback.history.voided || rollback.history.abandoned {
-        "harmful, not rolled back"
-    } else if !rollback.is_answered() {
-        "harmful, rolling back"
-    } else if worked > 0 && worked + idle == rollback.history.outcomes.len() {
-        "harmful, rolled back"
-    } else {
-        "harmful, rollback failed"
     }
 }
 

@@ -1,7 +1,9 @@
 //! The version of the log's rules, selected by the charter line `rule * version <n>`.
 
 use super::{Charter, CharterError, RuleLine, Version};
+use crate::mutant;
 use crate::operator_statement::Scope;
+use crate::remediation::Kind;
 
 /// The name of the rule that selects the version.
 pub const VERSION_RULE: &str = "version";
@@ -20,6 +22,13 @@ impl Charter {
     /// Returns whether the rules of version 3 apply.
     pub fn is_v3(&self) -> bool {
         self.version() >= Version::V3
+    }
+
+    /// Returns whether one report of harm makes the rollback of a `kind` due (rules version 3). Each
+    /// executor of a ban changes only its own host, so a silent or undecided one need not keep the
+    /// cluster stopped.
+    pub fn rolls_back_at_first_harm(&self, kind: Kind) -> bool {
+        kind == Kind::BanPeer && self.is_v3() && !mutant::is("harmful-ban-waits-for-all")
     }
 
     /// Sets the `version` line, keeping the `rule` lines in canonical order.

@@ -70,7 +70,7 @@ impl History {
                 slot.effective.insert(agent);
             }
             Finality::Terminal => {}
-            Finality::RollbackDue if self.lifts_at_first_harm(slot) => {
+            Finality::RollbackDue if self.charter.rolls_back_at_first_harm(slot.kind) => {
                 // No continuation can follow an amendment, and a held slot would block the unban.
                 if slot.epoch == self.epoch() {
                     slot.awaited.clear();
@@ -92,13 +92,5 @@ impl History {
         history.refusable = None;
         let cluster = outcome.cluster.clone();
         Ok(Change::Cluster { cluster, history, ended: None, changed })
-    }
-
-    /// Returns whether one report of harm makes the rollback due (rules version 3). Each executor of a ban
-    /// changes only its own host, so a silent or undecided one need not keep the cluster stopped.
-    fn lifts_at_first_harm(&self, slot: &Slot) -> bool {
-        slot.kind == Kind::BanPeer
-            && self.charter.is_v3()
-            && !mutant::is("harmful-ban-waits-for-all")
     }
 }

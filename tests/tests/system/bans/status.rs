@@ -9,12 +9,14 @@ use toml::Value;
 
 use super::{approve, execute, propose};
 
-/// Lists one target. While the file `$0.harms` exists, it reports a ban as harmful.
+/// Lists one target. While the file `$0.harms` exists, it reports a ban as harmful, and while
+/// `$0.doubts` does, as inconclusive.
 const PROGRAM: &str = r#"#!/bin/sh
 call=$(cat)
 listed=false free=true effect=effective
 [ -e "$0.banned" ] && listed=true free=false
 [ -e "$0.banned" ] && [ -e "$0.harms" ] && effect=harmful
+[ -e "$0.banned" ] && [ -e "$0.doubts" ] && effect=inconclusive
 held=$free lifts=false
 case "$call" in *'"kind":"unban-peer"'*) held=$listed lifts=true ;; esac
 case "$call" in
@@ -30,12 +32,11 @@ case "$call" in
 esac
 "#;
 
-const BAN: [&str; 4] = ["ban-peer", "peer:x", "--param", "ttl-ms=3600000"];
+pub(super) const BAN: [&str; 4] = ["ban-peer", "peer:x", "--param", "ttl-ms=3600000"];
 const NOTHING: &str = "no remediation in effect";
 
-async fn start() -> Deployment {
-    let mut deployment =
-        Options { adapter: Adapter::Counted, members: 4, ..Options::of(3) }.build();
+pub(super) async fn start(options: Options) -> Deployment {
+    let mut deployment = Options { adapter: Adapter::Counted, members: 4, ..options }.build();
     for member in ["n1", "n2", "n3", "n4"] {
         let program = deployment.root.join(format!("program-{member}"));
         write_executable(&program, PROGRAM);
@@ -61,7 +62,7 @@ async fn until_status_has(deployment: &Deployment, text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_shows_a_ban_with_its_end_until_it_is_lifted() {
-    let deployment = start().await;
+    let deployment = start(Options::of(3)).await;
     execute(&deployment, 1, &BAN).await;
     until_status_has(&deployment, "peer:x is banned by decision 1; it ends ").await;
     let page = status(&deployment, "table");
@@ -80,7 +81,7 @@ async fn status_shows_a_ban_with_its_end_until_it_is_lifted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn status_shows_no_ban_that_was_rolled_back() {
-    let deployment = start().await;
+    let deployment = start(Options::of(3)).await;
     std::fs::write(deployment.root.join("program-n1.harms"), "").expect("written");
     approve(&deployment, &propose(&deployment, &[&BAN[..], &["--executor", "n1"]].concat()));
     let operator = deployment.operator("o1");
