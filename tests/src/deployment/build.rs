@@ -32,6 +32,8 @@ pub enum Adapter {
     Counted,
     /// `etcd`: each member is a real one behind its gate.
     Etcd,
+    /// `nip86`: the test adds the table of its relays to each agent.
+    Nip86,
 }
 
 /// The waits before an irreversible action.
@@ -208,6 +210,7 @@ impl<'a> Builder<'a> {
             Adapter::Process => "process",
             Adapter::Counted => "exec",
             Adapter::Etcd => "etcd",
+            Adapter::Nip86 => "nip86",
         };
         let (network, members) = (self.network(), self.members.join(","));
         let (coordinators, port) = (self.options.coordinators.to_string(), self.port.to_string());
@@ -386,6 +389,7 @@ impl<'a> Builder<'a> {
                     exec.insert("kinds".to_owned(), words(&kinds));
                 }
                 Adapter::Etcd => self.edit_etcd(table, name, own),
+                Adapter::Nip86 => {}
             }
         });
     }

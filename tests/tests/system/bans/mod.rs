@@ -1,7 +1,9 @@
 //! Bans through the CLI, on a real firewall and on real Litecoin nodes.
 
 mod evidence;
+mod flood;
 mod nftables;
+mod rollback;
 mod setban;
 mod status;
 
