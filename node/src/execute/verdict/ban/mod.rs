@@ -143,6 +143,10 @@ impl Executor {
             Conclusion::GoesOn { height, votes } => {
                 let votes = match votes {
                     Votes::EndedAt(block) => format!("has not been seen voting since block {block}"),
+                    Votes::MissedTurn(block) => format!(
+                        "has not been seen voting since block {block}, and has missed its turn as \
+                         the proposer; this node can miss other votes, so a relay is not ruled out"
+                    ),
                     Votes::EndedBefore => {
                         "is not seen voting, as before the ban, so a relay would not show".to_owned()
                     }
@@ -180,6 +184,15 @@ impl Executor {
             Conclusion::Stopped { height } => (
                 Effect::Harmful,
                 format!("the chain has stopped at height {height} since the ban of {target}"),
+            ),
+            // Only lifting the ban shows whether it keeps the chain from recovering.
+            Conclusion::WasLate { height } => (
+                Effect::Harmful,
+                format!(
+                    "the chain stands at height {height}; that block was over two block times old \
+                     before the ban of {target}, which may not be the cause, and is lifted in case it \
+                     is; `quorate status` explains a stall that lasts"
+                ),
             ),
             Conclusion::Stood { height } => (
                 Effect::Ineffective,

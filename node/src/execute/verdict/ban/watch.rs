@@ -11,14 +11,18 @@ use crate::execute::verdict::baseline::value;
 use crate::reading::OtherNodes;
 
 const HEIGHT: &str = "chain.height";
-/// Whether the next block is [`DUE`], [`OVERDUE`] or [`IDLE`].
+/// Whether the next block is [`DUE`], [`LATE`], [`OVERDUE`] or [`IDLE`].
 const NEXT_BLOCK: &str = "chain.next-block";
 /// The highest block for which the target has voted; absent if it is no known validator.
 const VOTED: &str = "chain.voted";
 const DUE: &str = "due";
+/// It is not overdue yet, but the newest block is older than two block times.
+const LATE: &str = "late";
 const OVERDUE: &str = "overdue";
 const IDLE: &str = "not-due";
 
+/// The default of `Chain::votes_show_within`. A greater value means that only proposals show for certain.
+const EVERY_VOTE_SHOWS: u64 = 2;
 /// The time that the other executors get to apply the ban. Until then they may relay for the target.
 const GRACE: Duration = Duration::from_secs(10);
 /// How long a state must last before anything follows from it. Readings travel for about as long.
@@ -32,6 +36,7 @@ pub(super) fn witness(state: Option<&ChainState>, target: Option<&MemberId>) -> 
     let next = match state.overdue_at {
         None => IDLE,
         Some(_) if state.is_overdue() => OVERDUE,
+        Some(_) if state.age > state.block_time.saturating_mul(2) => LATE,
         Some(_) => DUE,
     };
     let validator = target.and_then(|target| state.validator(target));
@@ -55,6 +60,8 @@ pub(super) enum Conclusion {
     Relayed { voted: u64 },
     /// A block is overdue, and the chain ran before.
     Stopped { height: u64 },
+    /// The same, but that block was late before the ban, which may or may not keep it from coming.
+    WasLate { height: u64 },
     /// A block is overdue, and the own node has never shown the chain running.
     Stood { height: u64 },
 }
@@ -64,6 +71,8 @@ pub(super) enum Conclusion {
 pub(super) enum Votes {
     /// Its last vote was for this block.
     EndedAt(u64),
+    /// The same, as far as its missed turn as the proposer shows.
+    MissedTurn(u64),
     /// They had ended before the ban.
     EndedBefore,
     Unknown,
@@ -94,6 +103,8 @@ pub(super) struct Watch {
     voted_before: Option<u64>,
     /// Whether the own node has shown the chain running, before the ban or since.
     has_run: bool,
+    /// Whether the next block was [`LATE`] before the ban.
+    was_late: bool,
     /// Whether no block was due when the own node last answered.
     is_idle: bool,
     /// The own height at the first look. Votes for the next block may have been under way.
@@ -111,11 +122,12 @@ impl Watch {
         let number = |name: &str| before.get(name).value()?.parse::<u64>().ok();
         let next = before.get(NEXT_BLOCK).value();
         Self {
-            votes_show_within: 2,
+            votes_show_within: EVERY_VOTE_SHOWS,
             target,
             height_before: number(HEIGHT),
             voted_before: number(VOTED),
-            has_run: matches!(next, Some(DUE | IDLE)),
+            has_run: matches!(next, Some(DUE | LATE | IDLE)),
+            was_late: next == Some(LATE),
             is_idle: next == Some(IDLE),
             start: None,
             after_grace: None,
@@ -177,6 +189,9 @@ impl Watch {
             stuck.filter(has_peers).map(|own| own.height)
         };
         match stands_at {
+            Some(height) if self.was_late && Some(height) <= self.height_before => {
+                Some(Conclusion::WasLate { height })
+            }
             Some(height) if self.has_run => Some(Conclusion::Stopped { height }),
             Some(height) => Some(Conclusion::Stood { height }),
             None => (self.is_idle && others.is_some()).then_some(Conclusion::Idle),
@@ -213,6 +228,7 @@ impl Watch {
         };
         match voted {
             Some(voted) if was_absent(voted) => Votes::EndedBefore,
+            Some(voted) if self.votes_show_within > EVERY_VOTE_SHOWS => Votes::MissedTurn(voted),
             Some(voted) => Votes::EndedAt(voted),
             None if is_validator || state.validators.is_empty() => Votes::Unknown,
             None => Votes::NoValidator,
@@ -307,7 +323,7 @@ mod tests {
         watch.votes_show_within = 4;
         let found =
             (0..120).find_map(|at| watch.by_own(&running(100 + at * 2, Some(97)), seconds(at * 6)));
-        assert_eq!(found, Some(goes_on(104, Votes::EndedAt(97))));
+        assert_eq!(found, Some(goes_on(104, Votes::MissedTurn(97))));
     }
 
     #[test]
@@ -365,6 +381,18 @@ mod tests {
             let mut watch = watch(before);
             let found = (0..60).find_map(|at| watch.by_others((own, others(at)), seconds(at)));
             assert_eq!(found, wanted, "{case}");
+        }
+    }
+
+    #[test]
+    fn a_block_that_was_late_before_the_ban_is_told_from_a_later_stop() {
+        let late = ChainState { age: seconds(3), ..running(100, Some(100)) };
+        for (height, wanted) in
+            [(100, Conclusion::WasLate { height: 100 }), (101, Conclusion::Stopped { height: 101 })]
+        {
+            let (mut watch, stuck) = (watch(&late), overdue(height));
+            let found = (0..60).find_map(|at| watch.by_others((Some(&stuck), None), seconds(at)));
+            assert_eq!(found, Some(wanted));
         }
     }
 
