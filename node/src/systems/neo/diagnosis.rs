@@ -108,6 +108,8 @@ impl NeoAdapter {
             let seat = |(at, (member, status)): (usize, &(&str, Option<&NodeStatus>))| {
                 let sender = round.and_then(|round| round.senders.get(&keys[at]));
                 let is_active = sender.is_some_and(|it| it.is_active(chain.block_time(), now));
+                let commits_twice =
+                    sender.is_some() && traffic.double_commits.contains_key(&(keys[at], block));
                 Seat {
                     member: (*member).to_owned(),
                     presence: match status {
@@ -121,9 +123,8 @@ impl NeoAdapter {
                         (false, _) => Activity::Unknown,
                     },
                     // The Commits of a double signer show no view that the others could join.
-                    commit: sender
-                        .filter(|_| !traffic.double_commits.contains_key(&(keys[at], block)))
-                        .and_then(|sender| sender.commit.clone()),
+                    commit: sender.filter(|_| !commits_twice).and_then(|it| it.commit.clone()),
+                    commits_twice,
                 }
             };
             let seats = order.iter().enumerate().map(seat).collect();

@@ -35,6 +35,8 @@ pub(super) struct Seat {
     pub(super) presence: Presence,
     pub(super) activity: Activity,
     pub(super) commit: Option<Commit>,
+    /// Whether its key has signed two Commits in one view.
+    pub(super) commits_twice: bool,
 }
 
 /// The round that does not end.
@@ -127,6 +129,7 @@ impl Stall {
             ("behind:".to_owned(), self.those(|it| it.presence == Presence::Behind)),
             ("no consensus messages from".to_owned(), lacks(Activity::Silent)),
             ("this node has logged no vote of".to_owned(), lacks(Activity::Unlogged)),
+            ("two conflicting Commits from".to_owned(), self.those(|it| it.commits_twice)),
         ];
         groups.extend(self.views().into_iter().map(|view| {
             let is_in = |it: &Seat| it.commit.as_ref().is_some_and(|commit| commit.view == view);
@@ -142,7 +145,18 @@ impl Stall {
     pub(super) fn describe_cure(&self, cure: &Cure) -> String {
         const CHECK: &str =
             "If none follows, see `quorate proposal list` and `quorate decision list`";
+        let restart_all = format!(
+            "stop all nodes, sentries too, check that none has block {}, and start them",
+            self.block
+        );
+        let offenders = self.those(|it| it.commits_twice);
         match cure {
+            Cure::Wait | Cure::Locked if !offenders.is_empty() => format!(
+                "Nodes that hold a false Commit may be unable to finish the block, and no view change \
+                 helps. Stop every node that signs as {}, and bring back any missing validator. \
+                 Else {restart_all}",
+                self.names(&offenders)
+            ),
             Cure::Revive(candidates) => format!(
                 "A view change restarts one of {} if its consensus has stopped. {CHECK}, and check \
                  the validators' P2P links",
@@ -161,9 +175,7 @@ impl Stall {
                 .to_owned(),
             Cure::Locked => format!(
                 "No proposal can get enough Commits, so no restart is safe. Bring back any missing \
-                 validator. Else stop all nodes, sentries too, check that none has block {}, and \
-                 start them",
-                self.block
+                 validator. Else {restart_all}"
             ),
         }
     }
@@ -219,8 +231,8 @@ mod tests {
     use super::*;
 
     /// Describes block 28, whose first primary is n1, with a letter for each validator: `w` works,
-    /// `s` is silent, `u` is unknown, `d` is down and `l` lags. `A` and `B` have committed to two
-    /// proposals of view 0 and `C` in view 1; of `0` and `1` only the view is known.
+    /// `s` is silent, `u` is unknown, `d` is down, `l` lags and `x` has sent two Commits. `A` and `B`
+    /// have committed to two proposals of view 0 and `C` in view 1; of `0` and `1` only the view is known.
     fn stall(letters: &str) -> Stall {
         let commit = |view: u8, nonce: Option<u64>| {
             let recovery = nonce.map(|nonce| {
@@ -250,6 +262,7 @@ mod tests {
                 '1' => commit(1, None),
                 _ => None,
             },
+            commits_twice: letter == 'x',
         };
         let seats = letters.chars().enumerate().map(seat).collect();
         Stall { block: 28, seats, has_proposal: true }
@@ -302,6 +315,18 @@ mod tests {
         for letters in ["wwss", "AAww", "ABAw", "01uuuuu"] {
             assert!(!stall(letters).needs_guide(), "{letters}");
         }
+    }
+
+    #[test]
+    fn a_stall_with_two_commits_of_one_key_is_not_blamed_on_the_links() {
+        for letters in ["xAAA", "wwwx", "xAAC"] {
+            let stall = stall(letters);
+            let (facts, advice) = (stall.describe(), stall.describe_cure(&stall.cure()));
+            assert!(facts.contains("two conflicting Commits from n"), "{facts}");
+            assert!(advice.contains("Stop every node that signs as n"), "{advice}");
+            assert!(advice.contains("none has block 28") && !advice.contains("links"), "{advice}");
+        }
+        assert!(stall("wwww").describe_cure(&Cure::Wait).contains("P2P links"));
     }
 
     #[test]
