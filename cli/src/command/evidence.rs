@@ -47,20 +47,20 @@ Examples:
 #[derive(Debug, Args)]
 pub(crate) struct SubmitArgs {
     /// The peer to ban, such as member:n4
-    target: String,
+    pub(super) target: String,
     /// The evidence in the format of the agents' `[evidence]` table, up to 64 KiB, or a whole block that holds it; - is standard input
-    file: PathBuf,
+    pub(super) file: PathBuf,
     /// The duration of the ban [default: 24h]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
-    ttl: Option<Duration>,
+    pub(super) ttl: Option<Duration>,
     /// The guarded cluster; may be left out where there is one
     #[arg(long, value_name = "NAME")]
-    cluster: Option<ClusterId>,
+    pub(super) cluster: Option<ClusterId>,
     /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
-    reason: Option<String>,
+    pub(super) reason: Option<String>,
     #[command(flatten)]
-    wait: Wait,
+    pub(super) wait: Wait,
 }
 
 /// Arguments of `evidence get`.
@@ -78,7 +78,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     }
 }
 
-async fn submit(args: &SubmitArgs, env: &Env) -> CommandResult {
+pub(super) async fn submit(args: &SubmitArgs, env: &Env) -> CommandResult {
     let evidence = fit(&args.file, files::read_at_most(&args.file, ANSWER_BYTES_MAX)?)?;
     let session = env.session()?;
     let charter = session.charter().await?;
@@ -116,8 +116,10 @@ fn fit(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
     }
     let limit = format!("{shown} has {size} bytes; evidence has 1 to {EVIDENCE_BYTES_MAX}");
     let mut refusal = Failure::usage(&limit).help("submit only the two conflicting messages");
-    let Some(text) = file::decode(bytes).ok().filter(|_| size > 0) else { return Err(refusal) };
-    for cut in systems::profiles().filter_map(|system| system.evidence_in(text.as_bytes())) {
+    let is_json = |text: &String| text.trim_start().starts_with(['{', '[']);
+    let Some(text) = file::decode(bytes).ok().filter(is_json) else { return Err(refusal) };
+    for system in systems::profiles() {
+        let Some(cut) = system.evidence_in(text.as_bytes()) else { continue };
         refusal = match cut {
             Ok((_, 0)) => Failure::usage(format!("{shown} is a block without a double signature"))
                 .help("submit the block that has committed the evidence; it is later than the votes"),
@@ -127,8 +129,10 @@ fn fit(path: &Path, bytes: Vec<u8>) -> Result<Vec<u8>, Failure> {
                 evidence.len()
             ))
             .help("submit only one piece against the target"),
-            Err(why) => Failure::usage(format!("{limit}, and none can be cut out of it: {why}"))
-                .help("submit only the two conflicting messages"),
+            Err(why) => {
+                Failure::usage(format!("{limit}; read as an answer of {}, {why}", system.name))
+                    .help("submit only the two conflicting messages")
+            }
         };
     }
     Err(refusal)
@@ -160,5 +164,21 @@ async fn evidence_of(session: &Session, name: &str) -> Result<Digest, Failure> {
             let why = format!("decision {name} names several digests: {}", digests.join(" "));
             Err(Failure::usage(why).help("give one of them instead of the decision"))
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_oversized_json_is_refused_in_the_terms_of_a_system() {
+        let refusal = |text: String| fit(Path::new("file"), text.into()).unwrap_err().to_string();
+        let digits = "ab".repeat(EVIDENCE_BYTES_MAX);
+        let limit =
+            format!("file has {} bytes; evidence has 1 to {EVIDENCE_BYTES_MAX}", digits.len());
+        let json = refusal(format!(r#"{{"result": {{"tx": "{digits}"}}}}"#));
+        assert!(json.contains("; read as an answer of "), "{json}");
+        assert_eq!(refusal(digits), limit);
     }
 }
