@@ -7,10 +7,12 @@
 //! * [`hosts`]: coordinators on the members' hosts, and the return of the old majority after a recovery.
 //! * [`lifecycle`]: the rules of version 3: replaced hosts, changed keys, restores, and a second choice of survivor.
 //! * [`start`]: the first start and cold starts, after which the other members come back with their data.
+//! * [`commit`]: a dBFT validator's Commit, the freeze before its restart, and the evidence that agents withhold.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
 //! `docs/explanation/model.md` lists what it omits.
 
+pub mod commit;
 pub mod declaration;
 pub mod hosts;
 pub mod lifecycle;

@@ -4,6 +4,7 @@ use std::fmt::Debug;
 use std::hash::Hash;
 use std::time::Instant;
 
+use quorate_model::commit::{self, Commits};
 use quorate_model::declaration::{self, Declaration};
 use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::lifecycle::{self, Lifecycle};
@@ -179,6 +180,28 @@ fn removing_any_rule_for_shared_hosts_forms_a_second_cluster() {
     ] {
         let model = SharedHosts { without: Some(guard) };
         assert!(breaks(model, "one-survivor"), "without {guard:?} one-survivor still holds");
+    }
+}
+
+#[test]
+fn no_restart_loses_a_commit_and_no_honest_validator_is_accused() {
+    explore("commits", Commits { without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_commits_breaks_a_guarantee() {
+    use commit::Guard;
+    for (guard, broken) in [
+        (Guard::Freeze, commit::KEPT),
+        (Guard::AwaitLog, commit::KEPT),
+        (Guard::ReadAgain, commit::KEPT),
+        (Guard::StillFrozen, commit::KEPT),
+        (Guard::WholeRound, commit::FAIR),
+        (Guard::OneProposal, commit::FAIR),
+        (Guard::ProposalIsHeard, commit::FAIR),
+    ] {
+        let model = Commits { without: Some(guard) };
+        assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
     }
 }
 
