@@ -20,7 +20,6 @@ mod view;
 
 use std::process::ExitCode;
 
-use clap::Parser;
 use quorate_ops::signing::catch_refusal;
 
 use crate::command::Cli;
@@ -33,7 +32,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 fn main() -> ExitCode {
     #[cfg(debug_assertions)]
     failpoint::listen();
-    let cli = match Cli::try_parse_from(command::typed()) {
+    let cli = match Cli::read() {
         Ok(cli) => cli,
         Err(error) => return command::refused(error).into(),
     };

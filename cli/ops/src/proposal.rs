@@ -11,6 +11,7 @@ pub(crate) mod overrides;
 pub mod place;
 pub mod preflight;
 pub mod restart;
+pub mod stall;
 pub mod step;
 pub mod successor;
 

@@ -5,7 +5,7 @@ use quorate_ops::failure::{Failure, LocalReason};
 use quorate_proto::error_code::{ErrorCode, Retry};
 use serde::Serialize;
 
-use crate::command::Cli;
+use crate::command::{Cli, groups};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, Tone, View, items};
@@ -126,7 +126,7 @@ fn reasons() -> Reasons {
 }
 
 fn of_command(path: &[&str]) -> Result<String, Failure> {
-    let mut command = Cli::command();
+    let mut command = groups::apply(Cli::command());
     command.build();
     let mut found = &mut command;
     for word in path {

@@ -4,6 +4,7 @@ mod action;
 mod agent;
 mod automation;
 mod backup;
+mod ban;
 mod board;
 mod budget;
 mod charter;
@@ -16,6 +17,7 @@ mod draft;
 mod drill;
 mod evidence;
 mod gate;
+mod groups;
 mod help;
 mod hosts;
 mod incident;
@@ -38,6 +40,7 @@ mod restore;
 mod status;
 mod system;
 mod tls;
+mod view_change;
 mod vote;
 
 use clap::Subcommand;
@@ -47,7 +50,7 @@ use crate::env::{Env, block_on};
 use crate::exit::CommandResult;
 use crate::output::Printer;
 
-pub(crate) use parse::{Cli, refused, typed, with_retry_command};
+pub(crate) use parse::{Cli, refused, with_retry_command};
 
 /// The top-level commands.
 #[derive(Debug, Subcommand)]
@@ -76,6 +79,10 @@ pub(crate) enum Command {
     /// Show which shared hosts are awaited after a restart; permit starting without one
     #[command(subcommand)]
     Hosts(hosts::Verb),
+    /// Ban a Byzantine peer: propose, approve and follow the decision
+    Ban(ban::BanArgs),
+    /// Force a view change on a stalled chain: propose, approve and follow the decision
+    ViewChange(view_change::ViewChangeArgs),
     /// Create, inspect, withdraw and veto proposals
     #[command(subcommand)]
     Proposal(proposal::Verb),
@@ -90,7 +97,7 @@ pub(crate) enum Command {
     /// Test the notification sinks, list deliveries, and print the webhook key
     #[command(subcommand)]
     Notify(notify::Verb),
-    /// Ban a peer on evidence that the observers verify, and read that evidence
+    /// Read the evidence of a ban, or submit evidence for the observers to verify
     #[command(subcommand)]
     Evidence(evidence::Verb),
     /// Inspect and acknowledge decisions, and print their certificates
@@ -125,7 +132,7 @@ pub(crate) enum Command {
     /// Request, issue, install and renew TLS certificates, and replace their authority
     #[command(subcommand)]
     Tls(tls::Verb),
-    /// Recover the coordinators after a permanent loss of quorum
+    /// Recover Quorate's own coordinators after a lost quorum; for a guarded cluster, see declare-dead
     #[command(subcommand)]
     Recover(recover::Verb),
     /// Show rate limits and reset circuit breakers
@@ -179,6 +186,8 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Gate(args) => gate::run(&args, &env),
         Command::Permit(verb) => permit::run(verb, &env),
         Command::Hosts(verb) => block_on(hosts::run(verb, &env)),
+        Command::Ban(args) => block_on(ban::run(args, &env)),
+        Command::ViewChange(args) => block_on(view_change::run(args, &env)),
         Command::Proposal(verb) => block_on(proposal::run(verb, &env)),
         Command::Restart(args) => block_on(proposal::restart::run(args, &env)),
         Command::Vote(verb) => block_on(vote::run(verb, &env)),

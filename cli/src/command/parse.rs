@@ -3,13 +3,13 @@
 use std::ffi::OsString;
 
 use clap::error::{ContextValue, ErrorKind};
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches, Parser};
 use quorate_attest::{redact, shell, terminal};
 use quorate_ops::failure::Failure;
 use quorate_proto::error_code::ErrorCode;
 
 use crate::args::Global;
-use crate::command::Command;
+use crate::command::{Command, groups};
 use crate::exit::Exit;
 use crate::output::{ColorChoice, Format, Printer, TimeFormat};
 
@@ -39,6 +39,13 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
+    /// Parses the process's arguments.
+    pub(crate) fn read() -> Result<Self, clap::Error> {
+        let mut grammar = groups::apply(Self::command());
+        let mut matches = grammar.try_get_matches_from_mut(typed())?;
+        Self::from_arg_matches_mut(&mut matches).map_err(|error| error.format(&mut grammar))
+    }
+
     /// Returns the printer for this command line. `demo --json` implies JSON lines.
     pub(crate) fn printer(&self) -> Printer {
         let Global { output, color, time_format, .. } = self.global;
@@ -53,7 +60,7 @@ impl Cli {
 ///
 /// clap's `allow_hyphen_values` would take `--reason --dry-run` for a reason, and carry the command
 /// out. Here a value that is exactly one of the program's flags stays a flag.
-pub(crate) fn typed() -> Vec<OsString> {
+fn typed() -> Vec<OsString> {
     join_reasons(std::env::args_os())
 }
 
@@ -270,9 +277,10 @@ mod tests {
 
     #[test]
     fn every_command_in_the_alert_runbook_parses() {
-        let page = include_str!("../../../docs/how-to/respond-to-alerts.md");
-        let commands: Vec<&str> = page.lines().filter_map(|line| line.strip_prefix("$ ")).collect();
-        assert!(commands.len() > 60, "only {} commands", commands.len());
+        let page = include_str!("../../../docs/reference/alerts.md");
+        let commands: Vec<&str> =
+            page.split('`').filter(|code| code.starts_with("quorate ")).collect();
+        assert!(commands.len() >= 30, "only {} commands", commands.len());
         let refused = |command: &&str| {
             let error = Cli::try_parse_from(words(command)).err()?;
             Some(format!("{command}: {error}"))

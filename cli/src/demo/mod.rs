@@ -158,6 +158,7 @@ async fn demo(args: &DemoArgs, env: &Env) -> CommandResult {
         if args.check {
             audit.check(&narrator)?;
         }
+        narrator.what_next()?;
         Ok::<_, Failure>(Exit::Ok)
     };
     played.await.map_err(|failure| cluster.keep_after(failure))

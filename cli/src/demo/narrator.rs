@@ -32,7 +32,7 @@ impl View for Event<'_> {
                 paper.line("");
                 paper.line(paper.tone(Tone::Strong, text));
             }
-            "banner" | "summary" => text.lines().for_each(|line| paper.line(line)),
+            "banner" | "summary" | "next" => text.lines().for_each(|line| paper.line(line)),
             "command" => paper.line(format_args!("         $ {text}")),
             "guarantee" => {
                 let holds = self.facts["holds"] == true;
@@ -81,6 +81,19 @@ impl Narrator {
     /// Prints an event without facts.
     pub(super) fn say(&self, event: &str, text: &str) -> Result<(), Failure> {
         self.report(event, text, json!({}))
+    }
+
+    /// Prints what to try after the demo.
+    pub(super) fn what_next(&self) -> Result<(), Failure> {
+        let steps = [
+            ("quorate system test etcd", "break and recover a real etcd in a sandbox; needs etcd"),
+            ("quorate help init", "guard your own cluster; the tutorial does it step by step"),
+            ("quorate help", "see what you would type in an incident"),
+        ];
+        let lines = steps.map(|(command, what)| format!("  {command:26}{what}"));
+        let commands = steps.map(|(command, _)| command);
+        self.say("chapter", "What to try next")?;
+        self.report("next", &lines.join("\n"), json!({ "commands": commands }))
     }
 
     pub(super) fn banner(&self, cluster: &Cluster, seed: u64) -> Result<(), Failure> {

@@ -91,6 +91,7 @@ fn four_coordinators_execute_the_three_decisions_in_order() {
         "healed member pid starts height peers banned",
         "refused",
         "summary leaves root cosignedBy ledgerHash decisions evidence nextAllowed restarts",
+        "next commands",
     ] {
         let (name, keys) = expected.split_once(' ').unwrap_or((expected, "text"));
         let event = rest.find(|event| event["event"] == name);

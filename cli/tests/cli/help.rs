@@ -36,8 +36,11 @@ fn add_help(path: &[&str], page: &mut String) {
     *page +=
         &format!("\n{level} {name}\n\n```text\n{}\n```\n", text.trim_end_matches("\n\nOptions:"));
 
-    let listed = help.lines().skip_while(|line| *line != "Commands:").skip(1);
-    for line in listed.take_while(|line| !line.is_empty()).filter(|line| !line.starts_with("   ")) {
+    // The top level has several lists, one for each task.
+    let (first, end) =
+        if path.is_empty() { ("In an incident:", "Options:") } else { ("Commands:", "") };
+    let listed = help.lines().skip_while(|line| *line != first).take_while(|line| *line != end);
+    for line in listed.filter(|line| line.starts_with("  ") && !line.starts_with("   ")) {
         let name = line.split_whitespace().next().expect("a name");
         add_help(&[path, &[name]].concat(), page);
     }

@@ -6,6 +6,7 @@ mod daemons;
 mod demo;
 mod evidence;
 mod formats;
+mod guides;
 mod help;
 mod init;
 mod live;

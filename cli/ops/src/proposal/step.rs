@@ -7,7 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::IncidentId;
+use quorate_attest::id::{ClusterId, IncidentId};
+use quorate_attest::remediation::Kind;
 use quorate_node::playbook::{Newest, NotOpen, Opens, Playbook, TargetKind};
 use quorate_proto::pb::v1::Incident;
 
@@ -45,6 +46,27 @@ pub async fn apply_pinned(
     check_system(playbook, &draft, charter)?;
     let known = incidents(session, Some(&draft.cluster)).await?.incidents;
     place(draft, playbook, step, &known)
+}
+
+/// Returns the shipped playbook that the charter pins and whose first step is of `kind`, unless an
+/// incident of `target` already follows a playbook.
+pub async fn first_due(
+    session: &Session,
+    charter: &Charter,
+    (cluster, target): (&ClusterId, &str),
+    kind: Kind,
+) -> Result<Option<Playbook>, Failure> {
+    let known = incidents(session, Some(cluster)).await?.incidents;
+    if known.iter().any(|it| it.target == target && !it.playbook.is_empty() && !it.ladder_ended) {
+        return Ok(None);
+    }
+    let adapter = charter.cluster(cluster).map(|line| &line.adapter);
+    Ok(playbook::shipped().into_iter().find(|it| {
+        it.steps.first().is_some_and(|step| step.kind == kind)
+            && adapter.is_some_and(|adapter| it.is_for(adapter))
+            && it.check_pinned(charter).is_ok()
+            && it.check(charter, cluster).is_ok()
+    }))
 }
 
 /// Checks that the playbook was written for the cluster's adapter.

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Parser};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
 use quorate_ops::failure::{Failure, FailureKind};
@@ -13,14 +14,15 @@ use quorate_ops::session::Session;
 use quorate_ops::signing::Signer;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
-    ListActionsRequest, ListProposalsRequest, Proposal, ProposalState, View,
+    ClusterReading, ListActionsRequest, ListProposalsRequest, Proposal, ProposalState, View,
 };
 
 use super::stage::is_undecided;
 use super::{CreateArgs, Verb, danger_of, wait_for};
 use crate::args::{Confirmation, Expect, Mutation, Submission, Wait};
+use crate::command::parse::typed_words;
 use crate::command::vote;
-use crate::confirm::{Danger, Question};
+use crate::confirm::{self, Danger, Question};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
@@ -55,6 +57,28 @@ impl Guiding {
         (!self.no_wait && !self.dry_run).then(|| self.wait.flatten().unwrap_or(Duration::MAX))
     }
 
+    /// Asks a person for what Quorate cannot know, because of `why`.
+    ///
+    /// # Errors
+    /// There is no terminal or no answer. The help is the typed command with the `missing` words.
+    pub(crate) fn ask(
+        &self,
+        why: &str,
+        question: &str,
+        missing: &[&str],
+    ) -> Result<String, Failure> {
+        if confirm::can_ask() {
+            let answer = confirm::ask(&format!("{question} ({why}) "))?;
+            if !answer.is_empty() {
+                return Ok(answer);
+            }
+        }
+        let is_confirmed = self.confirmation.confirm.is_some() || self.dry_run;
+        let more = missing.iter().copied().chain((!is_confirmed).then_some("--confirm"));
+        let command = command_with(typed_words().collect(), more.map(str::to_owned));
+        Err(Failure::usage(format!("{why}; add {}", missing.join(" "))).help(command))
+    }
+
     fn submission(&self, limit: Option<Duration>) -> Submission {
         Submission {
             mutation: Mutation { dry_run: self.dry_run, request_id: None },
@@ -70,14 +94,68 @@ impl Guiding {
     }
 }
 
-/// Returns the proposal of `kind` that is running or undecided, and that `is_same` accepts. Of several
-/// undecided ones it returns the oldest, so that all operators vote on the same.
+/// Returns the named cluster or the only one. The refusal of an unknown name lists the known ones.
+pub(in crate::command) fn cluster(
+    session: &Session,
+    named: Option<&ClusterId>,
+    charter: &Charter,
+) -> Result<ClusterId, Failure> {
+    let cluster = session.cluster(named, charter).map_err(|failure| {
+        let more = ["--cluster", "NAME"].map(str::to_owned);
+        failure.help(command_with(typed_words().collect(), more))
+    })?;
+    if charter.cluster(&cluster).is_some() {
+        return Ok(cluster);
+    }
+    let known: Vec<&str> = charter.cluster.iter().map(|line| line.name.as_str()).collect();
+    let why = format!("the charter has no cluster {cluster}; it has {}", known.join(", "));
+    Err(Failure::usage(why).known_as(ErrorCode::UnknownTarget).with("name", cluster))
+}
+
+/// Returns the target for a member's name. A target with a prefix, such as `peer:`, stays as it is.
+pub(in crate::command) fn target_of(
+    typed: &str,
+    charter: &Charter,
+    cluster: &ClusterId,
+) -> Result<String, Failure> {
+    let name = typed.strip_prefix("member:").unwrap_or(typed);
+    if name.contains(':') {
+        return Ok(typed.to_owned());
+    }
+    let members: Vec<&str> = charter.members(cluster).map(|line| line.member.as_str()).collect();
+    if members.contains(&name) {
+        return Ok(format!("member:{name}"));
+    }
+    let why = format!("{cluster} has no member {name:?}; it has {}", members.join(", "));
+    Err(Failure::usage(why).known_as(ErrorCode::UnknownTarget).with("name", name))
+}
+
+/// Returns the readings, alarms and bans of one cluster.
+pub(in crate::command) async fn reading(
+    session: &Session,
+    cluster: &ClusterId,
+) -> Result<ClusterReading, Failure> {
+    let all = session.client.cluster_readings().await?;
+    Ok(all.into_iter().find(|it| it.cluster == cluster.as_str()).unwrap_or_default())
+}
+
+/// Returns the first of [`find_all`] that `is_same` accepts.
 pub(in crate::command) async fn find(
     session: &Session,
     cluster: &ClusterId,
     kind: Kind,
     is_same: impl Fn(&Proposal) -> bool,
 ) -> Result<Option<Proposal>, Failure> {
+    Ok(find_all(session, cluster, kind).await?.into_iter().find(is_same))
+}
+
+/// Lists the proposals of `kind` that have not ended: the running one, then the approved and the open
+/// ones. The oldest come first, so that all operators vote on the same.
+pub(in crate::command) async fn find_all(
+    session: &Session,
+    cluster: &ClusterId,
+    kind: Kind,
+) -> Result<Vec<Proposal>, Failure> {
     // The undecided ones are read first, so that one that is decided meanwhile is not missed.
     let request = ListProposalsRequest {
         cluster: cluster.to_string(),
@@ -87,18 +165,16 @@ pub(in crate::command) async fn find(
         view: View::Full.into(),
         ..ListProposalsRequest::default()
     };
-    let undecided = list(session, request, usize::MAX).await?.proposals;
+    let mut all = list(session, request, usize::MAX).await?.proposals;
+    all.sort_by_key(|proposal| (proposal.state() == ProposalState::Open, proposal.opened));
     let request =
         ListActionsRequest { cluster: cluster.to_string(), consistency: session.consistency };
     let actions = session.client.list_actions(request).await?.actions;
     let running = actions.into_iter().filter_map(|action| action.decision);
     for decision in running.filter(|decision| decision.kind == kind.as_str()) {
-        let (_, proposal) = fetch(session, &decision.proposal_id).await?;
-        if is_same(&proposal) {
-            return Ok(Some(proposal));
-        }
+        all.insert(0, fetch(session, &decision.proposal_id).await?.1);
     }
-    Ok(undecided.into_iter().filter(is_same).min_by_key(|proposal| proposal.opened))
+    Ok(all)
 }
 
 /// The grammar of `proposal create` alone.
@@ -187,7 +263,7 @@ async fn approve_once(
 /// Gives a missing confirmation the typed command line with the flags that confirm it, and a
 /// timeout or an unknown outcome the advice to repeat the command.
 pub(in crate::command) fn with_next_step(failure: Failure) -> Failure {
-    let mut words: Vec<String> = crate::command::parse::typed_words().collect();
+    let mut words: Vec<String> = typed_words().collect();
     let flags = failure.metadata.get("flags").cloned();
     match flags.filter(|_| failure.kind == FailureKind::NotConfirmed) {
         Some(flags) => {

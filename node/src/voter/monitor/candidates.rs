@@ -5,6 +5,7 @@
 //! candidate ahead of its own, and a whole round more if its validator still takes part in consensus.
 //! All hold back while a view change is open or running.
 
+use quorate_attest::agent_statement::Fact;
 use quorate_attest::history::History;
 use quorate_attest::id::Word;
 use quorate_attest::log_time::{LogTime, Span};
@@ -12,8 +13,9 @@ use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
 use super::automatic::ProposalIntent;
-use super::found::TrackedFinding;
+use super::found::{AllFound, TrackedFinding};
 use super::{CallResult, Monitor, MonitorState};
+use crate::voter::observe::{CANDIDATE_FACT, STALL_FACT};
 
 const KIND: Kind = Kind::ForceViewChange;
 /// The time that a candidate's agent has to propose before the next one may. It is just under two
@@ -88,6 +90,18 @@ impl Monitor {
         let own = history.incidents().filter(|(cluster, _, _)| **cluster == self.cluster);
         own.filter_map(|(_, _, incident)| Some(incident.last.ended?.0)).max()
     }
+}
+
+/// Returns the facts from which `quorate view-change` proposes where automation does not.
+pub(super) fn facts(found: &AllFound) -> Vec<Fact> {
+    let candidates = found.iter().filter(|((kind, _), _)| *kind == KIND).map(|(_, it)| it);
+    let mut lines = Vec::new();
+    for TrackedFinding { finding, rank, .. } in candidates {
+        lines.push(format!("{CANDIDATE_FACT} {} {rank}", finding.target));
+        let params = finding.params.iter().filter(|_| *rank == 0);
+        lines.extend(params.map(|param| format!("{STALL_FACT} {param}")));
+    }
+    lines.iter().filter_map(|line| line.parse().ok()).collect()
 }
 
 /// Returns the length of `count` turns in milliseconds.

@@ -390,6 +390,7 @@ impl Monitor {
             && state.liveness.suspicions(now).is_empty()
             && !matches!(own, Standstill::Releasing(_))
             && !self.has_incident(now)
+            && state.found.keys().all(|(kind, _)| *kind != Kind::ForceViewChange)
             && self.shelf.signals().measured(now).is_empty()
             && self.view.borrow().differences().is_empty()
             && !self.may_be_cancelled();

@@ -7,7 +7,7 @@ use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
-use super::{CallResult, Monitor, MonitorState, beside};
+use super::{CallResult, Monitor, MonitorState, beside, candidates};
 use crate::host::hold::{Standstill, StopDelivery, enough};
 use crate::log::quorum::Taken;
 use crate::offline::report_roster;
@@ -76,7 +76,8 @@ impl Monitor {
             let addresses = self.adapters.current_addresses();
             let addresses = addresses.iter().filter(|_| history.charter().is_v2());
             let drills = signals.drill.iter().chain(&signals.drill_votes);
-            let measured = signals.measured(now).iter().chain(drills);
+            let stall = candidates::facts(&state.found);
+            let measured = signals.measured(now).iter().chain(drills).chain(&stall);
             let measured = measured.filter(|_| history.charter().is_v2());
             let optional = addresses.chain(measured).cloned().chain(abstentions);
             facts = fit(facts, optional, &self.member, history.charter().version());

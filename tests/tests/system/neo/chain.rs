@@ -43,12 +43,17 @@ impl Chain {
 
     /// Submits two Commits of the offender, and returns the proposal's id.
     pub(super) fn submit_evidence(&self) -> String {
+        self.propose(&["evidence", "submit", "member:n4", self.write_evidence()])
+    }
+
+    /// Writes two Commits of the offender, and returns the file's name.
+    pub(super) fn write_evidence(&self) -> &'static str {
         let network = &self.guarded.network;
         let height = network.height();
         let commits =
             [network.sign_commit(OFFENDER, height), network.sign_commit(OFFENDER, height)];
         std::fs::write(self.dir.path().join("commits.txt"), commits.concat()).expect("a file");
-        self.propose(&["evidence", "submit", "member:n4", "commits.txt"])
+        "commits.txt"
     }
 
     /// Repeats `look` once a second until it finds something.

@@ -4,5 +4,6 @@ mod ban;
 mod chain;
 mod double_sign;
 mod floors;
+mod guides;
 mod reading;
 mod view_change;

@@ -1,0 +1,78 @@
+//! The top-level help, which lists the commands by task.
+
+use clap::Command;
+
+/// Each heading with its commands, the most urgent first.
+const GROUPS: [(&str, &str); 4] = [
+    (
+        "In an incident",
+        "status declare-dead ban view-change vote proposal draft restart action override \
+         automation permit hosts",
+    ),
+    ("Inspect", "doctor board decision incident evidence budget log playbook help"),
+    ("Set up", "demo init system join coordinator agent gate notify completions man"),
+    ("Maintain", "charter key tls quorum data drill backup restore recover"),
+];
+/// The width of the column of names, and of a line.
+const NAMES: usize = 14;
+const LINE: usize = 100;
+
+/// Replaces clap's one list of commands, which has no headings, by the groups.
+pub(super) fn apply(root: Command) -> Command {
+    let (header, literal) = (*root.get_styles().get_header(), *root.get_styles().get_literal());
+    let mut list = String::new();
+    for (heading, names) in GROUPS {
+        list += &format!("{header}{heading}:{header:#}\n");
+        for verb in names.split(' ').filter_map(|name| root.find_subcommand(name)) {
+            let about = verb.get_about().map(ToString::to_string).unwrap_or_default();
+            let about = wrap(&about, LINE - NAMES - 2).join(&format!("\n  {:NAMES$}", ""));
+            list += &format!("  {literal}{:NAMES$}{literal:#}{about}\n", verb.get_name());
+        }
+        list.push('\n');
+    }
+    let template = format!(
+        "{{about-with-newline}}\n{{usage-heading}} {{usage}}\n\n{list}{{all-args}}{{after-help}}"
+    );
+    root.mut_subcommands(|verb| verb.hide(true))
+        .override_usage("quorate [OPTIONS] <COMMAND>")
+        .help_template(template)
+}
+
+fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut().filter(|line| line.len() + word.len() < width) {
+            Some(line) => *line += &format!(" {word}"),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::command::Cli;
+
+    #[test]
+    fn every_command_is_in_exactly_one_group() {
+        let root = Cli::command();
+        let mut commands: Vec<&str> = root.get_subcommands().map(Command::get_name).collect();
+        let mut grouped: Vec<&str> = GROUPS.iter().flat_map(|group| group.1.split(' ')).collect();
+        commands.sort_unstable();
+        grouped.sort_unstable();
+        assert_eq!(grouped, commands);
+    }
+
+    #[test]
+    fn the_help_begins_with_status_and_the_three_decisions() {
+        let help = apply(Cli::command()).render_help().to_string();
+        let listed = help.lines().skip_while(|line| *line != "In an incident:").skip(1);
+        let names = listed.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
+        let first: Vec<&str> = names.filter(|name| !name.is_empty()).take(4).collect();
+        assert_eq!(first, ["status", "declare-dead", "ban", "view-change"], "{help}");
+        assert!(!help.contains("Commands:") && help.contains("--context"), "{help}");
+    }
+}
