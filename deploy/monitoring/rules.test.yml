@@ -14,7 +14,7 @@ tests:
           - exp_labels: {severity: critical, cluster: kv, member: n2, quorate_cluster: kv, quorate_target: n2}
             exp_annotations:
               summary: 'Member n2 of kv is down'
-              runbook_url: docs/how-to/respond-to-alerts.md#guardedmemberdown
+              runbook_url: docs/reference/alerts.md#guardedmemberdown
   - name: 'GuardedMemberDown is quiet: one agent is cut off, and another member is declared dead'
     interval: 1m
     input_series:
@@ -40,7 +40,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator}
             exp_annotations:
               summary: 'No coordinator knows a leader'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratenoleader
+              runbook_url: docs/reference/alerts.md#quoratenoleader
   - name: 'QuorateNoLeader is quiet: only one coordinator is cut off'
     interval: 1m
     input_series:
@@ -64,7 +64,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator}
             exp_annotations:
               summary: 'Fewer than a majority of the coordinators are up'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateinsufficientmembers
+              runbook_url: docs/reference/alerts.md#quorateinsufficientmembers
   - name: 'QuorateInsufficientMembers is quiet: a majority is up'
     interval: 1m
     input_series:
@@ -86,7 +86,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, instance: a}
             exp_annotations:
               summary: 'Coordinator a is down'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratememberdown
+              runbook_url: docs/reference/alerts.md#quoratememberdown
   - name: 'QuorateMemberDown is quiet: a short restart'
     interval: 1m
     input_series:
@@ -108,7 +108,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator}
             exp_annotations:
               summary: 'The leader changed more than three times in 15 minutes'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateleaderflapping
+              runbook_url: docs/reference/alerts.md#quorateleaderflapping
   - name: 'QuorateLeaderFlapping is quiet: one election'
     interval: 1m
     input_series:
@@ -130,7 +130,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, instance: a, peer: '2'}
             exp_annotations:
               summary: 'Coordinator 2 trails the leader'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratememberlagging
+              runbook_url: docs/reference/alerts.md#quoratememberlagging
   - name: 'QuorateMemberLagging is quiet: a follower catches up'
     interval: 1m
     input_series:
@@ -151,7 +151,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator, instance: a}
             exp_annotations:
               summary: 'The log on a is not being certified'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratecertificationlag
+              runbook_url: docs/reference/alerts.md#quoratecertificationlag
   - name: 'QuorateCertificationLag is quiet: a busy log, certified a moment later'
     interval: 1m
     input_series:
@@ -172,7 +172,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator, instance: a}
             exp_annotations:
               summary: 'a saw contradicting log heads'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratelogdivergence
+              runbook_url: docs/reference/alerts.md#quoratelogdivergence
   - name: 'QuorateLogDivergence is quiet: no contradiction'
     interval: 1m
     input_series:
@@ -195,7 +195,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator}
             exp_annotations:
               summary: 'A validator signed conflicting statements'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateequivocation
+              runbook_url: docs/reference/alerts.md#quorateequivocation
   - name: 'QuorateEquivocation is quiet: an old one, and a coordinator that restarts'
     interval: 1m
     input_series:
@@ -222,7 +222,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator, cluster: kv}
             exp_annotations:
               summary: 'An action on kv is past its deadline'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateactionstuck
+              runbook_url: docs/reference/alerts.md#quorateactionstuck
   - name: 'QuorateActionStuck is quiet: within its deadline'
     interval: 1m
     input_series:
@@ -249,7 +249,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator, verdict: harmful}
             exp_annotations:
               summary: 'A remediation was harmful'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateremediationnoteffective
+              runbook_url: docs/reference/alerts.md#quorateremediationnoteffective
   - name: 'QuorateRemediationNotEffective is quiet: only successes are new'
     interval: 1m
     input_series:
@@ -272,7 +272,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, waiting_for: rule}
             exp_annotations:
               summary: 'An approved proposal for kv is held back (rule)'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateapprovalwaiting
+              runbook_url: docs/reference/alerts.md#quorateapprovalwaiting
   - name: 'QuorateApprovalWaiting is quiet: ten minutes of waiting'
     interval: 1m
     input_series:
@@ -296,7 +296,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, key: 'kv/local'}
             exp_annotations:
               summary: 'The budget kv/local is spent'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratebudgetexhausted
+              runbook_url: docs/reference/alerts.md#quoratebudgetexhausted
   - name: 'QuorateBudgetExhausted is quiet: the budget is back after two minutes'
     interval: 1m
     input_series:
@@ -320,7 +320,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, target: 'member:n2'}
             exp_annotations:
               summary: 'The breaker of member:n2 in kv is open'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratebreakeropen
+              runbook_url: docs/reference/alerts.md#quoratebreakeropen
   - name: 'QuorateBreakerOpen is quiet: it was reset'
     interval: 1m
     input_series:
@@ -344,7 +344,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv}
             exp_annotations:
               summary: 'Decisions on kv are not acknowledged'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateunacknowledgeddecision
+              runbook_url: docs/reference/alerts.md#quorateunacknowledgeddecision
   - name: 'QuorateUnacknowledgedDecision is quiet: acknowledged after 20 minutes'
     interval: 1m
     input_series:
@@ -367,7 +367,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, timer: rto-max}
             exp_annotations:
               summary: 'An incident on kv has missed its rto-max deadline'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateincidentoverdue
+              runbook_url: docs/reference/alerts.md#quorateincidentoverdue
   - name: 'QuorateIncidentOverdue is quiet: it was closed'
     interval: 1m
     input_series:
@@ -389,7 +389,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv}
             exp_annotations:
               summary: 'A recovery on kv has no record'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateincidentunverified
+              runbook_url: docs/reference/alerts.md#quorateincidentunverified
   - name: 'QuorateIncidentUnverified is quiet: it was closed'
     interval: 1m
     input_series:
@@ -411,7 +411,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv}
             exp_annotations:
               summary: 'Automation of kv has been paused for a day'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratepauseforgotten
+              runbook_url: docs/reference/alerts.md#quoratepauseforgotten
   - name: 'QuoratePauseForgotten is quiet: resumed after an hour'
     interval: 1m
     input_series:
@@ -432,7 +432,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv}
             exp_annotations:
               summary: 'A drill on kv has run for four hours'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratedrillleftrunning
+              runbook_url: docs/reference/alerts.md#quoratedrillleftrunning
   - name: 'QuorateDrillLeftRunning is quiet: a drill of half an hour'
     interval: 1m
     input_series:
@@ -454,7 +454,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, agent: 'q.org/agent/n1', cluster: kv, member: n1}
             exp_annotations:
               summary: 'The agent of n1 in kv is silent'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateagentsilent
+              runbook_url: docs/reference/alerts.md#quorateagentsilent
   - name: 'QuorateAgentSilent is quiet: it misses only one coordinator'
     interval: 1m
     input_series:
@@ -476,7 +476,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, instance: a, peer: '2'}
             exp_annotations:
               summary: 'The clocks of a and coordinator 2 differ'
-              runbook_url: docs/how-to/respond-to-alerts.md#quorateclockskew
+              runbook_url: docs/reference/alerts.md#quorateclockskew
   - name: 'QuorateClockSkew is quiet: one delayed message'
     interval: 1m
     input_series:
@@ -497,7 +497,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, instance: a}
             exp_annotations:
               summary: 'a has used 70% of its storage quota'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratestoragequota
+              runbook_url: docs/reference/alerts.md#quoratestoragequota
   - name: 'QuorateStorageQuota is quiet: 60% used'
     interval: 1m
     input_series:
@@ -520,7 +520,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, instance: a}
             exp_annotations:
               summary: 'The disk of a is slow'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratefsyncslow
+              runbook_url: docs/reference/alerts.md#quoratefsyncslow
   - name: 'QuorateFsyncSlow is quiet: every commit is quick'
     interval: 1m
     input_series:
@@ -542,7 +542,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, instance: a}
             exp_annotations:
               summary: 'The TLS certificate of a expires within 14 days'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratetlscertificateexpiry
+              runbook_url: docs/reference/alerts.md#quoratetlscertificateexpiry
   - name: 'QuorateTlsCertificateExpiry is quiet: 100 days are left'
     interval: 1m
     input_series:
@@ -564,7 +564,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator, sink: slack}
             exp_annotations:
               summary: 'Notifications to slack are not delivered'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratenotificationsfailing
+              runbook_url: docs/reference/alerts.md#quoratenotificationsfailing
   - name: 'QuorateNotificationsFailing is quiet: a retry succeeds'
     interval: 1m
     input_series:
@@ -590,7 +590,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv}
             exp_annotations:
               summary: 'A drill on kv is overdue or has failed'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratedrilloverdue
+              runbook_url: docs/reference/alerts.md#quoratedrilloverdue
   - name: 'QuorateDrillOverdue is quiet: a late drill passes'
     interval: 1m
     input_series:
@@ -612,7 +612,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator, cluster: kv}
             exp_annotations:
               summary: 'kv has more than one writer'
-              runbook_url: docs/how-to/respond-to-alerts.md#guardedclustersplit
+              runbook_url: docs/reference/alerts.md#guardedclustersplit
   - name: 'GuardedClusterSplit is quiet: a short overlap'
     interval: 1m
     input_series:
@@ -635,7 +635,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, member: n2}
             exp_annotations:
               summary: 'n2 of kv does not participate'
-              runbook_url: docs/how-to/respond-to-alerts.md#guardedmembernotparticipating
+              runbook_url: docs/reference/alerts.md#guardedmembernotparticipating
   - name: 'GuardedMemberNotParticipating is quiet: a member catches up'
     interval: 1m
     input_series:
@@ -658,7 +658,7 @@ tests:
           - exp_labels: {severity: warning, job: quorate-coordinator, cluster: kv, member: n2}
             exp_annotations:
               summary: 'The backups of n2 in kv are missing or failing'
-              runbook_url: docs/how-to/respond-to-alerts.md#quoratebackupfailing
+              runbook_url: docs/reference/alerts.md#quoratebackupfailing
   - name: 'QuorateBackupFailing is quiet: the next attempt works, and one coordinator does not hear of it'
     interval: 1m
     input_series:
@@ -682,7 +682,7 @@ tests:
           - exp_labels: {severity: critical, job: quorate-coordinator, cluster: kv, kind: double-sign}
             exp_annotations:
               summary: 'Agents of kv raise the alarm double-sign'
-              runbook_url: docs/how-to/respond-to-alerts.md#guardedclusteralarm
+              runbook_url: docs/reference/alerts.md#guardedclusteralarm
   - name: 'GuardedClusterAlarm is quiet: a stall has ended, and a foreign validator restarts'
     interval: 1m
     input_series:

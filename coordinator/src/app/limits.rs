@@ -32,7 +32,7 @@ const HEAD: &str = "\
 <!-- Generated from coordinator/src/app/limits.rs: UPDATE_REFERENCE=1 cargo test -p quorate-coordinator limits -->
 
 All input is bounded. Limits with a key are set in the table `[limits]` of
-`coordinator.toml`; the others are constants, some of them by the charter's rules version. [bad-input.md](bad-input.md) lists
+`coordinator.toml`; the others are constants, some of them by the charter's rules version. [The tests](../../tests/README.md#invalid-input) list
 the answer to each bad input.
 ";
 

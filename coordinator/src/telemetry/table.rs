@@ -166,7 +166,7 @@ pub fn reference() -> String {
          `GET /metrics` on the public port, role `reader` or above. *Where*: each coordinator for itself, \
          the replicated state (equal everywhere up to replication lag), or the leader only. Counters start at 0, except \
          that those of the replicated state appear once the coordinator has read its log. Agents have \
-         [their own metrics](agent-metrics.md).\n\n\
+         [their own metrics](#agents).\n\n\
          | name | kind | labels | where | meaning |\n|--|--|--|--|--|\n",
     );
     for metric in METRICS {
@@ -206,11 +206,13 @@ mod tests {
     #[test]
     fn the_metrics_reference_matches_the_metrics_table() {
         let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/metrics.md");
+        // The agent's crate checks its own section, which ends the page.
+        let old = std::fs::read_to_string(path).unwrap();
+        let expected = reference() + &old[old.find("\n## Agents\n").unwrap()..];
         if std::env::var_os("UPDATE_REFERENCE").is_some() {
-            std::fs::create_dir_all(std::path::Path::new(path).parent().unwrap()).unwrap();
-            std::fs::write(path, reference()).unwrap();
+            std::fs::write(path, &expected).unwrap();
         }
-        let page = std::fs::read_to_string(path).unwrap_or_default();
-        assert_eq!(page, reference(), "run with UPDATE_REFERENCE=1 to write {path}");
+        let page = std::fs::read_to_string(path).unwrap();
+        assert_eq!(page, expected, "run with UPDATE_REFERENCE=1 to write {path}");
     }
 }

@@ -1,4 +1,4 @@
-"""Puts a QFS storage engine under Quorate's guard. See docs/how-to/guard-qfs.md.
+"""Puts a QFS storage engine under Quorate's guard. See docs/systems/qfs.md.
 
 The engine is an object inside your application. Create it with `open_engine`, which loads your
 own installation of QFS and serves the agents on a Unix socket.

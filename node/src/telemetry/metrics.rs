@@ -1,4 +1,4 @@
-//! The agent's metrics, computed anew for each scrape. `docs/reference/agent-metrics.md` lists them.
+//! The agent's metrics, computed anew for each scrape. `docs/reference/metrics.md` lists them.
 
 use std::time::UNIX_EPOCH;
 
@@ -118,7 +118,8 @@ mod tests {
 
     #[test]
     fn the_reference_page_has_every_metric_with_its_help() {
-        let page = include_str!("../../../docs/reference/agent-metrics.md");
+        let page = include_str!("../../../docs/reference/metrics.md");
+        let (_, page) = page.split_once("\n## Agents\n").expect("the agents' section");
         let rows: Vec<&str> = page.lines().filter(|row| row.starts_with("| `quorate_")).collect();
         assert_eq!(rows.len(), METRICS.len());
         for ((name, help), row) in METRICS.iter().zip(rows) {

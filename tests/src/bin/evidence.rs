@@ -3,7 +3,7 @@
 //!     .ci/nightly 2>&1 | tee log; cargo run -p quorate-tests --bin evidence < log
 //!
 //! Stores the results on its standard input in `tests/evidence.txt`, with the current commit and its
-//! date, and regenerates the tables of `docs/explanation/testing.md`.
+//! date, and regenerates the tables of `docs/explanation/testing.md` and `tests/README.md`.
 
 use std::fs;
 use std::io::{self, Read, Write};
@@ -22,6 +22,9 @@ fn main() -> io::Result<()> {
     evidence.read(&String::from_utf8_lossy(&output), Some(&checked_out(root)?));
     let written = evidence.write_into(&fs::read_to_string(&page)?).map_err(io::Error::other)?;
     fs::write(page, written)?;
+    let list = format!("{root}tests/README.md");
+    let written = evidence.write_coverage_into(&fs::read_to_string(&list)?);
+    fs::write(list, written.map_err(io::Error::other)?)?;
     fs::write(kept, evidence.lines())?;
     io::stdout().write_all(evidence.lines().as_bytes())
 }

@@ -1,4 +1,4 @@
-//! Collects the checks' results and generates the tables of `docs/explanation/testing.md`.
+//! Collects the checks' results and generates the tables of `docs/explanation/testing.md` and `tests/README.md`.
 //!
 //! A check prints `evidence NAME: FIGURES`. The program `evidence` finds these lines in its input,
 //! keeps the newest of each name in `tests/evidence.txt`, and writes the tables.
@@ -39,11 +39,14 @@ impl Evidence {
         self.0.iter().map(|(name, figures)| format!("{MARK}{name}: {figures}\n")).collect()
     }
 
-    /// Returns `page` with regenerated tables.
+    /// Returns `page` with regenerated tables of results.
     pub fn write_into(&self, page: &str) -> Result<String, &'static str> {
-        let (before, rest) = page.split_once(BEGIN).ok_or("the page has no first mark")?;
-        let (_, after) = rest.split_once(END).ok_or("the page has no second mark")?;
-        Ok(format!("{before}{BEGIN}\n{}\n{END}{after}", self.tables()))
+        between_marks(page, &self.tables())
+    }
+
+    /// Returns `page` with a regenerated table of each guarantee's tests.
+    pub fn write_coverage_into(&self, page: &str) -> Result<String, &'static str> {
+        between_marks(page, &self.coverage())
     }
 
     /// Returns a check's figures, and the commit and date at which they were measured.
@@ -66,7 +69,11 @@ impl Evidence {
             let header = "| check | result | command |\n|---|---|---|";
             let _ = write!(text, "\nMeasured at commit {commit}:\n\n{header}\n{rows}");
         }
-        text.push_str("\n## Coverage of each guarantee\n\n");
+        text
+    }
+
+    fn coverage(&self) -> String {
+        let mut text = String::from("\n");
         text.push_str("| guarantee | faults | tests | checks | mutants |\n|---|---|---|---|---|\n");
         for row in ROWS {
             let tests: Vec<_> = row.tests.iter().map(|test| format!("`{test}`")).collect();
@@ -78,6 +85,12 @@ impl Evidence {
         }
         text
     }
+}
+
+fn between_marks(page: &str, text: &str) -> Result<String, &'static str> {
+    let (before, rest) = page.split_once(BEGIN).ok_or("the page has no first mark")?;
+    let (_, after) = rest.split_once(END).ok_or("the page has no second mark")?;
+    Ok(format!("{before}{BEGIN}\n{text}\n{END}{after}"))
 }
 
 fn is_known(name: &str) -> bool {
@@ -106,6 +119,9 @@ mod tests {
         let page = file("docs/explanation/testing.md");
         let written = kept().write_into(&page).expect("marks");
         assert!(page == written, "run: cargo run -p quorate-tests --bin evidence < /dev/null");
+        let list = file("tests/README.md");
+        let written = kept().write_coverage_into(&list).expect("marks");
+        assert!(list == written, "run: cargo run -p quorate-tests --bin evidence < /dev/null");
     }
 
     #[test]

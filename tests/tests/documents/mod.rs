@@ -47,8 +47,16 @@ fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
 }
 
 fn pages() -> Vec<PathBuf> {
-    let outside =
-        ["README", "ARCHITECTURE", "CONTRIBUTING", "CHANGELOG", "SECURITY", "bench/README"];
+    let outside = [
+        "README",
+        "ARCHITECTURE",
+        "CONTRIBUTING",
+        "CHANGELOG",
+        "SECURITY",
+        "bench/README",
+        "bench/results",
+        "tests/README",
+    ];
     let mut found = outside.map(|name| root().join(format!("{name}.md"))).to_vec();
     collect(&root().join("docs"), &mut found);
     found
@@ -130,9 +138,9 @@ fn the_index_links_every_page_once() {
     }
 }
 
-/// The tests above check that the files and tests that it names exist.
+/// The tests above check that the files and tests that these pages name exist.
 #[test]
-fn the_procedures_page_lists_every_shipped_playbook_and_a_test_for_each_procedure() {
+fn every_shipped_playbook_is_listed_and_every_procedure_has_a_test() {
     let page = manual::page("reference/procedures.md");
     for entry in std::fs::read_dir(root().join("deploy/playbooks")).expect("the playbooks") {
         let path = entry.expect("an entry").path();
@@ -141,7 +149,8 @@ fn the_procedures_page_lists_every_shipped_playbook_and_a_test_for_each_procedur
         let link = format!("[`{}`](../../deploy/playbooks/{file})", id.trim_matches('"'));
         assert!(page.contains(&link), "procedures.md lacks {link}");
     }
-    let rows: Vec<&str> = page.lines().filter(|line| line.starts_with("| [")).collect();
+    let tests = read(&root().join("tests/README.md"));
+    let rows: Vec<&str> = tests.lines().filter(|line| line.starts_with("| [")).collect();
     assert!(rows.len() >= 58, "only {} procedures were found", rows.len());
     for row in rows {
         assert!(paths_named(row).iter().any(|path| path.contains("::")), "no test in {row}");

@@ -37,19 +37,19 @@ impl Runner {
         if !flags.has("--data-dir") {
             DATA.clone_into(&mut member.data_dir);
         }
-        let page = match self {
+        let section = match self {
             Self::Kubeadm => {
                 member.access.ca.get_or_insert_with(|| format!("{PKI}/ca.crt"));
                 member.access.client.get_or_insert_with(|| Identity {
                     certificate: format!("{PKI}/healthcheck-client.crt"),
                     key: format!("{PKI}/healthcheck-client.key"),
                 });
-                "guard-etcd-under-kubeadm"
+                "under-kubeadm"
             }
-            Self::Docker => "guard-etcd-in-docker",
+            Self::Docker => "in-docker",
         };
         member.warnings.push(format!(
-            "once the agents run, put the gate into etcd's containers: docs/how-to/{page}.md"
+            "once the agents run, put the gate into etcd's containers: docs/systems/etcd.md#{section}"
         ));
     }
 

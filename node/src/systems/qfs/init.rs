@@ -19,7 +19,7 @@ pub(super) fn configure(flags: &Flags) -> Result<Option<Include>, FlagError> {
     let Some(bridge) = flags.get("--qfs-bridge") else { return Ok(None) };
     if flags.names().count() > 1 || bridge.trim().is_empty() {
         let why = "--qfs-bridge needs a command, --adapter qfs and no other system's flags";
-        return Err(FlagError::new(why).help("see docs/how-to/guard-qfs.md"));
+        return Err(FlagError::new(why).help("see docs/systems/qfs.md"));
     }
     Ok(Some(include(&bridge)))
 }

@@ -46,7 +46,8 @@ fn an_agent_reports_its_probes_and_its_health() {
     let (up, n3) = ("quorate_agent_member_up", [r#"cluster="kv""#, r#"member="n3""#]);
     eventually(|| site.agent(1, None, "/readyz").and_then(|(_, page)| is(page, "ok\n")));
     let page = eventually(|| having(scrape(&site)?, up, &n3, 1.0));
-    let reference = read(&shipped("docs/reference/agent-metrics.md"));
+    let manual = read(&shipped("docs/reference/metrics.md"));
+    let (_, reference) = manual.split_once("\n## Agents\n").expect("the agents' section");
     for row in reference.lines().filter_map(|row| row.strip_prefix("| `quorate_")) {
         let name = format!("quorate_{}", row.split('`').next().expect("a name"));
         assert!(value(&page, &name, &[]).is_some(), "{name} is missing");

@@ -14,7 +14,7 @@ fn alerts() -> Vec<(String, String)> {
 
 #[test]
 fn every_alert_has_a_complete_runbook_entry_and_every_entry_an_alert() {
-    let page = read(&shipped("docs/how-to/respond-to-alerts.md"));
+    let page = read(&shipped("docs/reference/alerts.md"));
     let entries: Vec<_> =
         page.split("\n## ").skip(1).filter_map(|it| it.split_once('\n')).collect();
     let alerts = alerts();
@@ -22,13 +22,12 @@ fn every_alert_has_a_complete_runbook_entry_and_every_entry_an_alert() {
     let names: Vec<&str> = alerts.iter().map(|(name, _)| name.as_str()).collect();
     assert_eq!(entries.iter().map(|(name, _)| *name).collect::<Vec<_>>(), names);
     for ((name, rule), (_, entry)) in alerts.iter().zip(entries) {
-        let url =
-            format!("runbook_url: docs/how-to/respond-to-alerts.md#{}\n", name.to_lowercase());
+        let url = format!("runbook_url: docs/reference/alerts.md#{}\n", name.to_lowercase());
         assert!(rule.contains(&url), "{name}");
-        let parts: Vec<_> = entry.split("\n**").filter_map(|it| it.split_once(".**")).collect();
-        let titles: Vec<&str> = parts.iter().map(|(title, _)| *title).collect();
-        assert_eq!(titles, ["Meaning", "Impact", "Diagnosis", "Mitigation", "What not to do"]);
-        assert!(parts[2..4].iter().all(|(_, text)| text.contains("\n$ quorate ")), "{name}");
+        let (meaning, advice) = entry.split_once(". ").expect(name);
+        assert!(!meaning.trim().is_empty(), "{name} has no meaning");
+        assert!(advice.contains("`quorate "), "{name} has no command");
+        assert!(advice.contains(" Never "), "{name} does not say what to avoid");
     }
 }
 
@@ -44,7 +43,8 @@ fn every_alert_has_a_unit_test_that_fires_and_one_that_does_not() {
 
 #[test]
 fn the_rules_use_only_metrics_that_exist() {
-    let of_agents = read(&shipped("docs/reference/agent-metrics.md"));
+    let page = read(&shipped("docs/reference/metrics.md"));
+    let (_, of_agents) = page.split_once("\n## Agents\n").expect("the agents' section");
     for (alert, rule) in alerts() {
         let (expression, _) = rule.split_once("labels:").expect("labels");
         let words = expression.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
