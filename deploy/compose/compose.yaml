@@ -1,6 +1,6 @@
 # A trial on one machine: three coordinators, a guarded etcd of three members, Prometheus and Alertmanager.
 # `deploy/compose/up` writes ./deployment with `quorate init`, builds the images and starts this file;
-# `deploy/compose/down` ends it. See docs/how-to/try-with-compose.md.
+# `deploy/compose/down` ends it. See docs/how-to/install.md.
 version: "3.7"
 
 x-service: &service

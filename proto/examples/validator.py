@@ -2,7 +2,7 @@
 
 Usage: validator.py IDENTITY_DIR PROPOSAL_ID HOST:PORT
 
-docs/how-to/write-a-validator.md says how to generate the package quorate.v1.
+docs/how-to/use-the-api.md says how to generate the package quorate.v1.
 """
 
 import base64

@@ -178,7 +178,7 @@ mod tests {
             (include_str!("../../../deploy/systemd/quorate-agent.service"), AGENT_CONFIG),
             (include_str!("../../../deploy/systemd/member-gate.conf"), AGENT_CONFIG),
             (include_str!("../../../docs/how-to/gate-a-start.md"), AGENT_CONFIG),
-            (include_str!("../../../docs/how-to/stop-a-member.md"), AGENT_CONFIG),
+            (include_str!("../../../docs/how-to/declare-a-cluster-dead.md"), AGENT_CONFIG),
             (
                 include_str!("../../../deploy/systemd/quorate-coordinator.service"),
                 COORDINATOR_CONFIG,

@@ -40,8 +40,7 @@ impl Template for Init {
     ) -> Result<(), FlagError> {
         if flags.has("--fence-agent") {
             let why = "--fence-agent needs a gate, and --adapter neo writes none";
-            let help =
-                "add the gate and [adapter.fence] as in docs/how-to/fail-over-a-validator.md";
+            let help = "add the gate and [adapter.fence] as in docs/how-to/fail-over.md";
             return Err(FlagError::new(why).help(help));
         }
         if flags.has("--forensic-dir") || flags.has("--gate-program") {

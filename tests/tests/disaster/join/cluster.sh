@@ -1,15 +1,18 @@
 # shellcheck shell=bash
 # A second and a third cluster join, the third with the member names of the first.
 
+# Runs the how-to's commands that match a pattern.
+step() { follow join-a-deployment 'Add a cluster' "/$1/!d" "${@:2}"; }
+
 deploy
 refused 'cluster-db.toml: there is no such file' bash -c \
     "quorate join request early --network $NETWORK --agent db/d1 && quorate join draft early/join.request"
-follow add-a-cluster '1. Describe the cluster' "s/10.0.1.([123]):5432/127.0.0.1:\$((PORT + 30 + \\1))/g"
-follow add-a-cluster "2. Request, on each member's host"
+step 'join cluster' "s/10.0.1.([123]):5432/127.0.0.1:\$((PORT + 30 + \\1))/g"
+step 'join request'
 refused 'needs a request from the agents of d3' quorate join draft d1.request d2.request
-follow add-a-cluster '3. Approve all requests together'
+step 'join approve'
 for member in d1 d2 d3; do
-    follow add-a-cluster "4. Accept and run, on each member's host" "s/d1/$member/g"
+    step 'join accept|^start ' "s/d1/$member/g"
 done
 for member in d1 d2 d3; do eventually reports "$member" down --cluster db; done
 says 'rule db min-healthy 2' quorate charter show --text

@@ -1,21 +1,23 @@
 # shellcheck shell=bash
 # Three hosts and three operators found a deployment that guards a real etcd.
 
-page=bootstrap-with-separate-keys
+# Runs the how-to's commands that match a pattern.
+step() { follow join-a-deployment 'Found a deployment with separate keys' "/$1/!d" "${@:2}"; }
+
 addresses=(
     "s/10.0.0.([123]):7700/127.0.0.1:\$((PORT + 2 * \\1))/"
     "s/10.0.0.([123]):2379/127.0.0.1:\$((PORT + 20 + 2 * \\1))/g"
 )
-follow "$page" '1. Request, on each host' "${addresses[@]}"
+step 'join request' "${addresses[@]}"
 grep -rl 'PRIVATE KEY' host[123] ana ben chen | xargs sha256sum > keys
-follow "$page" '2. Draft the first charter' "${addresses[@]}" "s/$/ --agent-port $((PORT + 10))/"
-follow "$page" '3. Sign, each operator on their own machine'
+step 'join found' "${addresses[@]}" "s/$/ --agent-port $((PORT + 10))/"
+step 'charter sign'
 refused 'the first charter is refused' quorate join grant ./*.request --deployment prod --note ana.note
-follow "$page" '4. Grant'
+step 'join grant'
 is_public ./*.request ./*.grant ./*.note
 [ "$(grep -rl 'PRIVATE KEY' prod)" = prod/ca.key ]
-for host in host1 host2 host3; do follow "$page" '5. Accept and run, on each host' "s/host1/$host/g"; done
-follow "$page" '6. Accept, each operator'
+for host in host1 host2 host3; do step 'accept host1|^start ' "s/host1/$host/g"; done
+step 'accept ana|^export |quorate status'
 sha256sum --check --quiet keys
 
 eventually voters 1 2 3

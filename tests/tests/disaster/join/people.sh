@@ -2,7 +2,7 @@
 # Operators and an external validator join, and their votes count; a replaced key's do not.
 
 deploy
-follow add-people-and-agents 'Add an operator'
+follow join-a-deployment 'Add an operator'
 refused 'a key joins only once' quorate join draft dana.request
 quorate join request other --network "$NETWORK" --operator ben --out other.request
 refused 'add --replace operator/ben' quorate join draft other.request
@@ -15,8 +15,8 @@ sed 's|"charter.leaf"|"../foreign/charter.leaf"|' prod/config.toml > prod/foreig
 refused 'does not descend from' quorate join grant dana.request --client-config prod/foreign.toml
 says 'epoch 2 ' quorate charter show --text
 
-follow add-people-and-agents 'Replace or remove an operator'
-follow add-people-and-agents 'Add an external validator'
+follow join-a-deployment 'Replace or remove an operator'
+follow join-a-deployment 'Add an external validator'
 is_public ./*.request ./*.grant
 
 id=$(quorate proposal create ban-peer peer:192.0.2.7 --param ttl-ms=600000 --reason test --confirm -o json | grep -oE '"id": *"[^"]+' | head -1)

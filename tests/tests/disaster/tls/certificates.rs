@@ -189,7 +189,7 @@ async fn curl_and_openssl_read_with_a_reader_certificate_and_the_real_host() {
 #[ignore = "needs openssl"]
 async fn a_deployment_moves_to_an_rsa_authority_with_an_intermediate() {
     let mut deployment = Options::of(3).started().await;
-    let commands = section(&deployment, "use-your-own-ca", "Switch to it");
+    let commands = section(&deployment, RENEW, "Use your own authority");
     follow(&mut deployment, &commands, async || {}).await;
     // Every connection is now made anew.
     deployment.coordinators.values_mut().for_each(|one| restart(&mut one.process));

@@ -1,4 +1,4 @@
-//! The how-tos of failover, as a reader pastes them.
+//! The tutorials of failover, as a reader pastes them.
 
 use std::path::Path;
 
@@ -15,7 +15,7 @@ fn commands(page: &str) -> Vec<String> {
 #[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 3 min"]
 fn the_postgres_how_to_fails_over_and_switches_back() {
-    let mut typed = commands("how-to/fail-over-postgres.md");
+    let mut typed = commands("tutorials/postgres-failover.md");
     let last = typed.pop().expect("commands");
     // PostgreSQL does not run as root, and its user may not be able to reach the build directory.
     let script = format!(
@@ -39,7 +39,7 @@ fn the_validator_how_to_never_has_two_signers_and_revokes_the_key() {
     let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
     let (sampler, deploy) =
         (tests.join("tests/operations/failover/signers.sh"), tests.with_file_name("deploy"));
-    let mut typed = commands("how-to/fail-over-a-validator.md");
+    let mut typed = commands("tutorials/validator-failover.md");
     typed.insert(0, format!("ln -s '{}' deploy; bash '{}' &", deploy.display(), sampler.display()));
     typed.insert(typed.len() - 1, "echo signers: $(uniq signers)".to_owned());
     let said = manual::transcript(&manual::run(&typed));

@@ -1,4 +1,4 @@
-//! The how-tos, as a reader pastes them.
+//! The tutorials, as a reader pastes them.
 
 use quorate_tests::{manual, ports};
 
@@ -19,7 +19,7 @@ fn follow(page: &str) -> String {
 
 #[test]
 fn the_how_to_delivers_a_notification() {
-    let said = follow("how-to/get-notified.md");
+    let said = follow("tutorials/notifications.md");
     let expected =
         ["whpk_", "\"type\":\"quorate.test\"", "quorate vote approve", "script: delivered"];
     manual::assert_has(&said, &expected);
@@ -28,6 +28,6 @@ fn the_how_to_delivers_a_notification() {
 #[test]
 #[ignore = "needs etcd, prometheus-alertmanager and amtool"]
 fn the_how_to_turns_an_alert_into_an_effective_action() {
-    let said = follow("how-to/act-on-alerts.md");
+    let said = follow("tutorials/alerts.md");
     manual::assert_has(&said, &["an alert fires for member:n2", "effective", "no open drafts"]);
 }

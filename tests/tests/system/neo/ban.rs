@@ -5,7 +5,7 @@ use quorate_tests::manual;
 #[test]
 #[ignore = "needs neo-go, nft, ip, openssl, curl and root; about 60 s"]
 fn the_how_to_bans_only_the_double_signer_and_only_once() {
-    let commands = manual::commands(&manual::page("how-to/ban-a-byzantine-peer.md"));
+    let commands = manual::commands(&manual::page("tutorials/ban.md"));
     // The page begins with a shell in new namespaces, and ends by stopping every process.
     let [shell, typed @ .., last] = commands.as_slice() else { panic!("too few commands") };
     let script = format!(
