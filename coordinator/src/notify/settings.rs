@@ -17,7 +17,7 @@ use zeroize::Zeroizing;
 
 use super::{
     event::TOPICS,
-    signature::WebhookKey,
+    signature::{Signer, WebhookKey},
     sink::{Endpoint, Program, Service, Sink},
 };
 use crate::runtime::config::{Config, ConfigError};
@@ -83,6 +83,7 @@ struct SinkTable {
     url: Option<String>,
     url_file: Option<PathBuf>,
     ca: Option<PathBuf>,
+    secret_file: Option<PathBuf>,
     routing_key_file: Option<PathBuf>,
     command: Option<Vec<String>>,
     topics: Option<Vec<String>>,
@@ -175,14 +176,19 @@ impl SinkTable {
             .map_err(|_| "a name has at most 63 lower-case letters, digits, `-` and `_`")?;
         let service = match self.kind.as_str() {
             "webhook" => {
-                self.allow(&["url", "url_file", "ca"])?;
-                if keys.is_empty() {
+                self.allow(&["url", "url_file", "ca", "secret_file"])?;
+                let mut signers: Vec<_> =
+                    keys.iter().map(|key| Signer::Key(Box::new(key.clone()))).collect();
+                if let Some(file) = &self.secret_file {
+                    signers.push(Signer::secret(&secret(&base.join(file))?)?);
+                }
+                if signers.is_empty() {
                     return Err(format!(
-                        "a webhook needs the key {SIGNING_KEY_FILE}; copy it from another \
-                         coordinator, or create it with `quorate notify init`"
+                        "a webhook needs `secret_file` or the key {SIGNING_KEY_FILE}; copy that \
+                         from another coordinator, or create it with `quorate notify init`"
                     ));
                 }
-                Service::Webhook(self.endpoint(base, None)?, keys.to_vec())
+                Service::Webhook(self.endpoint(base, None)?, signers)
             }
             "slack" => {
                 // Slack's URL is the secret.
@@ -218,6 +224,7 @@ impl SinkTable {
             ("url", self.url.is_some()),
             ("url_file", self.url_file.is_some()),
             ("ca", self.ca.is_some()),
+            ("secret_file", self.secret_file.is_some()),
             ("routing_key_file", self.routing_key_file.is_some()),
             ("command", self.command.is_some()),
         ];

@@ -31,6 +31,7 @@ fn invalid_settings_name_the_key_and_never_the_secret() {
         (webhook("x", "example.org"), "the URL is invalid"),
         (webhook("x", "https://example.org/") + "ca = 'missing.pem'", "missing.pem"),
         (webhook("x", "http://[::1]/") + "topics = ['votes']", "draft, proposal"),
+        (webhook("x", "http://[::1]/") + "secret_file = 'short.token'", "24 to 64 bytes"),
         (webhook("'a b'", "http://localhost/"), "lower-case"),
         (sink("type = 'slack'; url = 'https://example.org/s3cret'"), "takes no `url`"),
         (sink("type = 'slack'; url_file = 'plain.url'"), "loopback only"),
