@@ -38,7 +38,7 @@ Examples:
   quorate notify test
   quorate notify test pager --coordinator 2
 
-A test opens a PagerDuty alert of severity `info`, which you resolve by hand.")]
+A test opens one PagerDuty alert of severity `info`, and resolves it after 15 s.")]
     Test(TestArgs),
     /// Print the public keys that verify webhooks
     #[command(after_help = "\
@@ -95,7 +95,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
             let is_equal = coordinators.windows(2).all(|pair| same(&pair[0]) == same(&pair[1]));
             env.printer.print(&Sinks { coordinators })?;
             if !is_equal {
-                env.printer.explain("the coordinators differ; only the leader's sinks are served");
+                env.printer.explain("the coordinators differ; each sends only to its own sinks, as the leader or a survivor");
             }
             Ok(if is_equal && is_whole { Exit::Ok } else { Exit::Negative })
         }

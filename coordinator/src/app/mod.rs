@@ -208,6 +208,18 @@ impl ServerInputs<'_> {
         let news = Arc::new(Notify::new());
         let place = config.peers.keys().take_while(|id| **id != replica.handle.own()).count();
         let place = (place, config.peers.len());
+        let presence = crate::tasks::presence::Presence::start(
+            replica.handle.clone(),
+            config.data_dir.clone(),
+            readings.clone(),
+            stop.clone(),
+        );
+        let verdicts = crate::tasks::verdicts::Verdicts::new(
+            replica.handle.clone(),
+            signer.clone(),
+            presence.clone(),
+            crate::tasks::restrictions::Restrictions::start(replica.handle.clone(), stop.clone()),
+        );
         let context = Context {
             handle: replica.handle.clone(),
             feed: Feed::start(replica.handle.clone(), &signer, place, stop.clone()),
@@ -219,14 +231,10 @@ impl ServerInputs<'_> {
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
             records: Records::open(&config.data_dir)
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
-            presence: crate::tasks::presence::Presence::start(
-                replica.handle.clone(),
-                config.data_dir.clone(),
-                readings.clone(),
-                stop.clone(),
-            ),
+            presence,
+            verdicts,
             inspections: check::inspections(config.clone(), files.tls.clone()),
-            notifier: Notifier::new(replica.handle.clone(), notify),
+            notifier: Notifier::new(replica.handle.clone(), notify, &config.data_dir),
             readiness: readiness.clone(),
             news: Arc::clone(&news),
             stop: clients.drain.clone(),
@@ -234,7 +242,13 @@ impl ServerInputs<'_> {
         };
         let watched = context.clone();
         let members: notify::Members = Box::new(move || Box::pin(watched.clone().members_health()));
-        context.notifier.start(members, context.presence.clone(), stop);
+        let sources = notify::Sources {
+            members,
+            presence: context.presence.clone(),
+            verdicts: context.verdicts.clone(),
+            hosts: context.signer.hosts().clone(),
+        };
+        context.notifier.start(sources, stop);
         let handle = replica.handle.clone();
         let plan = serve::Plan {
             config,

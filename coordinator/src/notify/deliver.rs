@@ -1,28 +1,27 @@
-//! The leader's task that delivers the outbox to one sink.
+//! The task that delivers one outbox to one sink.
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use metrics::counter;
-use quorate_attest::{log_time::Span, shared::Shared};
+use quorate_attest::shared::Shared;
 use quorate_core::notify::{DeliveryState, Event, Outbox, OutboxChange};
 use tokio::time::sleep;
 
 use super::{
+    event::OUTAGE,
     outbox::Outboxes,
     sink::{Retry, SendError, Sink},
 };
 use crate::replica::handle::Handle;
 
 pub(crate) const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(15);
-/// A delivery is given up after this time.
-pub(crate) const GIVE_UP_AFTER: Span = Span::from_secs(3 * 24 * 3_600);
 /// The interval between two looks at an empty queue.
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 /// The longest pause after a failure, before jitter.
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 
-/// Delivers whenever this replica leads.
+/// Delivers whenever the outbox is served here.
 pub(super) async fn run(handle: Handle, outboxes: Outboxes, sink: Arc<Sink>) {
     let attempts = |result: &'static str| counter!("quorate_notification_attempts_total", "sink" => sink.name.clone(), "result" => result);
     let [delivered, retried, failed] = ["delivered", "retry", "failed"].map(attempts);
@@ -30,9 +29,8 @@ pub(super) async fn run(handle: Handle, outboxes: Outboxes, sink: Arc<Sink>) {
     let backoff = backoff.without_max_times();
     let (mut pauses, mut is_gone) = (backoff.build(), false);
     loop {
-        let has_work = handle.leads() && next(&outboxes.read(), &sink.name).is_some();
-        // A deposed leader, or one that trails its log, would send what is already delivered.
-        let is_current = has_work && handle.current().await.is_ok() && handle.leads();
+        let has_work = outboxes.is_served_here() && next(&outboxes.read(), &sink.name).is_some();
+        let is_current = has_work && outboxes.confirm().await;
         let found = is_current.then(|| next(&outboxes.read(), &sink.name)).flatten();
         let Some(((entry, event), in_force)) = found.zip(handle.in_force()) else {
             sleep(LOOK_EVERY).await;
@@ -72,13 +70,16 @@ pub(super) async fn run(handle: Handle, outboxes: Outboxes, sink: Arc<Sink>) {
     }
 }
 
-/// Returns the entry to attempt. Each topic keeps its order; among topics the one with the fewest
-/// attempts goes first, so that an event that a sink always refuses holds up no other topic.
+/// Returns the entry to attempt. Each topic and each outage keeps its order; among them the one with
+/// the fewest attempts goes first, so that an event that a sink always refuses holds up no other topic.
 fn next(outbox: &Outbox, sink: &str) -> Option<(u64, Shared<Event>)> {
     let mut topics = BTreeSet::new();
     let heads = outbox.entries().filter_map(|(number, entry)| {
         let (_, delivery) = entry.pending().find(|(name, _)| *name == sink)?;
-        topics.insert(&entry.event.topic).then_some((delivery.attempts, number, entry))
+        let topic = &entry.event.topic;
+        let page = entry.event.details.get(OUTAGE).filter(|page| *page != topic);
+        let is_first = [topics.insert(topic), page.is_none_or(|page| topics.insert(page))];
+        (is_first == [true; 2]).then_some((delivery.attempts, number, entry))
     });
     let (_, number, entry) = heads.min_by_key(|(attempts, number, _)| (*attempts, *number))?;
     Some((number, entry.event.clone()))

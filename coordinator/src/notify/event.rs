@@ -8,9 +8,10 @@ use quorate_attest::{
     id::{Digest, Origin},
     ladder::Severity,
     log_time::LogTime,
+    remediation::Kind,
     shell, terminal,
 };
-use quorate_core::notify::Event;
+use quorate_core::notify::{EVENT_BYTES_MAX, Event};
 
 pub(super) const DRAFT_OPENED: &str = "quorate.draft.opened";
 pub(super) const DRAFT_PROPOSED: &str = "quorate.draft.proposed";
@@ -22,6 +23,8 @@ pub(super) const PROPOSAL_CLOSED: &str = "quorate.proposal.closed";
 pub(super) const ACTION_FAILED: &str = "quorate.action.failed";
 pub(super) const ACTION_STUCK: &str = "quorate.action.stuck";
 pub(super) const ACTION_CLOSED: &str = "quorate.action.closed";
+pub(super) const OUTAGE_OPENED: &str = "quorate.outage.opened";
+pub(super) const OUTAGE_UPDATED: &str = "quorate.outage.updated";
 pub(super) const RECOVERY_OVERDUE: &str = "quorate.recovery.overdue";
 pub(super) const RECOVERY_CLOSED: &str = "quorate.recovery.closed";
 pub(super) const DRILL_OVERDUE: &str = "quorate.drill.overdue";
@@ -32,13 +35,22 @@ pub(super) const BACKUP_CLOSED: &str = "quorate.backup.closed";
 pub(super) const ALARM_RAISED: &str = "quorate.alarm.raised";
 pub(super) const ALARM_CLOSED: &str = "quorate.alarm.closed";
 pub(super) const TEST: &str = "quorate.test";
+/// Only PagerDuty gets it.
+pub(super) const TEST_CLOSED: &str = "quorate.test.closed";
+
+/// The detail that says whether somebody has to act: `true` or `false`.
+pub(super) const ASKS_PERSON: &str = "asks-person";
+/// The detail with the topic of the page to which an event belongs.
+pub(super) const OUTAGE: &str = "outage";
 
 /// The first words of topics.
 pub(super) const TOPICS: [&str; 7] =
     ["draft", "proposal", "action", "recovery", "drill", "backup", "alarm"];
 
 /// The most bytes of a summary or a detail. PagerDuty allows a summary 1,024 characters.
-const TEXT_BYTES_MAX: usize = 1_000;
+pub(super) const TEXT_BYTES_MAX: usize = 1_000;
+/// A detail of this length is never cut further.
+const DETAIL_BYTES_MIN: usize = 64;
 
 /// Makes `text` one inert line of at most `max` bytes, which ends with `…` if it was cut.
 pub(crate) fn clip(text: &str, max: usize) -> String {
@@ -78,7 +90,7 @@ impl<'a> Topic<'a> {
         (kind, occasion): (&str, &dyn Display),
         time: LogTime,
         summary: &str,
-        command: shell::Command,
+        command: impl Into<String>,
     ) -> Event {
         let identity = format!("{}\n{}\n{kind}\n{occasion}\n", self.origin, self.name);
         Event {
@@ -97,9 +109,50 @@ impl<'a> Topic<'a> {
 }
 
 /// Adds details to an event, except empty ones.
-pub(super) fn with<const N: usize>(mut event: Event, details: [(&str, String); N]) -> Event {
+pub(super) fn with<K: Into<String>>(
+    mut event: Event,
+    details: impl IntoIterator<Item = (K, String)>,
+) -> Event {
     let details = details.into_iter().filter(|(_, text)| !text.is_empty());
-    event.details.extend(details.map(|(key, text)| (key.to_owned(), clip(&text, TEXT_BYTES_MAX))));
+    event.details.extend(details.map(|(key, text)| (key.into(), clip(&text, TEXT_BYTES_MAX))));
+    event
+}
+
+/// Returns a detail, or an empty text.
+pub(super) fn detail<'a>(event: &'a Event, key: &str) -> &'a str {
+    event.details.get(key).map_or("", String::as_str)
+}
+
+/// Returns the first word of the event's topic.
+pub(super) fn topic_kind(event: &Event) -> &str {
+    event.topic.split('/').next().unwrap_or_default()
+}
+
+/// Returns whether the event closes its topic.
+pub(super) fn is_end(event: &Event) -> bool {
+    event.kind.rsplit('.').next() == Some("closed")
+}
+
+/// Returns whether the event would ask for a person if it were not part of an outage.
+pub(super) fn asks_by_itself(event: &Event) -> bool {
+    match event.kind.as_str() {
+        // A rejoin gives up no data, so nobody is woken for the chance to object.
+        VETO_OPENED => detail(event, "kind") != Kind::Readmit.as_str(),
+        DRAFT_PROPOSED | PROPOSAL_APPROVED | OUTAGE_UPDATED | TEST => false,
+        _ => !is_end(event),
+    }
+}
+
+/// Completes an event: says whether it asks for a person, and cuts its longest details until the
+/// outbox takes it.
+pub(super) fn finish(mut event: Event) -> Event {
+    let asks = asks_by_itself(&event);
+    event.details.entry(ASKS_PERSON.to_owned()).or_insert_with(|| asks.to_string());
+    while borsh::object_length(&event).is_ok_and(|bytes| bytes > EVENT_BYTES_MAX) {
+        let long = event.details.values_mut().filter(|text| text.len() > DETAIL_BYTES_MIN);
+        let Some(longest) = long.max_by_key(|text| text.len()) else { break };
+        *longest = clip(longest.as_str(), longest.len() / 2);
+    }
     event
 }
 
@@ -108,7 +161,7 @@ pub(crate) fn test_event(origin: &Origin, by: &str, now: LogTime) -> Event {
     let (name, cluster) = (format!("test/{now}"), origin.network.to_string());
     let topic = Topic { origin, name, cluster, since: now, severity: Severity::P4 };
     let summary = format!("test by {by}; nothing needs to be done");
-    topic.event((TEST, &now), now, &summary, shell::quorate("status"))
+    finish(topic.event((TEST, &now), now, &summary, shell::quorate("status")))
 }
 
 #[cfg(test)]
@@ -120,5 +173,14 @@ mod tests {
         assert_eq!(clip("a\nb", 8), "a\\nb");
         assert_eq!(clip("ääää", 8), "ääää");
         assert_eq!(clip("äääää", 8), "ää…");
+    }
+
+    #[test]
+    fn an_event_with_many_long_details_fits_the_outbox() {
+        let origin: Origin = "example.org/prod/1-000102030405060708090a0b0c0d0e0f".parse().unwrap();
+        let long = (0..12).map(|key| (key.to_string(), "x".repeat(2_000)));
+        let event = finish(with(test_event(&origin, "ana", LogTime::MIN), long));
+        assert!(borsh::object_length(&event).unwrap() <= EVENT_BYTES_MAX);
+        assert!((0..12).all(|key| detail(&event, &key.to_string()).ends_with('…')));
     }
 }

@@ -1,72 +1,126 @@
 //! Tells operators what needs them, through webhooks, Slack, PagerDuty or a program.
 //!
 //! On the leader, one task derives events from the state and enqueues them, and one task per sink
-//! delivers them. No decision waits for either. Without sinks, neither runs.
+//! delivers them. Without a quorum, each coordinator pages by itself. No decision waits for any of
+//! this, and without sinks none of it runs.
 
 pub(crate) mod alarms;
 mod deliver;
+mod direct;
 pub(crate) mod drafts;
 mod enqueue;
 mod event;
 mod outbox;
+mod page;
+mod service;
 mod settings;
 mod signature;
 mod sink;
 mod source;
 
-use std::sync::Arc;
+use std::{path::Path, sync::Arc, time::Duration};
 
 use metrics::{counter, gauge};
 use quorate_attest::{
     log_time::{LogTime, Span},
     shell,
 };
-use quorate_proto::pb::v1::Alarm;
+use quorate_core::notify::{Event, Outbox, Queued};
+use quorate_proto::{hosts::Wait, pb::v1::Alarm};
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-#[cfg(test)]
-pub(crate) use self::deliver::{ATTEMPT_TIMEOUT, GIVE_UP_AFTER};
 pub use self::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings, SettingsError};
+#[cfg(test)]
+pub(crate) use self::{deliver::ATTEMPT_TIMEOUT, outbox::GIVE_UP_AFTER};
 pub(crate) use self::{
     enqueue::Members,
     event::{clip, test_event},
     outbox::{Outboxes, replicate},
     source::Health,
 };
-use crate::{replica::handle::Handle, tasks::presence::Presence};
+use self::{service::Services, sink::Sink};
+use crate::{
+    replica::handle::Handle,
+    storage::pages,
+    tasks::{presence::Presence, verdicts::Verdicts},
+};
 
 /// `status` mentions a delivery that has been pending for this long.
 const LATE_AFTER: Span = Span::from_secs(60);
 /// `status` mentions a dropped event for this long.
 const DROPPED_SHOWN: Span = Span::from_secs(24 * 3_600);
+/// The time for which a test's alert stays open, so that all coordinators' tests are one alert.
+const TEST_LASTS: Duration = Duration::from_secs(15);
 
-/// The settings and the outbox of one coordinator. Cheap to clone.
+/// The settings and the outboxes of one coordinator. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Notifier {
     handle: Handle,
     pub(crate) settings: Arc<Settings>,
     pub(crate) outboxes: Outboxes,
+    /// The outbox of what this coordinator sends by itself.
+    own: Outboxes,
+    services: Arc<watch::Sender<Arc<Services>>>,
+    data_dir: Arc<Path>,
+}
+
+/// The parts of a coordinator that notifications report on.
+pub(crate) struct Sources {
+    pub(crate) members: Members,
+    pub(crate) presence: Presence,
+    pub(crate) verdicts: Verdicts,
+    pub(crate) hosts: Wait,
 }
 
 impl Notifier {
-    pub(crate) fn new(handle: Handle, settings: Settings) -> Self {
-        Self { outboxes: Outboxes::new(handle.clone()), handle, settings: Arc::new(settings) }
+    pub(crate) fn new(handle: Handle, settings: Settings, data_dir: &Path) -> Self {
+        let saved = pages::read(data_dir).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the file `pages`; resolve its open pages by hand");
+            Outbox::default()
+        });
+        Self {
+            outboxes: Outboxes::new(handle.clone()),
+            own: Outboxes::own(handle.clone(), saved),
+            handle,
+            settings: Arc::new(settings),
+            services: Arc::default(),
+            data_dir: data_dir.into(),
+        }
     }
 
     /// Starts the tasks, which run until `stop`.
-    pub(crate) fn start(&self, members: Members, presence: Presence, stop: &CancellationToken) {
+    pub(crate) fn start(&self, sources: Sources, stop: &CancellationToken) {
         let until_stop = |task: futures::future::BoxFuture<'static, ()>| {
             tokio::spawn(stop.clone().run_until_cancelled_owned(task));
         };
         for sink in &self.settings.sinks {
-            let (handle, outboxes) = (self.handle.clone(), self.outboxes.clone());
-            until_stop(Box::pin(deliver::run(handle, outboxes, Arc::clone(sink))));
+            for outboxes in [self.outboxes.clone(), self.own.clone()] {
+                until_stop(Box::pin(deliver::run(self.handle.clone(), outboxes, Arc::clone(sink))));
+            }
         }
         if !self.settings.sinks.is_empty() {
-            let (handle, outboxes) = (self.handle.clone(), self.outboxes.clone());
-            let settings = self.settings.clone();
-            until_stop(Box::pin(enqueue::run(handle, outboxes, settings, members, presence)));
+            let Sources { members, presence, verdicts, hosts } = sources;
+            until_stop(Box::pin(enqueue::run(self.clone(), members, presence)));
+            until_stop(Box::pin(direct::run(self.clone(), verdicts, hosts)));
         }
+    }
+
+    fn services(&self) -> Arc<Services> {
+        Arc::clone(&self.services.borrow())
+    }
+
+    /// Resolves the alert that the event `test` has opened at `sink`, after a while.
+    pub(crate) fn end_test(&self, sink: &Sink, test: Event) {
+        if !sink.has_alerts() {
+            return;
+        }
+        let event = Event { kind: event::TEST_CLOSED.to_owned(), ..test };
+        let (own, sinks) = (self.own.clone(), vec![sink.name.clone()]);
+        tokio::spawn(async move {
+            tokio::time::sleep(TEST_LASTS).await;
+            own.enqueue(vec![Queued { event, sinks, is_open: false }]);
+        });
     }
 
     /// Sets the metrics that follow from the state.
@@ -80,7 +134,7 @@ impl Notifier {
             let labels = [("sink", name.clone())];
             gauge!("quorate_notifications_pending", &labels).set(number(queued.len()));
             gauge!("quorate_notification_oldest_pending_seconds", &labels)
-                .set(std::time::Duration::from_millis(age).as_secs_f64());
+                .set(Duration::from_millis(age).as_secs_f64());
             counter!("quorate_notifications_dropped_total", &labels)
                 .absolute(outbox.dropped().get(name).map_or(0, |dropped| dropped.count));
         }

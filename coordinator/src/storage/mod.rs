@@ -3,6 +3,7 @@
 pub mod catalog;
 pub mod create;
 mod notes;
+pub(crate) mod pages;
 pub mod positions;
 pub mod readings;
 pub mod records;

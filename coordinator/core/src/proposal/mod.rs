@@ -25,7 +25,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use crate::ledger::Ledger;
 use crate::message::rejection::{Rejection, override_command};
 use crate::proposal::votes::Votes;
-use crate::rule::ActionPurpose;
+use crate::rule::{ActionPurpose, is_for_the_broken};
 
 /// The most open proposals per cluster.
 pub const OPEN_PER_CLUSTER: usize = 64;
@@ -95,6 +95,13 @@ impl OpenProposal {
     #[must_use]
     pub fn approved(&self) -> Option<LogTime> {
         self.approved
+    }
+
+    /// Returns whether it repairs a member that was unhealthy at the opening, and so is needless once
+    /// that member works.
+    #[must_use]
+    pub fn is_repair(&self) -> bool {
+        self.need == ActionPurpose::ToRepair && is_for_the_broken(self.proposal().kind)
     }
 
     /// Sets the time of approval, at which the veto window starts or restarts.

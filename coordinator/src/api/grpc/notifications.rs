@@ -111,6 +111,8 @@ impl Notifications for Context {
         let (origin, now) = (&in_force.charter.origin, self.now());
         let event = notify::test_event(origin, caller.as_str(), now);
         let refused = sink.send(origin, &event, now, TEST_TIMEOUT).await.err();
+        // An attempt that got no answer may have opened an alert too.
+        self.notifier.end_test(sink, event);
         let error = refused.as_ref().map(|it| match it.answer.as_str() {
             "" => it.cause.clone(),
             answer => format!("{}: {answer}", it.cause),

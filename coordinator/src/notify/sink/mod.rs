@@ -2,6 +2,7 @@
 
 mod exec;
 mod http;
+mod pagerduty;
 mod payload;
 
 use std::time::Duration;
@@ -11,12 +12,17 @@ use quorate_core::notify::Event;
 use zeroize::Zeroizing;
 
 pub(super) use self::{exec::Program, http::Endpoint};
-use super::{event::clip, signature::WebhookKey};
+use super::{
+    event::{clip, topic_kind},
+    signature::Signer,
+};
 
 /// The most bytes of a sink's answer that are read.
 const ANSWER_BYTES_MAX: usize = 512;
 /// The pause after a 429 without `Retry-After`.
 const THROTTLED_PAUSE: Duration = Duration::from_secs(60);
+/// The pause between the requests for one event. PagerDuty queues them, and must keep their order.
+const REQUEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A destination of events.
 pub(crate) struct Sink {
@@ -28,7 +34,7 @@ pub(crate) struct Sink {
 
 /// The protocol of a sink.
 pub(super) enum Service {
-    Webhook(Endpoint, Vec<WebhookKey>),
+    Webhook(Endpoint, Vec<Signer>),
     Slack(Endpoint),
     /// With the routing key.
     PagerDuty(Endpoint, Zeroizing<String>),
@@ -83,7 +89,17 @@ impl Sink {
     }
 
     pub(super) fn wants(&self, event: &Event) -> bool {
-        self.topics.iter().any(|topic| event.topic.split('/').next() == Some(topic))
+        self.topics.iter().any(|topic| topic == topic_kind(event))
+    }
+
+    /// Returns whether it gets the pages of outages.
+    pub(super) fn has_pages(&self) -> bool {
+        self.topics.iter().any(|topic| topic == "recovery")
+    }
+
+    /// Returns whether it keeps alerts, which have to be resolved.
+    pub(super) fn has_alerts(&self) -> bool {
+        matches!(self.service, Service::PagerDuty(..))
     }
 
     /// Returns the least time between two events: Slack takes one a second, and PagerDuty 120 a
@@ -109,10 +125,8 @@ impl Sink {
     }
 
     async fn attempt(&self, origin: &Origin, event: &Event, now: LogTime) -> Result<(), SendError> {
-        let answer = match &self.service {
-            Service::Exec(program) => {
-                return program.run(payload::cloud_event(origin, event)).await;
-            }
+        match &self.service {
+            Service::Exec(program) => program.run(payload::cloud_event(origin, event)).await,
             Service::Webhook(endpoint, keys) => {
                 let (body, timestamp) = (payload::cloud_event(origin, event), now.get() / 1_000);
                 let signatures: Vec<String> =
@@ -122,16 +136,27 @@ impl Sink {
                     ("webhook-timestamp", timestamp.to_string()),
                     ("webhook-signature", signatures.join(" ")),
                 ];
-                endpoint.post("application/cloudevents+json", headers, body).await?
+                self.check(&endpoint.post("application/cloudevents+json", headers, body).await?)
             }
             Service::Slack(endpoint) => {
-                endpoint.post("application/json", Vec::new(), payload::slack(event)).await?
+                let body = payload::slack(event);
+                self.check(&endpoint.post("application/json", Vec::new(), body).await?)
             }
             Service::PagerDuty(endpoint, key) => {
-                let body = payload::pagerduty(origin, event, key);
-                endpoint.post("application/json", Vec::new(), body).await?
+                let bodies = pagerduty::bodies(origin, event, key, self.has_pages());
+                for (at, body) in bodies.into_iter().enumerate() {
+                    if at > 0 {
+                        tokio::time::sleep(REQUEST_PAUSE).await;
+                    }
+                    self.check(&endpoint.post("application/json", Vec::new(), body).await?)?;
+                }
+                Ok(())
             }
-        };
+        }
+    }
+
+    /// Turns a refusal into its error.
+    fn check(&self, answer: &http::Answer) -> Result<(), SendError> {
         let is_webhook = matches!(self.service, Service::Webhook(..));
         let retry = match answer.status {
             200..=299 => return Ok(()),

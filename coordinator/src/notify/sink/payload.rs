@@ -1,16 +1,14 @@
-//! The JSON that each service gets.
+//! The JSON that webhooks, programs and Slack get.
 
-use quorate_attest::{id::Origin, ladder::Severity};
+use quorate_attest::id::Origin;
 use quorate_core::notify::Event;
-use serde_json::{Value, json};
+use serde_json::json;
 
-use crate::notify::event::{self, clip};
+use crate::notify::event::clip;
 
 const DATA_VERSION: u32 = 1;
 /// The most characters that Slack takes in one block.
 const SLACK_TEXT_MAX: usize = 3_000;
-/// The most characters of PagerDuty's `dedup_key`.
-const DEDUP_KEY_MAX: usize = 255;
 
 /// A CloudEvent 1.0 that is also a Standard Webhooks payload.
 pub(super) fn cloud_event(origin: &Origin, event: &Event) -> String {
@@ -67,55 +65,16 @@ pub(super) fn slack(event: &Event) -> String {
     body.to_string()
 }
 
-/// An event of the Events API v2. The events of one topic are one alert.
-pub(super) fn pagerduty(origin: &Origin, event: &Event, routing_key: &str) -> String {
-    let action = match event.kind.as_str() {
-        event::DRAFT_PROPOSED | event::PROPOSAL_APPROVED => "acknowledge",
-        event::DRAFT_CLOSED
-        | event::PROPOSAL_CLOSED
-        | event::ACTION_CLOSED
-        | event::RECOVERY_CLOSED
-        | event::DRILL_CLOSED
-        | event::BACKUP_CLOSED
-        | event::ALARM_CLOSED => "resolve",
-        _ => "trigger",
-    };
-    // Decision numbers and cluster names repeat between deployments.
-    let mut key = format!("{}/{}", origin.network, event.topic);
-    if key.len() > DEDUP_KEY_MAX {
-        key = quorate_attest::id::Digest::of(key.as_bytes()).to_string();
-    }
-    let mut body = json!({"routing_key": routing_key, "event_action": action, "dedup_key": key});
-    if action == "trigger" {
-        let mut details: serde_json::Map<String, Value> =
-            event.details.iter().map(|(key, text)| (key.clone(), json!(text))).collect();
-        details.insert("command".to_owned(), json!(event.command));
-        details.insert("id".to_owned(), json!(event.id));
-        body["client"] = json!("Quorate");
-        body["payload"] = json!({
-            "summary": clip(&format!("{}. Run: {}", event.summary, event.command), 1_024),
-            "source": origin.network.to_string(),
-            "severity": match event.severity {
-                Severity::P1 => "critical",
-                Severity::P2 => "error",
-                Severity::P3 => "warning",
-                Severity::P4 => "info",
-            },
-            "timestamp": event.time.utc().to_string(),
-            "group": event.cluster,
-            "class": event.kind,
-            "custom_details": details,
-        });
-    }
-    body.to_string()
-}
-
 #[cfg(test)]
 mod tests {
-    use quorate_attest::{log_time::LogTime, shell};
+    use quorate_attest::{ladder::Severity, log_time::LogTime, shell};
+    use serde_json::Value;
 
     use super::*;
-    use crate::notify::event::{Topic, with};
+    use crate::notify::{
+        event::{self, Topic, with},
+        sink::pagerduty,
+    };
 
     fn origin() -> Origin {
         "example.org/prod/1-000102030405060708090a0b0c0d0e0f".parse().unwrap()
@@ -152,9 +111,10 @@ mod tests {
             let text = block["elements"][0]["elements"][0]["text"].as_str().unwrap();
             assert!(text.len() <= SLACK_TEXT_MAX, "{}", text.len());
         }
-        let pagerduty = parse(&pagerduty(&origin(), &event, "key"));
-        assert!(pagerduty["dedup_key"].as_str().unwrap().len() <= DEDUP_KEY_MAX);
-        assert!(pagerduty["payload"]["summary"].as_str().unwrap().len() <= 1_024);
+        let pagerduty = parse(&pagerduty::bodies(&origin(), &event, "key", true)[0]);
+        assert!(pagerduty["dedup_key"].as_str().unwrap().len() <= 255);
+        let summary = pagerduty["payload"]["summary"].as_str().unwrap();
+        assert!(summary.len() <= 1_024 && summary.ends_with(&event.command), "{summary}");
         assert_eq!(pagerduty["payload"]["custom_details"]["command"], event.command);
     }
 }

@@ -17,8 +17,8 @@ use quorate_store::LeavesView;
 
 use super::Inputs;
 use crate::notify::{
-    deliver::GIVE_UP_AFTER,
     event::{self, Topic, with},
+    outbox::GIVE_UP_AFTER,
 };
 
 /// The most leaves of one look.

@@ -7,10 +7,16 @@ mod actions;
 mod alarms;
 mod backups;
 mod drills;
+mod ending;
+mod moot;
+mod outage;
 mod recovery;
 mod votes;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use quorate_attest::{
     id::{ClusterId, MemberId},
@@ -25,7 +31,11 @@ use quorate_core::{
 use quorate_store::LeavesView;
 
 pub(super) use self::alarms::LastReported;
-use super::event::{self, Topic};
+use self::ending::Ending;
+use super::{
+    event::{self, Topic},
+    service::Services,
+};
 use crate::tasks::presence::Presence;
 
 /// The most contacts in one event. `charter set` knows as many roles.
@@ -37,9 +47,12 @@ pub(crate) type Health = BTreeMap<(ClusterId, MemberId), bool>;
 pub(super) struct Inputs {
     pub(super) machine: Machine,
     pub(super) outbox: Shared<Outbox>,
+    /// This coordinator's own outbox, with the pages that it has sent without a quorum.
+    pub(super) own: Shared<Outbox>,
+    pub(super) services: Arc<Services>,
     pub(super) health: Health,
     pub(super) presence: Presence,
-    /// The recovery time of a cluster that has lost its majority, while no playbook states one.
+    /// The recovery time of a cluster that does not serve, while no playbook states one.
     pub(super) recovery_time: Span,
     pub(super) now: LogTime,
 }
@@ -48,6 +61,11 @@ impl Inputs {
     /// Returns the newest event of an open topic.
     fn announced(&self, topic: &str) -> Option<&Event> {
         self.outbox.open().get(topic).map(|event| &**event)
+    }
+
+    /// Returns whether a member is up, if that is known.
+    fn is_up(&self, cluster: &ClusterId, member: &MemberId) -> Option<bool> {
+        self.health.get(&(cluster.clone(), member.clone())).copied()
     }
 }
 
@@ -61,22 +79,35 @@ pub(super) fn events(
     reported: &mut LastReported,
 ) -> Option<(Vec<(Event, bool)>, u64)> {
     let ledger = scene.machine.state().ledger()?;
+    // The leaves follow the state by a moment, and closing events need them.
+    if leaves.size() < ledger.history().size() {
+        return None;
+    }
     let (failures, cursor) = actions::failures(scene, ledger, leaves, from, max / 2)?;
     let mut conditions = alarms::raised(scene, ledger, reported);
+    let pages = outage::pages(scene, ledger, leaves, &conditions);
     conditions.extend(votes::proposals(scene, ledger));
     conditions.extend(votes::drafts(scene, ledger));
     conditions.extend(actions::stuck(scene, ledger));
-    conditions.extend(recovery::overdue(scene, ledger));
+    conditions.extend(recovery::overdue(scene, ledger, |it| pages.contains_key(it.as_str())));
     conditions.extend(drills::missed(scene, ledger));
     conditions.extend(backups::failing(scene, ledger));
-    let current: BTreeSet<&String> = conditions.iter().map(|event| &event.topic).collect();
+    let paged = || pages.values().map(|page| &page.event);
+    let current: BTreeSet<&String> = conditions.iter().chain(paged()).map(|it| &it.topic).collect();
     let over = scene.outbox.open().values().filter(|last| !current.contains(&last.topic));
-    let closing: Vec<Event> = over.map(|last| closing(scene, ledger, last)).collect();
-    conditions.retain(|now| scene.announced(&now.topic).is_none_or(|last| last.id != now.id));
-    // Closing events go before new topics, which may be waiting for room.
+    let closing: Vec<Event> = over.map(|last| closing(scene, ledger, leaves, last)).collect();
+    let is_new = |now: &Event| scene.announced(&now.topic).is_none_or(|last| last.id != now.id);
+    conditions.retain(|now| is_new(now) && !outage::is_held(scene, &pages, now));
+    let (ended, begun): (Vec<Event>, Vec<Event>) =
+        paged().filter(|now| is_new(now)).cloned().partition(event::is_end);
+    // A page begins before its other events and ends after them. No failure may be cut off, because
+    // the cursor has passed it. Closing events go before new topics, which may be waiting for room.
+    let first = begun.into_iter().take(max / 2).map(|event| (event, true));
     let ends = failures.into_iter().chain(closing).map(|event| (event, false));
-    let events = ends.chain(conditions.into_iter().map(|event| (event, true)));
-    let events = events.take(max).map(|(event, is_open)| (with_contacts(event, ledger), is_open));
+    let others = ends.chain(conditions.into_iter().map(|event| (event, true)));
+    let others = others.map(|(event, is_open)| (outage::join(&pages, event), is_open));
+    let events = first.chain(others).chain(ended.into_iter().map(|event| (event, false))).take(max);
+    let events = events.map(|(it, is_open)| (event::finish(with_contacts(it, ledger)), is_open));
     Some((events.collect(), cursor))
 }
 
@@ -92,8 +123,9 @@ fn with_contacts(mut event: Event, ledger: &Ledger) -> Event {
 }
 
 /// Builds the event that closes the topic of `last`.
-fn closing(scene: &Inputs, ledger: &Ledger, last: &Event) -> Event {
-    let detail = |key: &str| last.details.get(key).map_or("", String::as_str);
+fn closing(scene: &Inputs, ledger: &Ledger, leaves: &LeavesView, last: &Event) -> Event {
+    let detail = |key: &str| event::detail(last, key);
+    let mut outcome = Vec::new();
     let (kind, target) = (detail("kind"), detail("target"));
     let (event, summary, command) = match last.topic.split('/').next() {
         Some("draft") => {
@@ -102,7 +134,13 @@ fn closing(scene: &Inputs, ledger: &Ledger, last: &Event) -> Event {
         }
         Some("proposal") => {
             let command = shell::quorate("proposal show").argument(detail("proposal"));
-            (event::PROPOSAL_CLOSED, format!("the proposal {kind} {target} has ended"), command)
+            let mut summary = format!("the proposal {kind} {target} has ended");
+            let id = detail("proposal").parse().ok();
+            if let Some(ending) = id.and_then(|id| Ending::of(scene, leaves, id)) {
+                summary += &format!(": {}", ending.words);
+                outcome = ending.details;
+            }
+            (event::PROPOSAL_CLOSED, summary, command)
         }
         Some("action") => {
             let command = shell::quorate("decision show").argument(detail("decision"));
@@ -128,5 +166,6 @@ fn closing(scene: &Inputs, ledger: &Ledger, last: &Event) -> Event {
     let topic = Topic::of(ledger.history().origin(), last);
     let closing = topic.event((event, &last.id), scene.now, &summary, command);
     let kept = ["draft", "proposal", "decision", "kind", "target"];
-    event::with(closing, kept.map(|key| (key, detail(key).to_owned())))
+    let closing = event::with(closing, kept.map(|key| (key, detail(key).to_owned())));
+    event::with(closing, outcome)
 }

@@ -9,25 +9,71 @@ use quorate_attest::{
     history::AttemptEnd,
     id::{ClusterId, MemberId},
     ladder::{Rto, Rung, Severity},
-    log_time::LogTime,
+    log_time::{LogTime, Span},
     shell,
 };
 use quorate_core::{Ledger, notify::Event};
 
 use super::Inputs;
-use crate::notify::event::{self, Topic, with};
+use crate::notify::{
+    event::{self, ASKS_PERSON, Topic, detail, with},
+    page::{self, Pager, TIMER},
+};
+
+const TARGET: &str = "rto-target";
+const MAX: &str = "rto-max";
 
 /// A target that is not recovered.
 struct Outage {
     since: LogTime,
-    rto: Option<Rto>,
+    rto: Rto,
 }
 
-/// Returns the current event of each overdue recovery.
-pub(super) fn overdue(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
-    let all = outages(scene, ledger).into_iter();
-    all.filter_map(|((cluster, target), it)| of_outage(scene, ledger, &cluster, &target, &it))
-        .collect()
+/// Returns the current event of each overdue recovery. A cluster's page stands for those of its members.
+pub(super) fn overdue(
+    scene: &Inputs,
+    ledger: &Ledger,
+    has_page: impl Fn(&ClusterId) -> bool,
+) -> Vec<Event> {
+    let all = outages(scene, ledger).into_iter().filter_map(|((cluster, target), outage)| {
+        if !has_page(&cluster) {
+            return of_outage(scene, ledger, &cluster, &target, &outage);
+        }
+        let last = scene.announced(&topic_name(&cluster, &target));
+        last.filter(|last| last.topic != page::topic_name(&cluster)).cloned()
+    });
+    all.collect()
+}
+
+/// Returns the event for a timer that has run out since `last`, the newest event of a page.
+pub(super) fn of_page(
+    scene: &Inputs,
+    ledger: &Ledger,
+    pager: &Pager<'_>,
+    last: &Event,
+) -> Option<Event> {
+    if !pager.service.is_out() || detail(last, TIMER) == MAX {
+        return None;
+    }
+    let (cluster, lasted) = (pager.cluster, scene.now.since(last.since));
+    let key = (cluster.clone(), format!("cluster:{cluster}"));
+    let (timer, allowed) = match outages(scene, ledger).get(&key).map(|outage| outage.rto) {
+        Some(rto) if lasted > rto.max => (MAX, rto.max),
+        Some(rto) => (TARGET, rto.target),
+        None => (TARGET, scene.recovery_time),
+    };
+    if lasted <= allowed || detail(last, TIMER) == timer {
+        return None;
+    }
+    // Those who have just been paged, or have proposed something, are not called again at the target.
+    let mut open = scene.machine.state().open().values().map(|open| open.proposal());
+    let is_attended = scene.now.since(last.time) < Span::from_millis(allowed.get() / 2)
+        || ledger.running(cluster).is_some()
+        || open.any(|it| it.cluster == *cluster && ledger.charter().agent(&it.proposer).is_none());
+    let asks = timer == MAX || !is_attended;
+    let news = format!(" That is longer ago than its {timer} of {}.", allowed.words());
+    let event = pager.update(event::RECOVERY_OVERDUE, last, &news);
+    Some(with(event, [(TIMER, timer.to_owned()), (ASKS_PERSON, asks.to_string())]))
 }
 
 fn topic_name(cluster: &ClusterId, target: &str) -> String {
@@ -36,71 +82,39 @@ fn topic_name(cluster: &ClusterId, target: &str) -> String {
 
 fn outages(scene: &Inputs, ledger: &Ledger) -> BTreeMap<(ClusterId, String), Outage> {
     let mut outages = BTreeMap::new();
-    let mut note = |cluster: &ClusterId, target: &str, since: LogTime, rto: Option<Rto>| {
-        let key = (cluster.clone(), target.to_owned());
-        let known = outages.entry(key).or_insert(Outage { since, rto });
-        *known = Outage { since: known.since.min(since), rto: known.rto.or(rto) };
+    let mut note = |cluster: &ClusterId, target: &str, since: LogTime, rto: Rto| {
+        // A member that is declared dead is not expected to recover.
+        if member_of(target).is_none_or(|member| ledger.tombstone(cluster, &member).is_none()) {
+            let key = (cluster.clone(), target.to_owned());
+            let known = outages.entry(key).or_insert(Outage { since, rto });
+            known.since = known.since.min(since);
+        }
     };
     for (cluster, _, incident) in ledger.history().incidents() {
         let worked = matches!(incident.last.ended, Some((_, AttemptEnd::Effective)));
-        if incident.rto().is_some() && !worked && !incident.has_ended(scene.now) {
-            note(cluster, incident.target.as_str(), incident.since, incident.rto());
+        if let Some(rto) = incident.rto().filter(|_| !worked && !incident.has_ended(scene.now)) {
+            note(cluster, incident.target.as_str(), incident.since, rto);
         }
     }
     for open in scene.machine.state().open().values() {
         let proposal = open.proposal();
-        if let Some(rto) = Rung::of(proposal).ok().flatten().and_then(|rung| rung.rto) {
-            note(&proposal.cluster, proposal.target.as_str(), open.opened(), Some(rto));
-        }
-    }
-    for cluster in ledger.charter().cluster.iter().map(|line| &line.name) {
-        let target = format!("cluster:{cluster}");
-        // Unknown health, as after an election, neither begins an outage nor ends one.
-        let goes_on = scene.announced(&topic_name(cluster, &target)).map(|last| last.since);
-        let goes_on = goes_on.filter(|_| !has_majority(scene, ledger, cluster));
-        if let Some(since) = goes_on.or_else(|| majority_lost(scene, ledger, cluster)) {
-            note(cluster, &target, since, None);
+        let is_up = proposal.target_member().and_then(|it| scene.is_up(&proposal.cluster, &it));
+        let rto = Rung::of(proposal).ok().flatten().and_then(|rung| rung.rto);
+        if let Some(rto) = rto.filter(|_| !open.is_repair() || is_up != Some(true)) {
+            note(&proposal.cluster, proposal.target.as_str(), open.opened(), rto);
         }
     }
     outages
 }
 
-/// Returns the members that count towards the majority. Those that a declaration lists as dead
-/// still do while it runs.
-fn voters(scene: &Inputs, ledger: &Ledger, cluster: &ClusterId) -> Vec<MemberId> {
-    let running = ledger.running(cluster);
-    let counts = |member: &&MemberId| {
-        let tombstone = ledger.tombstone(cluster, member);
-        !ledger.is_removed(cluster, member, scene.now)
-            && tombstone.is_none_or(|by| running.is_some_and(|running| running.has(by)))
-    };
-    let members = ledger.charter().quorum_members(cluster).map(|line| &line.member);
-    members.filter(counts).cloned().collect()
-}
-
-fn is_up(scene: &Inputs, cluster: &ClusterId, member: &MemberId) -> Option<bool> {
-    scene.health.get(&(cluster.clone(), member.clone())).copied()
-}
-
-fn has_majority(scene: &Inputs, ledger: &Ledger, cluster: &ClusterId) -> bool {
-    let voters = voters(scene, ledger, cluster);
-    let up = voters.iter().filter(|member| is_up(scene, cluster, member) == Some(true));
-    up.count() * 2 > voters.len()
+fn member_of(target: &str) -> Option<MemberId> {
+    target.strip_prefix("member:")?.parse().ok()
 }
 
 /// Returns since when the member has been failing.
 fn failing_since(scene: &Inputs, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
     let since = scene.machine.state().observations().counts_silent_since(cluster, member);
-    since.filter(|_| is_up(scene, cluster, member) == Some(false))
-}
-
-/// Returns since when at least half of the members have been failing.
-fn majority_lost(scene: &Inputs, ledger: &Ledger, cluster: &ClusterId) -> Option<LogTime> {
-    let voters = voters(scene, ledger, cluster);
-    let mut failures: Vec<LogTime> =
-        voters.iter().filter_map(|member| failing_since(scene, cluster, member)).collect();
-    failures.sort_unstable();
-    failures.get(voters.len().checked_sub(1)? / 2).copied()
+    since.filter(|_| scene.is_up(cluster, member) == Some(false))
 }
 
 fn of_outage(
@@ -112,8 +126,7 @@ fn of_outage(
 ) -> Option<Event> {
     let name = topic_name(cluster, target);
     let last = scene.announced(&name);
-    let member = target.strip_prefix("member:").and_then(|member| member.parse().ok());
-    let observed = member.and_then(|member: MemberId| failing_since(scene, cluster, &member));
+    let observed = member_of(target).and_then(|member| failing_since(scene, cluster, &member));
     let drafts = scene.machine.state().drafts().open(scene.now);
     let alerted = drafts
         .filter(|it| it.subject.cluster == *cluster && it.subject.target.as_str() == target)
@@ -121,11 +134,12 @@ fn of_outage(
     let earliest = alerted.chain(observed).fold(outage.since, LogTime::min);
     let since = last.map_or(earliest, |last| last.since);
     let is_past = |span| scene.now.since(since) > span;
-    let (timer, allowed, severity) = match outage.rto {
-        Some(rto) if is_past(rto.max) => ("rto-max", rto.max, Severity::P1),
-        Some(_) | None if last.is_some() => return last.cloned(),
-        Some(rto) => ("rto-target", rto.target, Severity::P2),
-        None => ("rto-target", scene.recovery_time, Severity::P1),
+    let (timer, allowed, severity) = if is_past(outage.rto.max) {
+        (MAX, outage.rto.max, Severity::P1)
+    } else if last.is_some() {
+        return last.cloned();
+    } else {
+        (TARGET, outage.rto.target, Severity::P2)
     };
     if !is_past(allowed) {
         return None;
@@ -139,5 +153,5 @@ fn of_outage(
     let time = since.saturating_add(allowed);
     let event =
         topic.event((event::RECOVERY_OVERDUE, &occasion), time, &summary, shell::quorate("status"));
-    Some(with(event, [("target", target.to_owned()), ("timer", timer.to_owned())]))
+    Some(with(event, [("target", target.to_owned()), (TIMER, timer.to_owned())]))
 }

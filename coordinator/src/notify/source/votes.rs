@@ -4,22 +4,36 @@ use quorate_attest::{
     id::ProposalId,
     ladder::{Rung, Severity},
     log_time::{LogTime, Span},
+    preflight::{self, AcceptedLoss},
     proposal::Proposal,
-    remediation::Class,
+    remediation::{Class, Kind},
     shell,
 };
 use quorate_core::{Ledger, OpenProposal, notify::Event};
+use quorate_proto::{
+    cost::{Cost, LOSS_LABEL},
+    pb::v1 as pb,
+};
 
-use super::Inputs;
+use super::{Inputs, moot};
 use crate::notify::{
     drafts,
-    event::{self, Topic, short, with},
+    event::{self, TEXT_BYTES_MAX, Topic, clip, detail, short, with},
 };
 
 /// The time for a proposer's own vote to arrive.
 const OWN_VOTE_WITHIN: Span = Span::from_secs(1);
 /// The time for observers to approve what needs no operator.
 const OBSERVERS_WITHIN: Span = Span::from_secs(10);
+/// The longest wait for the preflight that measures a vote's cost.
+const PREFLIGHT_WITHIN: Span = Span::from_secs(20);
+/// The time for operators who were called to one rejoin to approve the next.
+const NEXT_REJOIN_WITHIN: Span = Span::from_secs(60);
+/// Operators count as still at work for this long after an event of a rejoin.
+const AT_WORK_FOR: Span = Span::from_secs(900);
+
+/// The detail with the data loss that the preflights have measured.
+pub(super) const LOSS: &str = "loss";
 
 /// Returns the current event of each proposal that needs operators, or has needed them.
 pub(super) fn proposals(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
@@ -35,7 +49,7 @@ pub(super) fn proposals(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
     .collect()
 }
 
-fn topic_name(id: ProposalId) -> String {
+pub(super) fn topic_name(id: ProposalId) -> String {
     format!("proposal/{id}")
 }
 
@@ -52,7 +66,22 @@ fn topic<'a>(ledger: &'a Ledger, open: &OpenProposal) -> Topic<'a> {
     }
 }
 
-fn about(event: Event, id: ProposalId, proposal: &Proposal) -> Event {
+fn cost(scene: &Inputs, id: ProposalId, proposal: &Proposal) -> Option<Cost> {
+    let (accepted, signed) = (AcceptedLoss::of(proposal), scene.machine.state().preflights(&id));
+    let preflights: Vec<_> =
+        signed.iter().map(|it| pb::Preflight::evaluated(it, accepted)).collect();
+    Cost::of(proposal, &preflights, scene.now.get())
+}
+
+/// Adds the proposal and its cost to an event.
+fn about(scene: &Inputs, mut event: Event, id: ProposalId, proposal: &Proposal) -> Event {
+    if let Some(cost) = cost(scene, id, proposal) {
+        event.summary = clip(&format!("{}: {}", event.summary, cost.sentence()), TEXT_BYTES_MAX);
+        let mut lines = cost.lines();
+        lines.retain(|(label, _)| *label != LOSS_LABEL);
+        lines.extend(cost.measured().map(|loss| (LOSS, loss.to_string())));
+        event = with(event, lines.into_iter().map(|(label, text)| (label.replace(' ', "-"), text)));
+    }
     let details = [
         ("proposal", id.to_string()),
         ("kind", proposal.kind.to_string()),
@@ -62,6 +91,39 @@ fn about(event: Event, id: ProposalId, proposal: &Proposal) -> Event {
         ("expires", proposal.expires.utc().to_string()),
     ];
     with(event, details)
+}
+
+/// Returns whether the request for a vote would still lack its measured cost.
+fn awaits_preflight(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> bool {
+    let (id, proposal) = (open.id(), open.proposal());
+    scene.now.since(open.opened()) < PREFLIGHT_WITHIN
+        && preflight::is_required(ledger.charter(), proposal)
+        && scene.machine.state().preflights(&id).is_empty()
+        && cost(scene, id, proposal).is_some()
+}
+
+/// Returns whether `open` is a rejoin for whose cluster's regrowth operators are being called already.
+fn follows_rejoin(scene: &Inputs, open: &OpenProposal) -> bool {
+    let proposal = open.proposal();
+    if proposal.kind != Kind::Readmit {
+        return false;
+    }
+    let own = topic_name(open.id());
+    let is_other = |event: &Event| {
+        event::topic_kind(event) == "proposal"
+            && event.topic != own
+            && event.cluster == proposal.cluster.as_str()
+            && detail(event, "kind") == Kind::Readmit.as_str()
+    };
+    let has_older = scene.machine.state().open().values().any(|other| {
+        (other.proposal().kind, &other.proposal().cluster) == (Kind::Readmit, &proposal.cluster)
+            && (other.opened(), other.id()) < (open.opened(), open.id())
+    });
+    let mut recent =
+        scene.outbox.entries().filter(|(_, it)| scene.now.since(it.queued) < AT_WORK_FOR);
+    scene.outbox.open().values().any(|event| is_other(event))
+        || (scene.now.since(open.opened()) < NEXT_REJOIN_WITHIN
+            && (has_older || recent.any(|(_, entry)| is_other(&entry.event))))
 }
 
 fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<Event> {
@@ -81,6 +143,12 @@ fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<E
     if missing.is_empty() || (!needs_operator && age < OBSERVERS_WITHIN) {
         return None;
     }
+    if awaits_preflight(scene, ledger, open)
+        || follows_rejoin(scene, open)
+        || moot::is_moot(scene, ledger, open, &standing.waiting_for)
+    {
+        return last.cloned();
+    }
     let summary = format!("{} {} needs an operator's vote", proposal.kind, proposal.target);
     let command = shell::quorate("vote approve").argument(short(&id.0));
     // Only after an approval was lost again is there an earlier event.
@@ -92,7 +160,7 @@ fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<E
         ("operators", format!("{} of {}", tally.operators_have, tally.operators_need)),
         ("missing", missing.join(" ")),
     ];
-    Some(with(about(event, id, proposal), details))
+    Some(with(about(scene, event, id, proposal), details))
 }
 
 fn veto_window(
@@ -113,13 +181,16 @@ fn veto_window(
     if !rules.any(|rule| rule.as_str() == "veto-window") {
         return None;
     }
+    if scene.announced(&topic_name(id)).is_none() && awaits_preflight(scene, ledger, open) {
+        return None;
+    }
     let (kind, target, ends) = (proposal.kind, &proposal.target, ends.utc());
     let summary = format!("{kind} {target} is approved and goes ahead unless vetoed by {ends}");
     let command =
         shell::quorate("proposal veto").argument(short(&id.0)).option("--reason", "I object");
     let event =
         topic(ledger, open).event((event::VETO_OPENED, &approved), approved, &summary, command);
-    Some(with(about(event, id, proposal), [("vetoUntil", ends.to_string())]))
+    Some(with(about(scene, event, id, proposal), [("vetoUntil", ends.to_string())]))
 }
 
 /// Tells those who were called that they are no longer needed.
@@ -132,7 +203,7 @@ fn approved(scene: &Inputs, ledger: &Ledger, id: ProposalId, proposal: &Proposal
     let command = shell::quorate("proposal show").argument(short(&id.0));
     let topic = Topic::of(ledger.history().origin(), last);
     let event = topic.event((event::PROPOSAL_APPROVED, &last.id), scene.now, &summary, command);
-    Some(about(event, id, proposal))
+    Some(about(scene, event, id, proposal))
 }
 
 /// Returns the current event of each draft.

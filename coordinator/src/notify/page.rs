@@ -1,0 +1,188 @@
+//! The page of an outage: the events of the topic `recovery/CLUSTER/cluster:CLUSTER`.
+//!
+//! The topic names neither a coordinator nor an incarnation, so whoever can send continues the same page.
+
+use quorate_attest::{
+    id::{ClusterId, Origin},
+    ladder::Severity,
+    log_time::{LogTime, Span},
+};
+use quorate_core::notify::{Event, Outbox};
+
+use super::{
+    event::{self, OUTAGE, TEXT_BYTES_MAX, Topic, clip, detail, with},
+    service::{Condition, Facts, Service},
+};
+
+/// The detail with the timer that has run out last.
+pub(super) const TIMER: &str = "timer";
+const RUN_ON: &str = "any machine with an operator's key and configuration";
+/// The least time between a page's event and the update for a changed verdict.
+const UPDATE_AFTER: Span = Span::from_secs(10);
+/// The precision of an outage's start in its first id. Coordinators hear the same last check-in at
+/// slightly different times, and two outages begin further apart than this.
+const START_PRECISION_MS: u64 = 5_000;
+
+/// Returns the topic of a cluster's page.
+pub(super) fn topic_name(cluster: &ClusterId) -> String {
+    format!("recovery/{cluster}/cluster:{cluster}")
+}
+
+/// Returns the newest event of the cluster's page, if that is open in `outbox`.
+pub(super) fn open_in<'a>(outbox: &'a Outbox, cluster: &ClusterId) -> Option<&'a Event> {
+    let last: &Event = outbox.open().get(&topic_name(cluster))?;
+    last.details.contains_key(OUTAGE).then_some(last)
+}
+
+/// The builder of one cluster's page.
+pub(super) struct Pager<'a> {
+    pub(super) origin: &'a Origin,
+    pub(super) cluster: &'a ClusterId,
+    pub(super) service: &'a Service,
+    pub(super) now: LogTime,
+    /// This coordinator's name, if it sends without a quorum.
+    pub(super) sender: Option<&'a str>,
+}
+
+impl Pager<'_> {
+    /// Returns the current event of a page that does not end: the first, an update, or `last`.
+    pub(super) fn current(&self, last: Option<&Event>) -> Option<Event> {
+        let (service, facts) = (self.service, &self.service.facts);
+        let Some(last) = last else {
+            return service.is_out().then(|| self.event(event::OUTAGE_OPENED, None, ""));
+        };
+        let has_changed = detail(last, "cause") != facts.cause || last.command != facts.command;
+        let is_due = service.is_out() && has_changed && self.now.since(last.time) >= UPDATE_AFTER;
+        Some(if is_due { self.update(event::OUTAGE_UPDATED, last, "") } else { last.clone() })
+    }
+
+    /// Builds the event that follows `last`. `news` is empty, or whole sentences after a space.
+    pub(super) fn update(&self, kind: &str, last: &Event, news: &str) -> Event {
+        with(self.event(kind, Some(last), news), [(TIMER, detail(last, TIMER).to_owned())])
+    }
+
+    /// Builds the last event, with `outcome` like the `news` of an update.
+    pub(super) fn closing(&self, last: &Event, outcome: &str) -> Event {
+        let lasted = Span::from_secs(self.service.changed.since(last.since).get() / 1_000).words();
+        let verdict = &self.service.facts.verdict;
+        let summary = format!("{verdict}. The outage has ended after {lasted}.{outcome}");
+        let event = self.event(event::RECOVERY_CLOSED, Some(last), "");
+        Event { summary: clip(&summary, TEXT_BYTES_MAX), ..event }
+    }
+
+    /// Returns the verdict to report. While the current one is unclear, that of `last` stands.
+    pub(super) fn facts(&self, last: Option<&Event>) -> Facts {
+        let Some(last) = last.filter(|_| self.service.condition == Condition::Unclear) else {
+            return self.service.facts.clone();
+        };
+        let [verdict, state, cause, missing] = ["verdict", "state", "cause", "missing-members"]
+            .map(|key| detail(last, key).to_owned());
+        Facts { verdict, state, cause, missing, command: last.command.clone() }
+    }
+
+    fn event(&self, kind: &str, last: Option<&Event>, news: &str) -> Event {
+        let Facts { verdict, state, cause, missing, command } = self.facts(last);
+        let since = last.map_or(self.service.since, |last| last.since);
+        let began = since.to_cosign_time().utc();
+        let mut summary =
+            format!("{verdict}. It began at {began}.{news} Run `{command}` on {RUN_ON}.");
+        if let Some(sender) = self.sender {
+            summary += &format!(
+                " Sent by {sender}, which reaches no quorum of coordinators; it may be the one that is cut off."
+            );
+        }
+        let (name, cluster) = (topic_name(self.cluster), self.cluster.to_string());
+        let details = [
+            (OUTAGE, name.clone()),
+            ("target", format!("cluster:{cluster}")),
+            ("verdict", verdict),
+            ("state", state),
+            ("cause", cause),
+            ("missing-members", missing),
+            ("run-on", RUN_ON.to_owned()),
+            ("sent-by", self.sender.unwrap_or_default().to_owned()),
+        ];
+        let topic = Topic { origin: self.origin, name, cluster, since, severity: Severity::P1 };
+        let occasion = last
+            .map_or_else(|| (since.get() / START_PRECISION_MS).to_string(), |last| last.id.clone());
+        let event = with(topic.event((kind, &occasion), self.now, "", command), details);
+        Event { summary: clip(&summary, TEXT_BYTES_MAX), ..event }
+    }
+}
+
+/// A scripted cluster `kv`, for the tests of this module's users as well.
+#[cfg(test)]
+pub(super) mod fixture {
+    use super::*;
+
+    pub(in crate::notify) struct Scene {
+        origin: Origin,
+        pub(in crate::notify) cluster: ClusterId,
+        pub(in crate::notify) service: Service,
+    }
+
+    pub(in crate::notify) fn at(seconds: u64) -> LogTime {
+        LogTime::new(1_767_225_600_000 + seconds * 1_000).unwrap()
+    }
+
+    impl Scene {
+        /// Builds a cluster whose condition began at the second `since`, and has settled.
+        pub(in crate::notify) fn new(condition: Condition, since: u64) -> Self {
+            let [verdict, state, cause, missing] = match condition {
+                Condition::Down => {
+                    ["kv is not serving: n2 and n3 are lost", "not-serving", "quorum-lost", "n2 n3"]
+                }
+                Condition::Up => ["kv is serving: all take part", "serving", "", ""],
+                Condition::Silent => ["kv is silent", "unknown", "agents-silent", ""],
+                Condition::Unclear => ["kv is unread", "unknown", "no-reports", ""],
+            }
+            .map(str::to_owned);
+            let command = "quorate declare-dead kv".to_owned();
+            let facts = Facts { verdict, state, cause, missing, command };
+            let (changed, since) = (at(since), at(since));
+            Self {
+                origin: "example.org/prod/1-000102030405060708090a0b0c0d0e0f".parse().unwrap(),
+                cluster: "kv".parse().unwrap(),
+                service: Service { condition, is_settled: true, changed, since, facts },
+            }
+        }
+
+        pub(in crate::notify) fn pager(&self, now: u64) -> Pager<'_> {
+            let Self { origin, cluster, service } = self;
+            Pager { origin, cluster, service, now: at(now), sender: None }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{fixture::Scene, *};
+
+    #[test]
+    fn the_page_says_what_is_down_since_when_and_what_to_run_where() {
+        let scene = Scene::new(Condition::Down, 0);
+        let page = scene.pager(12).current(None).unwrap();
+        assert_eq!(
+            page.summary,
+            "kv is not serving: n2 and n3 are lost. It began at 2026-01-01T00:00:00Z. \
+             Run `quorate declare-dead kv` on any machine with an operator's key and configuration."
+        );
+        assert_eq!(page.command, "quorate declare-dead kv");
+        let survivor = Pager { sender: Some("coordinator 2"), ..scene.pager(14) };
+        assert_eq!(survivor.current(None).unwrap().id, page.id);
+        assert_ne!(Scene::new(Condition::Down, 90).pager(99).current(None).unwrap().id, page.id);
+    }
+
+    #[test]
+    fn only_a_settled_change_updates_the_page() {
+        let page = Scene::new(Condition::Silent, 0).pager(15).current(None).unwrap();
+        let next =
+            |condition, now| Scene::new(condition, 16).pager(now).current(Some(&page)).unwrap();
+        assert_eq!(next(Condition::Silent, 60), page);
+        assert_eq!(next(Condition::Unclear, 60), page);
+        assert_eq!(next(Condition::Down, 21), page, "too soon");
+        let update = next(Condition::Down, 60);
+        assert_eq!((update.kind.as_str(), update.since), (event::OUTAGE_UPDATED, page.since));
+        assert_eq!(detail(&update, "missing-members"), "n2 n3");
+    }
+}

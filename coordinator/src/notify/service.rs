@@ -1,0 +1,216 @@
+//! Each cluster's verdict as paging sees it: whether it means an outage, and whether it has lasted.
+
+use std::{collections::BTreeMap, time::Duration};
+
+use quorate_attest::{
+    id::{ClusterId, MemberId},
+    log_time::LogTime,
+    reading::{Cause, ServiceState, Verdict},
+    shell,
+};
+use tokio::time::Instant;
+
+use super::event::clip;
+use crate::tasks::verdicts;
+
+/// The most bytes of a verdict in a summary, which leaves room for the command.
+const VERDICT_BYTES_MAX: usize = 560;
+
+/// The meaning of a verdict for a page.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    /// The cluster does not serve.
+    Down,
+    /// The cluster served, and now its agents are silent or report too little.
+    Silent,
+    /// The cluster serves, or a decision has halted it.
+    Up,
+    /// It neither begins an outage nor ends one, like an election or a first start.
+    Unclear,
+}
+
+impl Condition {
+    fn of(state: ServiceState, cause: Option<Cause>, has_served: bool) -> Self {
+        if matches!(cause, Some(Cause::NotStarted | Cause::Electing)) {
+            Self::Unclear
+        } else if cause == Some(Cause::Halted)
+            || matches!(state, ServiceState::Serving | ServiceState::Degraded)
+        {
+            Self::Up
+        } else if state == ServiceState::NotServing {
+            Self::Down
+        } else if has_served {
+            Self::Silent
+        } else {
+            Self::Unclear
+        }
+    }
+
+    /// Returns how long it must last to count. Silence must outlast a restart of all agents.
+    const fn settles_after(self) -> Duration {
+        Duration::from_secs(match self {
+            Self::Down => 5,
+            Self::Silent => 10,
+            Self::Up | Self::Unclear => 3,
+        })
+    }
+}
+
+/// The parts of a verdict that a page repeats.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Facts {
+    /// The headline and the summary.
+    pub(super) verdict: String,
+    pub(super) state: String,
+    pub(super) cause: String,
+    /// The missing members, separated by spaces.
+    pub(super) missing: String,
+    pub(super) command: String,
+}
+
+impl Facts {
+    fn of(cluster: &ClusterId, verdict: &Verdict) -> Self {
+        let headline = verdicts::show(verdict).headline(cluster.as_str());
+        let missing: Vec<&str> = verdict.missing.iter().map(MemberId::as_str).collect();
+        Self {
+            verdict: clip(&format!("{headline}: {}", verdict.summary), VERDICT_BYTES_MAX),
+            state: verdict.state.to_string(),
+            cause: verdict.cause.map(|cause| cause.to_string()).unwrap_or_default(),
+            missing: missing.join(" "),
+            command: verdict.command.clone().unwrap_or_else(|| shell::quorate("status").into()),
+        }
+    }
+}
+
+/// One cluster's verdict and its recent past.
+#[derive(Debug, Clone)]
+pub(super) struct Service {
+    pub(super) condition: Condition,
+    /// Whether the condition has lasted long enough to count.
+    pub(super) is_settled: bool,
+    /// When this coordinator first saw the condition.
+    pub(super) changed: LogTime,
+    /// The start of the outage, if the condition is one.
+    pub(super) since: LogTime,
+    pub(super) facts: Facts,
+}
+
+impl Service {
+    /// Returns whether it calls for a page.
+    pub(super) fn is_out(&self) -> bool {
+        self.is_settled && matches!(self.condition, Condition::Down | Condition::Silent)
+    }
+
+    /// Returns whether it ends a page.
+    pub(super) fn is_back(&self) -> bool {
+        self.is_settled && self.condition == Condition::Up
+    }
+}
+
+pub(super) type Services = BTreeMap<ClusterId, Service>;
+
+/// A run of verdicts with one condition.
+struct Streak {
+    condition: Condition,
+    began: (Instant, LogTime),
+    /// When the cluster last began to serve; `None` if it has not since this start or a halt.
+    served: Option<LogTime>,
+}
+
+impl Streak {
+    const fn new(began: (Instant, LogTime)) -> Self {
+        Self { condition: Condition::Unclear, began, served: None }
+    }
+
+    /// Takes the next verdict, and returns whether its condition has settled.
+    fn see(&mut self, state: ServiceState, cause: Option<Cause>, now: (Instant, LogTime)) -> bool {
+        let condition = Condition::of(state, cause, self.served.is_some());
+        if condition != self.condition {
+            (self.condition, self.began) = (condition, now);
+        }
+        if condition == Condition::Up {
+            self.served = (state != ServiceState::NotServing).then_some(self.began.1);
+        }
+        now.0.saturating_duration_since(self.began.0) >= condition.settles_after()
+    }
+}
+
+/// The streaks of all clusters.
+#[derive(Default)]
+pub(super) struct Streaks(BTreeMap<ClusterId, Streak>);
+
+impl Streaks {
+    /// Takes the next verdicts.
+    pub(super) fn see(&mut self, all: &BTreeMap<ClusterId, Verdict>, time: LogTime) -> Services {
+        let now = (Instant::now(), time);
+        self.0.retain(|cluster, _| all.contains_key(cluster));
+        let mut services = Services::new();
+        for (cluster, verdict) in all {
+            let streak = self.0.entry(cluster.clone()).or_insert_with(|| Streak::new(now));
+            let is_settled = streak.see(verdict.state, verdict.cause, now);
+            let (condition, changed) = (streak.condition, streak.began.1);
+            // The start determines the page's id, so no two outages may share it.
+            let since = verdict.since.max(verdict.since.and(streak.served));
+            let since = since.map_or(changed, |since| since.min(changed));
+            let facts = Facts::of(cluster, verdict);
+            let service = Service { condition, is_settled, changed, since, facts };
+            services.insert(cluster.clone(), service);
+        }
+        services
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::log_time::Span;
+
+    use super::*;
+
+    /// A state, its cause, and the seconds for which they last.
+    type Phase = (ServiceState, Option<Cause>, u64);
+
+    const SERVING: Phase = (ServiceState::Serving, None, 30);
+
+    /// Returns the second at which these phases first call for a page.
+    fn paged_at(phases: &[Phase]) -> Option<u64> {
+        let start = Instant::now();
+        let at = |second| {
+            let time = LogTime::MIN.saturating_add(Span::from_secs(second));
+            (start + Duration::from_secs(second), time)
+        };
+        let mut streak = Streak::new(at(0));
+        let seconds = phases.iter().flat_map(|phase| (0..phase.2).map(move |_| phase));
+        (0_u64..).zip(seconds).find_map(|(second, (state, cause, _))| {
+            let is_settled = streak.see(*state, *cause, at(second));
+            let is_out = matches!(streak.condition, Condition::Down | Condition::Silent);
+            (is_settled && is_out).then_some(second)
+        })
+    }
+
+    #[test]
+    fn a_lost_quorum_and_silence_after_service_page_once_they_last() {
+        let lost = |seconds| (ServiceState::NotServing, Some(Cause::QuorumLost), seconds);
+        let silent = |seconds| (ServiceState::Unknown, Some(Cause::AgentsSilent), seconds);
+        assert_eq!(paged_at(&[SERVING, lost(60)]), Some(35));
+        assert_eq!(paged_at(&[lost(60)]), Some(5), "a new coordinator need not have seen it serve");
+        assert_eq!(paged_at(&[SERVING, silent(60)]), Some(40));
+        assert_eq!(paged_at(&[SERVING, lost(4), SERVING, lost(4), SERVING, silent(9)]), None);
+        assert_eq!(paged_at(&[silent(600)]), None);
+    }
+
+    #[test]
+    fn elections_restarts_first_starts_and_halts_page_nobody() {
+        let silent = (ServiceState::Unknown, Some(Cause::AgentsSilent), 60);
+        let halted = (ServiceState::NotServing, Some(Cause::Halted), 600);
+        for quiet in [
+            (ServiceState::Degraded, Some(Cause::Electing), 600),
+            (ServiceState::Degraded, Some(Cause::MemberMissing), 600),
+            (ServiceState::NotServing, Some(Cause::NotStarted), 600),
+            halted,
+        ] {
+            assert_eq!(paged_at(&[quiet, SERVING, quiet]), None, "{quiet:?}");
+        }
+        assert_eq!(paged_at(&[SERVING, halted, silent]), None);
+        assert_eq!(paged_at(&[(ServiceState::Unknown, Some(Cause::NoReports), 600)]), None);
+    }
+}
