@@ -15,7 +15,7 @@ use serde_json::{Value, json};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::fake::FakeSink;
+use super::fake::{Delivery, FakeSink};
 use super::{WITHIN, answer, configure, https, json_of, metrics, run, secret, url, webhook};
 
 const RAISED: &str = "quorate.alarm.raised";
@@ -132,8 +132,13 @@ async fn a_stall_pages_once_across_agents_and_leaders_and_again_in_its_next_epis
 
     agents.report("n1", &[]);
     agents.silence("n2");
-    let resolve = fake.first("/pager", |it| it.json["event_action"] == "resolve").await.json;
-    assert_eq!(resolve["dedup_key"], trigger["dedup_key"]);
+    let is_resolved = |it: &Delivery| {
+        it.json["event_action"] == "resolve" && it.json["dedup_key"] == trigger["dedup_key"]
+    };
+    fake.first("/pager", is_resolved).await;
+    let pager = fake.received("/pager");
+    let mut triggers = pager.iter().filter(|it| it.json["event_action"] == "trigger");
+    assert!(triggers.all(|it| it.json["dedup_key"] == trigger["dedup_key"]), "{pager:#?}");
     assert!(!run(&deployment, "o1", "quorate status").contains("stalled"));
 
     agents.report("n2", &stalled("n3 is missing"));

@@ -2,12 +2,14 @@
 
 use quorate_attest::log_time::Span;
 use quorate_tests::deployment::{Adapter, Options};
+use quorate_tests::manual::assert_has;
 use quorate_tests::{settings, wait};
 use serde_json::json;
 
 use super::fake::{Delivery, FakeSink, HANG};
 use super::{
-    WITHIN, alert, by_hand, command_of, configure, json_of, paste, post, run, shipped, webhook,
+    WITHIN, alert, by_hand, command_of, configure, json_of, paste, post, run, secret, shipped,
+    webhook,
 };
 
 #[tokio::test(flavor = "multi_thread")]
@@ -33,7 +35,8 @@ async fn a_failed_restart_and_its_recovery_time_are_notified() {
 
     let overdue = fake.event("quorate.recovery.overdue").await;
     assert_eq!(overdue["data"]["since"], "2020-01-01T00:00:00Z");
-    assert_eq!(overdue["data"]["details"], json!({"target": "member:n2", "timer": "rto-max"}));
+    let details = json!({"asks-person": "true", "target": "member:n2", "timer": "rto-max"});
+    assert_eq!(overdue["data"]["details"], details);
     run(&deployment, "o1", command_of(&overdue));
     let failed = fake.event("quorate.action.failed").await;
     assert_eq!(failed["data"]["details"]["target"], "member:n2", "{failed}");
@@ -66,7 +69,10 @@ async fn a_missing_vote_and_a_stuck_action_are_notified() {
     run(&deployment, "o1", command_of(&fake.event("quorate.action.stuck").await));
     std::fs::remove_file(hold).expect("removed");
     run(&deployment, "o1", command_of(&fake.event("quorate.action.closed").await));
-    run(&deployment, "o1", command_of(&fake.event("quorate.proposal.closed").await));
+    let closed = fake.event("quorate.proposal.closed").await;
+    let outcome = closed["data"]["details"]["outcome"].as_str().expect("an outcome");
+    assert!(run(&deployment, "o1", command_of(&closed)).contains("halt"), "{closed}");
+    assert!(closed["data"]["summary"].to_string().contains(&format!("/1: {outcome}")), "{closed}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -75,8 +81,13 @@ async fn a_lost_quorum_pages_and_its_declaration_can_be_vetoed() {
     let playbooks = vec![shipped("e1-etcd-quorum-lost.toml")];
     let options = Options { adapter: Adapter::Etcd, playbooks, ..Options::of(3) };
     let (mut deployment, fake) = (options.build(), FakeSink::start().await);
-    let tables =
-        format!("[notify]\nrecovery_time_ms = 8000\n{}", webhook("hook", &fake.url("/hook")));
+    secret(&deployment, "pagerduty.key", "fake");
+    let tables = format!(
+        "[notify]\nrecovery_time_ms = 20000\n{}\
+         [notify.sinks.pager]\ntype = \"pagerduty\"\nrouting_key_file = \"pagerduty.key\"\nurl = \"{}\"\n",
+        webhook("hook", &fake.url("/hook")),
+        fake.url("/pager"),
+    );
     configure(&deployment, &tables);
     deployment.start_etcd().await;
     wait::until_true("all members are up", WITHIN, || {
@@ -84,21 +95,16 @@ async fn a_lost_quorum_pages_and_its_declaration_can_be_vetoed() {
         status.to_string().matches("\"health\":\"MEMBER_STATE_UP\"").count() == 3
     })
     .await;
-    // A slow start of etcd is an outage too.
-    let count =
-        |kind: &str| fake.received("/hook").iter().filter(|it| it.json["type"] == kind).count();
-    let is_calm = || count("quorate.recovery.overdue") == count("quorate.recovery.closed");
-    wait::until_true("no recovery is overdue", WITHIN, is_calm).await;
-    let before = std::time::Instant::now();
     for lost in ["n2", "n3"] {
         deployment.agents.get_mut(lost).expect("an agent").process.kill();
         deployment.lose(lost).await;
     }
     // Nobody has proposed anything.
-    let is_new = |it: &Delivery| it.at > before && it.json["type"] == "quorate.recovery.overdue";
-    let overdue = fake.first("/hook", is_new).await.json;
-    let advises = || run(&deployment, "o1", command_of(&overdue)).contains("declare-dead");
-    wait::until_true("the command leads to a declaration", WITHIN, advises).await;
+    let page = fake.event("quorate.outage.opened").await;
+    assert_eq!(command_of(&page), format!("quorate declare-dead {}", deployment.cluster));
+    assert_eq!(fake.event("quorate.recovery.overdue").await["subject"], page["subject"]);
+    let advises = || run(&deployment, "o1", "quorate status").contains("declare-dead");
+    wait::until_true("status leads to a declaration", WITHIN, advises).await;
 
     let labels = json!({"alertname": "NoQuorum", "quorate_playbook": "e1"});
     post(&deployment, 1, &alert("firing", &labels, "2026-01-01T00:00:00Z", "")).await;
@@ -112,9 +118,25 @@ async fn a_lost_quorum_pages_and_its_declaration_can_be_vetoed() {
         run(&deployment, operator, &format!("{command} {flags}"));
     };
     confirm("o1", command_of(&draft));
-    fake.event("quorate.vote.needed").await;
+    let needed = fake.event("quorate.vote.needed").await;
+    assert_eq!(needed["data"]["details"]["survivor"], "n1", "{needed}");
     confirm("o2", command_of(&draft));
     run(&deployment, "o3", command_of(&fake.event("quorate.veto.opened").await));
     let closed = fake.event("quorate.proposal.closed").await;
     assert!(run(&deployment, "o1", command_of(&closed)).contains("vetoed"));
+    assert_eq!(closed["data"]["details"]["outcome"], "vetoed");
+
+    // PagerDuty has one alert, which is opened anew for the vote and for the veto window.
+    let class = |it: &Delivery| it.json["payload"]["class"].clone();
+    fake.first("/pager", |it| class(it) == "quorate.proposal.closed").await;
+    let pager = fake.received("/pager");
+    let key = format!("{}/{}", deployment.network, page["subject"].as_str().expect("a topic"));
+    let mut triggers = pager.iter().filter(|it| it.json["event_action"] == "trigger");
+    assert!(triggers.all(|it| it.json["dedup_key"] == key), "{pager:#?}");
+    for kind in ["quorate.vote.needed", "quorate.veto.opened"] {
+        let at = pager.iter().position(|it| class(it) == kind).expect("it was sent");
+        let (before, summary) = (&pager[at - 1].json, &pager[at].json["payload"]["summary"]);
+        assert!(before["event_action"] == "resolve" && before["dedup_key"] == key, "{before}");
+        assert_has(&summary.to_string(), &["is not serving", "survivor n1", "data loss"]);
+    }
 }

@@ -6,6 +6,7 @@ mod drafts;
 mod events;
 mod fake;
 mod manual;
+mod outage;
 mod settings;
 mod sinks;
 

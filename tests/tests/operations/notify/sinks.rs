@@ -1,11 +1,13 @@
 //! Each service's format and retries, and deliveries across a change of leader.
 
+use std::process::Command;
 use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
 use ed25519_dalek::{Signature, VerifyingKey};
 use quorate_attest::charter::Version;
 use quorate_tests::deployment::{Deployment, Options};
+use quorate_tests::manual::transcript;
 use quorate_tests::wait;
 use serde_json::{Value, json};
 
@@ -23,7 +25,8 @@ fn assert_signed(request: &Delivery, public_key: &str) {
         Base64::decode_vec(text.trim().strip_prefix(prefix).expect("a prefix")).expect("base64")
     };
     let key = VerifyingKey::try_from(&decode(public_key, "whpk_")[..]).expect("a key");
-    let signature = Signature::from_slice(&decode(header("webhook-signature"), "v1a,"));
+    let first = header("webhook-signature").split(' ').next().expect("a signature");
+    let signature = Signature::from_slice(&decode(first, "v1a,"));
     let signed =
         format!("{}.{}.{}", header("webhook-id"), header("webhook-timestamp"), request.text);
     key.verify_strict(signed.as_bytes(), &signature.expect("64 bytes")).expect("it verifies");
@@ -105,6 +108,50 @@ async fn every_service_gets_its_format_while_another_sink_hangs() {
     assert_eq!(tested.status.code(), Some(3), "{tested:?}");
     let shown = run(&deployment, "o1", "quorate notify list -o json") + &deployment.logs();
     assert!(!shown.contains("s3cret") && !shown.contains("0123456789abcdef0"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_test_opens_one_alert_and_resolves_it() {
+    let (mut deployment, fake) = (Options::of(3).build(), FakeSink::start().await);
+    secret(&deployment, "pagerduty.key", "fake");
+    let sink = "[notify.sinks.pager]\ntype = \"pagerduty\"\nrouting_key_file = \"pagerduty.key\"";
+    configure(&deployment, &format!("{sink}\nurl = \"{}\"", fake.url("/pager")));
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    run(&deployment, "o1", "quorate notify test");
+    wait::until_true("every test has ended", WITHIN, || fake.received("/pager").len() == 6).await;
+    let all = fake.received("/pager");
+    let key = format!("{}/test", deployment.network);
+    assert!(all.iter().all(|it| it.json["dedup_key"] == key), "{all:#?}");
+    assert!(all[0].json["event_action"] == "trigger" && all[5].json["event_action"] == "resolve");
+}
+
+/// `QUORATE_PYTHON` names the interpreter, if it is not `python3`.
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Python with standardwebhooks"]
+async fn the_reference_library_verifies_a_webhook_and_refuses_a_changed_one() {
+    const VERIFY: &str = "import json, sys\nfrom standardwebhooks import Webhook\n\
+        print(Webhook(sys.argv[1]).verify(sys.argv[2], json.loads(sys.argv[3]))['type'])";
+    let (mut deployment, fake) = (Options::of(3).build(), FakeSink::start().await);
+    let shared = format!("whsec_{}", Base64::encode_string(b"quorate test secret, do not use!"));
+    secret(&deployment, "hook.secret", &format!("{shared}\n"));
+    configure(&deployment, &(webhook("hook", &fake.url("/hook")) + "secret_file = 'hook.secret'"));
+    deployment.start_coordinators();
+    deployment.certified(1).await;
+    run(&deployment, "o1", "quorate notify test --coordinator 1");
+    let request = fake.first("/hook", |_| true).await;
+    assert_signed(&request, &run(&deployment, "o1", "quorate notify key"));
+
+    let names = ["webhook-id", "webhook-timestamp", "webhook-signature"];
+    let headers = names.map(|name| (name, request.headers[name].to_str().expect("text")));
+    let headers = Value::from_iter(headers).to_string();
+    let python = std::env::var("QUORATE_PYTHON").unwrap_or_else(|_| "python3".to_owned());
+    let verify = |body: &str| {
+        let arguments = ["-c", VERIFY, shared.as_str(), body, headers.as_str()];
+        transcript(&Command::new(&python).args(arguments).output().expect("Python runs"))
+    };
+    assert_eq!(verify(&request.text).trim(), "quorate.test");
+    assert!(verify(&request.text.replace("test by", "sent by")).contains("No matching signature"));
 }
 
 #[tokio::test(flavor = "multi_thread")]

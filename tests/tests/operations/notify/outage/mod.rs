@@ -1,0 +1,27 @@
+//! The page of an outage, on real etcd with what `init` writes. Each test is a script in this folder.
+
+use quorate_tests::manual;
+
+fn run(name: &str) {
+    let script = format!("operations/notify/outage/{name}");
+    let scripts = ["disaster/recover/shared/hosts", "operations/notify/outage/receiver", &script];
+    manual::run_script(&scripts, "WAIT_SECONDS=300", "20m");
+}
+
+#[test]
+#[ignore = "four minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
+fn a_recovery_and_the_regrowth_ask_for_a_person_four_times() {
+    run("dedicated");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn a_surviving_host_pages_and_the_new_incarnation_resolves_that_page() {
+    run("shared");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn a_first_start_elections_and_rolling_restarts_page_nobody() {
+    run("quiet");
+}

@@ -1,0 +1,22 @@
+# shellcheck shell=bash
+# Two of three shared hosts are lost, and with them the coordinators' quorum.
+
+init_hosts() {
+    init_etcd --shared-hosts
+    add_sinks
+}
+
+found "$SHORT"
+eventually is_serving
+power_off host2 host3
+is_paged
+sent 'first.data.details["sent-by"] | startswith("coordinator 1")'
+
+quorate recover collect "$(on host1)" --out collection
+plan_and_sign collection
+quorate recover apply recovery.plan "$(on host1)"
+quorate recover verify recovery.plan --wait
+is_recovered
+sent 'first.source != last.source and first.data.since == last.data.since'
+sent 'asking | length <= 3'
+echo passed
