@@ -5,6 +5,7 @@ mod certificate;
 mod daemons;
 mod demo;
 mod evidence;
+mod first_start;
 mod formats;
 mod guides;
 mod help;

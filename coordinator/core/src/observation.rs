@@ -9,17 +9,20 @@
 //! the agent's newest observation contains them.
 //!
 //! `fact idle <id>` means that the agent's own member answers, but does not participate.
+//! `fact unstarted <id>` means that it has never run on that host.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::{Fact, Observe};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::number::Incarnation;
 use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
+use quorate_attest::start::UNSTARTED_FACT;
 
 use crate::message::outcome::Novelty;
 use crate::message::rejection::Rejection;
@@ -242,14 +245,34 @@ impl Observations {
     /// (*floor*, *dead-stays-dead*).
     #[must_use]
     pub fn counts_silent_since(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
-        let up_until = self.up_until.get(&(cluster.clone(), member.clone())).copied();
-        self.silent_since(cluster, member).max(up_until)
+        self.silent_since(cluster, member).max(self.up_until(cluster, member))
+    }
+
+    /// Returns when a report that the member is up last arrived or was withdrawn; `None` if it has never
+    /// been up.
+    #[must_use]
+    pub fn up_until(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
+        self.up_until.get(&(cluster.clone(), member.clone())).copied()
     }
 
     /// Returns when the member was last seen alive.
     #[must_use]
     pub fn silent_since(&self, cluster: &ClusterId, member: &MemberId) -> Option<LogTime> {
         self.alive.get(&(cluster.clone(), member.clone())).copied()
+    }
+
+    /// Returns the members that have never run on their hosts: their own agent says so, or it has not
+    /// reported and nobody has seen them up. A recovered log does not know whom its agents saw before.
+    #[must_use]
+    pub fn unstarted(&self, charter: &Charter, cluster: &ClusterId) -> BTreeSet<MemberId> {
+        let knows_all = charter.origin.incarnation == Incarnation::MIN;
+        let lines = charter.agents(cluster).filter(|line| match self.latest(line.key.name()) {
+            Some(own) => about(own, UNSTARTED_FACT, &line.member).next().is_some(),
+            None => {
+                knows_all && !self.up_until.contains_key(&(cluster.clone(), line.member.clone()))
+            }
+        });
+        lines.map(|line| line.member.clone()).collect()
     }
 
     /// Returns the newest observation of an agent, fresh or not.

@@ -9,6 +9,7 @@
 mod backups;
 mod checks;
 mod coordinators;
+mod first_start;
 mod hindrances;
 mod inspect;
 mod offline;
@@ -39,6 +40,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::coordinators::Coordinators;
+use self::first_start::FirstStart;
 use self::offline::OfflineTasks;
 use self::parts::{can_hold, identify, pinned_charter, shelf, stopper, tell_gaps};
 use self::probes::Probes;
@@ -165,7 +167,6 @@ impl Agent {
         let journal = Journal::open(&config.journal(), &owner)?;
         let nonce = process_nonce(&config.journal()).map_err(AgentError::Random)?;
         let trust = kept_trust(&journal, &charter, &config, &clock)?;
-        let transport = Transport::tls(&tls)?;
         let permits = Permits::default();
         let adapters = config.adapters(&permits)?;
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
@@ -176,7 +177,7 @@ impl Agent {
             .map_err(|why| AgentError::Halted { part: "the start", why: why.to_string() })?;
         tell_gaps(&adapters);
         adapters.recover_data();
-        let coordinators = Coordinators::new(&config, &charter.statement, transport)?;
+        let coordinators = Coordinators::new(&config, &charter.statement, Transport::tls(&tls)?)?;
         let link = Link::new(coordinators.client());
         let quorum = Arc::new(link.clone());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
@@ -184,6 +185,7 @@ impl Agent {
         let identity = parts::host_identity(&config, &signer, &charter.statement);
         let (client, known) = (coordinators.client(), (&newest, &trust.view()));
         let offline = OfflineTasks::new(&config, &tls, client, known, identity.clone())?;
+        let first = FirstStart::begin(&config, &journal, adapters.agent());
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
@@ -235,7 +237,7 @@ impl Agent {
         let stop = running.stop.clone();
         running.spawn("gate", async move { gate.run(stop).await.map_err(text) });
         running.spawn("tail", coordinators.run(inbox, view.clone(), running.stop.clone()));
-        let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone());
+        let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone(), first);
         let probed = probes.readings();
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
         let records = Records::new(&config.data_dir);

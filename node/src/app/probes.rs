@@ -8,6 +8,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
 
+use super::first_start::FirstStart;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::clock::Clock;
@@ -32,6 +33,8 @@ struct Prober {
     clock: Clock,
     seen: mpsc::Sender<Seen>,
     readings: Readings,
+    /// The own member, and the wait for its first start.
+    own: (MemberId, FirstStart),
 }
 
 impl Probes {
@@ -40,6 +43,7 @@ impl Probes {
         config: &Config,
         adapters: Adapters,
         clock: Clock,
+        first: FirstStart,
     ) -> (Self, mpsc::Receiver<Seen>) {
         let (seen, readings) = mpsc::channel(64);
         let process = config.member_process.as_ref().map(|p| Probe::Process(p.pid_file.clone()));
@@ -50,7 +54,14 @@ impl Probes {
             own: config.member.clone(),
             configured: own.into_iter().chain(config.probe.peers.iter().cloned()).collect(),
             adapters,
-            prober: Prober { interval, timeout, clock, seen, readings: Readings::default() },
+            prober: Prober {
+                interval,
+                timeout,
+                clock,
+                seen,
+                readings: Readings::default(),
+                own: (config.member.clone(), first),
+            },
         };
         (probes, readings)
     }
@@ -116,6 +127,9 @@ impl Prober {
                 tracing::warn!(%member, %why, "the member is alive, but its health cannot be checked");
             }
             warned = warning;
+            if member == self.own.0 {
+                self.own.1.observe(reading).await;
+            }
             let found = Seen { member: member.clone(), reading, at: self.clock.now() };
             if self.seen.send(found).await.is_err() {
                 return;

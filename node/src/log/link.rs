@@ -15,6 +15,7 @@ use quorate_attest::preflight::{Purpose, printable};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ReadingNote;
 use quorate_attest::signed::Signed;
+use quorate_attest::start::UNSTARTED_FACT;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Vote;
 use quorate_proto::client::{CallError, Client, Route};
@@ -26,7 +27,8 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::quorum::{
-    Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Stage, Taken, Unanswered,
+    Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Sightings, Stage, Taken,
+    Unanswered,
 };
 use super::trust::View;
 use crate::probe::Reading;
@@ -414,6 +416,14 @@ impl Quorum for Link {
         cluster: &ClusterId,
         members: &[MemberId],
     ) -> Result<Vec<PeerFact>, Asked> {
+        Ok(self.sightings(cluster, members).await?.facts)
+    }
+
+    async fn sightings(
+        &self,
+        cluster: &ClusterId,
+        members: &[MemberId],
+    ) -> Result<Sightings, Asked> {
         let request = pb::ListFactsRequest {
             cluster: cluster.to_string(),
             about: members.iter().map(ToString::to_string).collect(),
@@ -422,7 +432,16 @@ impl Quorum for Link {
         };
         let answer = self.quick.list_facts(request).await.map_err(asked)?;
         self.current(answer.read)?;
-        Ok(answer.facts.iter().filter_map(peer_fact).collect())
+        let unstarted = answer.facts.iter().filter(|fact| fact.key == UNSTARTED_FACT);
+        let unstarted = unstarted.filter_map(|fact| {
+            Some((fact.agent.parse().ok()?, fact.values.first()?.parse().ok()?))
+        });
+        let reporters: BTreeSet<&str> = answer.facts.iter().map(|it| it.agent.as_str()).collect();
+        Ok(Sightings {
+            facts: answer.facts.iter().filter_map(peer_fact).collect(),
+            unstarted: unstarted.collect(),
+            reporters: Some(reporters.into_iter().filter_map(|name| name.parse().ok()).collect()),
+        })
     }
 
     async fn observations(

@@ -1,12 +1,12 @@
 //! The agent's interface to the coordinators. `link.rs` implements it over gRPC; tests use fakes.
 //! An answer is trusted only as a statement about the coordinators' own state.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Claim, Observe};
-use quorate_attest::id::{ClusterId, Digest, MemberId, Nonce, ProposalId, Word};
+use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId, Nonce, ProposalId, Word};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
@@ -16,6 +16,17 @@ use quorate_attest::vote::Vote;
 use thiserror::Error;
 
 use crate::probe::detect::PeerFact;
+
+/// What a cluster's agents last reported about its members.
+#[derive(Debug, Default)]
+#[non_exhaustive]
+pub struct Sightings {
+    pub(crate) facts: Vec<PeerFact>,
+    /// The members that have never run, each with the agent that says so.
+    pub(crate) unstarted: Vec<(KeyName, MemberId)>,
+    /// The agents that have reported anything; `None` is unknown.
+    pub(crate) reporters: Option<BTreeSet<KeyName>>,
+}
 
 /// No coordinator answered, or the error is retryable. Nothing is known to have happened.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -176,6 +187,15 @@ pub trait Quorum: Send + Sync + fmt::Debug {
         _members: &[MemberId],
     ) -> Result<Vec<PeerFact>, Asked> {
         self.facts(cluster).await
+    }
+
+    /// Like [`facts_about`](Self::facts_about), with what the same observations say about first starts.
+    async fn sightings(
+        &self,
+        cluster: &ClusterId,
+        members: &[MemberId],
+    ) -> Result<Sightings, Asked> {
+        Ok(Sightings { facts: self.facts_about(cluster, members).await?, ..Sightings::default() })
     }
 
     /// Fetches the newest observation of each agent, unverified; none unless one has a fact with

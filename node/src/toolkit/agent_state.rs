@@ -1,6 +1,7 @@
 //! The running agent's verified log, data directory and readings, for adapters that depend on them.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use quorate_attest::charter::MemberAddress;
@@ -17,6 +18,7 @@ pub(crate) struct AgentState {
     log: Arc<OnceLock<(watch::Receiver<View>, PathBuf)>>,
     readings: Arc<OnceLock<Readings>>,
     chain: Arc<watch::Sender<ChainSight>>,
+    unstarted: Arc<AtomicBool>,
 }
 
 const NOT_RUNNING: &str = "the agent is not running";
@@ -48,6 +50,15 @@ impl AgentState {
     /// Returns the running agent's readings.
     pub(crate) fn readings(&self) -> Option<&Readings> {
         self.readings.get()
+    }
+
+    /// Returns whether the own member has never run on this host.
+    pub(crate) fn is_unstarted(&self) -> bool {
+        self.unstarted.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn set_unstarted(&self, is_unstarted: bool) {
+        self.unstarted.store(is_unstarted, Ordering::Relaxed);
     }
 
     /// Returns the newest sight of the chain, which is empty for any other system.

@@ -27,6 +27,8 @@ pub const RECOVERY_FACT: &str = "recovery";
 pub const DECLARE_WORD: &str = "declare";
 /// Its member has held data as a part of its cluster.
 pub const HAS_RUN_WORD: &str = "has-run";
+/// The key of the fact `unstarted <member>`: the agent's own member has never run on its host.
+pub const UNSTARTED_FACT: &str = "unstarted";
 /// The problem in the reading of a stopped member until its disk has been read.
 pub const DISK_PENDING: &str = "it is stopped, and its disk is being read";
 

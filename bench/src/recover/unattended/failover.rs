@@ -33,7 +33,7 @@ pub(super) const EQUAL_TIMEOUTS: Scenario = Scenario {
 /// The least `ttl` that Patroni supports, in seconds.
 const SHORTEST_TTL: u32 = 20;
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// The age of each cluster at the loss. Quorate's `storm` rule waits a minute after the first start.
+/// The age of each cluster at the loss, so that both tools are measured in a steady state.
 const AGE: Duration = Duration::from_secs(65);
 const PLAYBOOK: &str = include_str!("../../../../deploy/playbooks/s43-unattended-failover.toml");
 /// A fake fence agent for a host that is off already.

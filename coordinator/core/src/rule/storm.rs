@@ -29,7 +29,8 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     }
 }
 
-/// Whether more than the charter's share of the roster is known to be unhealthy.
+/// Whether more than the charter's share of the roster is known to be unhealthy. From rules version 3,
+/// a member that has never run is not.
 pub(crate) fn is_stormy(
     ledger: &Ledger,
     cluster: &ClusterId,
@@ -40,12 +41,16 @@ pub(crate) fn is_stormy(
     let Some((percent, _)) = word.and_then(parse_storm) else { return false };
     let members = roster(ledger, cluster);
     let health_view = HealthView::new(ledger, observations, cluster, now);
-    let ill = members
+    let mut ill: Vec<_> = members
         .iter()
         .filter(|member| match health_view.of(member) {
             Health::Down | Health::Unreachable => true,
             Health::Healthy | Health::Unknown => false,
         })
-        .count();
-    ill * 100 > members.len() * percent
+        .collect();
+    if !ill.is_empty() && ledger.charter().is_v3() {
+        let unstarted = observations.unstarted(ledger.charter(), cluster);
+        ill.retain(|member| !unstarted.contains(*member));
+    }
+    ill.len() * 100 > members.len() * percent
 }

@@ -14,18 +14,31 @@ use quorate_attest::{
 use quorate_core::{Machine, Rejection};
 
 use super::{HttpState, reading_metrics};
-use crate::{api::readings, storage::catalog::Counts, tasks::presence::Presence, telemetry};
+use crate::{
+    api::readings,
+    storage::catalog::Counts,
+    tasks::{presence::Presence, verdicts::Verdicts},
+    telemetry,
+};
+
+/// A scrape goes without the verdicts if the signer, which holds the observations, takes longer.
+const VERDICTS_WITHIN: std::time::Duration = std::time::Duration::from_secs(1);
 
 /// Prometheus text.
 pub(super) async fn metrics(
     State(state): State<HttpState>,
     presence: Option<Extension<Presence>>,
+    verdicts: Option<Extension<Verdicts>>,
     notifier: Option<Extension<crate::notify::Notifier>>,
 ) -> impl IntoResponse {
     // Counts that rose again while a restarted replica reads its log would look like new events.
     let counts = match state.readiness.is_ready() {
         true => state.catalog.counts(state.handle.leaves().size().get()).await,
         false => None,
+    };
+    let judged = match &verdicts {
+        Some(verdicts) => tokio::time::timeout(VERDICTS_WITHIN, verdicts.current(None)).await.ok(),
+        None => None,
     };
     for peer in state.handle.peers().ids() {
         telemetry::register_peer(&peer.to_string());
@@ -45,6 +58,9 @@ pub(super) async fn metrics(
             readings::describe(&machine, presence, None, now)
                 .iter()
                 .for_each(reading_metrics::record);
+        }
+        for (cluster, verdict) in judged.iter().flatten() {
+            reading_metrics::record_verdict(cluster, verdict);
         }
         if let Some(counts) = &counts {
             record_counts(counts);
@@ -133,6 +149,11 @@ fn record(machine: &Machine, now: LogTime) {
             .collect();
         gauge!("quorate_open_proposals", "cluster" => name.clone()).set(float(open.len() as u64));
         record_incidents(ledger.history(), cluster, now);
+        let unstarted = machine.state().observations().unstarted(ledger.charter(), cluster);
+        for member in ledger.charter().members(cluster).map(|line| &line.member) {
+            let labels = [("cluster", name.clone()), ("member", member.to_string())];
+            gauge!("quorate_member_unstarted", &labels).set(u8::from(unstarted.contains(member)));
+        }
         let paused = ledger.history().paused(cluster, now).is_some();
         gauge!("quorate_automation_paused", "cluster" => name.clone()).set(if paused {
             1.0

@@ -110,6 +110,13 @@ async fn explain(
     {
         return None;
     }
+    // The first block is not overdue while a validator has yet to be started.
+    if let Some(readings) = readings.filter(|_| state.height == 0)
+        && let Ok(seen) = readings.quorum.sightings(&readings.cluster, &[]).await
+        && !seen.unstarted.is_empty()
+    {
+        return None;
+    }
     let explained = timeout(DEADLINE * 2, chain.explain_stall(state, DEADLINE)).await;
     Some(explained.unwrap_or_else(|_| UNEXPLAINED.to_owned()))
 }

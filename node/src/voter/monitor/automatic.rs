@@ -118,6 +118,13 @@ impl Monitor {
             if self.is_joining(state, history, (&suspicion.member, suspicion.since), now) {
                 continue;
             }
+            // Under rules version 1, an agent that runs may have nothing to report.
+            let charter = history.charter();
+            let own = charter.agents(&self.cluster).find(|line| line.member == suspicion.member);
+            let own = own.map(|line| line.key.name()).filter(|_| charter.is_v2());
+            if state.unstarted.explains(&suspicion, own, (now, self.settings.freshness)) {
+                continue;
+            }
             let Some(target) = target_of(&suspicion.member) else { continue };
             let Some(wish) = self.wish(history, &suspicion, &target, now) else { continue };
             if self.is_wanted(state, history, &suspicion, (&target, &wish), now) {

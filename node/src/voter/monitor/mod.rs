@@ -15,6 +15,7 @@ mod inquiry;
 mod own;
 mod signalled;
 mod start;
+mod unstarted;
 mod voters;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -41,11 +42,11 @@ use crate::config::Automation;
 use crate::host::clock::{Clock, Step, Steps};
 use crate::host::hold::{Standstill, StopDelivery};
 use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
-use crate::log::quorum::{Asked, OpenProposal, Quorum, Taken};
+use crate::log::quorum::{Asked, OpenProposal, Quorum, Sightings, Taken};
 use crate::log::trust::View;
 use crate::playbook::Registry;
 use crate::probe::Reading;
-use crate::probe::detect::{Agreement, Change, Liveness, PeerFact, Settings};
+use crate::probe::detect::{Agreement, Change, Liveness, Settings};
 
 // Released names.
 pub use self::{Monitor as Watchman, MonitorHalt as WatchmanHalt};
@@ -105,7 +106,7 @@ pub enum MonitorHalt {
 /// The result of a background call.
 enum CallResult {
     Proposals(Result<Vec<OpenProposal>, Asked>),
-    Facts(Result<Vec<PeerFact>, Asked>),
+    Facts(Result<Sightings, Asked>),
     Published {
         said: Standstill,
         taken: Taken,
@@ -187,6 +188,7 @@ struct MonitorState {
     accusations: conflicts::Accusations,
     /// Whether the own member was still starting at its last failed probe.
     is_starting: bool,
+    unstarted: unstarted::Unstarted,
 }
 
 /// Whether a call is under way; one of each kind at a time.
@@ -229,6 +231,7 @@ impl Monitor {
             chain_facts: chain::ChainFacts::default(),
             accusations: conflicts::Accusations::default(),
             is_starting: false,
+            unstarted: unstarted::Unstarted::default(),
         };
         let _following = self.follow_chain();
         let mut round = tokio::time::interval(self.interval);
@@ -255,6 +258,9 @@ impl Monitor {
                     // The reading may be from before a step backward.
                     let at = at.min(self.clock.now());
                     let change = state.liveness.observe(&member, reading, at);
+                    if reading == Reading::Up {
+                        state.unstarted.note_answer(&member);
+                    }
                     if member == self.member {
                         self.follow_startup(&mut state, reading, &tell);
                     }
@@ -284,7 +290,7 @@ impl Monitor {
         beside(async move {
             let proposals = quorum.proposals(&cluster).await;
             if !suspects.is_empty() {
-                let facts = quorum.facts_about(&cluster, &suspects).await;
+                let facts = quorum.sightings(&cluster, &suspects).await;
                 let _stopped = tell.send(CallResult::Facts(facts)).await;
             }
             let _stopped = tell.send(CallResult::Proposals(proposals)).await;
@@ -298,7 +304,9 @@ impl Monitor {
         tell: &mpsc::Sender<CallResult>,
     ) -> Result<(), MonitorHalt> {
         match news {
-            CallResult::Facts(Ok(facts)) => {
+            CallResult::Facts(Ok(Sightings { facts, unstarted, reporters })) => {
+                let members = self.said_by_own_agent(unstarted);
+                state.unstarted.take(members, reporters, self.clock.now());
                 let latest = self.clock.now().saturating_add(self.settings.freshness);
                 state.agreement.forget_after(latest);
                 let current = facts.into_iter().filter(|fact| fact.observed <= latest);
@@ -358,6 +366,14 @@ impl Monitor {
             }
         }
         Ok(())
+    }
+
+    /// Returns the members that are named by their own agent.
+    fn said_by_own_agent(&self, said: Vec<(KeyName, MemberId)>) -> BTreeSet<MemberId> {
+        let view = self.view.borrow().clone();
+        let beside = |agent: &KeyName| Some(view.history()?.charter().agent(agent)?.member.clone());
+        let own = said.into_iter().filter(|(agent, member)| beside(agent).as_ref() == Some(member));
+        own.map(|(_, member)| member).collect()
     }
 
     /// Whether an incident of this cluster follows a playbook and is not over.
@@ -448,7 +464,8 @@ impl Monitor {
         tracing::warn!(?step, "the wall clock stepped; the step is in milliseconds");
         // A forward step may be a suspension, after which the old readings must be stale.
         if matches!(step, Step::Back(_)) {
-            state.liveness.times_mut().for_each(|time| step.apply(time));
+            let times = state.liveness.times_mut().chain(state.unstarted.times_mut());
+            times.for_each(|time| step.apply(time));
         }
         let found = state.found.values_mut().map(|found| &mut found.since);
         let times = state.opening.values_mut().chain(found).chain(state.abstentions.times_mut());

@@ -5,6 +5,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::UNSTARTED_FACT;
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside, candidates};
@@ -56,6 +57,9 @@ impl Monitor {
             }
             if state.is_starting && !runs && history.charter().is_v2() {
                 facts.extend(format!("starting {}", self.member).parse::<Fact>().ok());
+            }
+            if self.adapters.agent().is_unstarted() && !runs && history.charter().is_v2() {
+                facts.extend(format!("{UNSTARTED_FACT} {}", self.member).parse::<Fact>().ok());
             }
             let is_idle = self.adapters.agent().readings().is_some_and(Readings::is_idle);
             if is_idle && runs && history.charter().is_v3() {
