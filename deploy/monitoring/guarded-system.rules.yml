@@ -26,7 +26,7 @@ groups:
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.member }} receives invalid signatures"}
       - alert: GuardedCpuHigh
-        expr: 100 * (1 - avg by (member) (rate(node_cpu_seconds_total{mode="idle", member!=""}[2m]))) > 80
+        expr: 100 * (1 - avg by (member) (rate(node_cpu_seconds_total{mode="idle", member!=""}[4m]))) > 80
         for: 5m
         labels: {severity: warning}
         annotations: {summary: "{{ $labels.member }} uses over 80% of its processors"}

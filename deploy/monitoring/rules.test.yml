@@ -27,6 +27,29 @@ tests:
       - alertname: GuardedMemberDown
         eval_time: 2m
         exp_alerts: []
+  - name: 'GuardedMemberDown and GuardedMemberNotParticipating are quiet: the member has never run'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_agent_member_up{job="quorate-agent", instance="a", cluster="kv", member="n2"}', values: '0x10'}
+      - {series: 'quorate_member_participating{job="quorate-coordinator", instance="c", cluster="kv", member="n2"}', values: '0x10'}
+      - {series: 'quorate_member_unstarted{job="quorate-coordinator", instance="c", cluster="kv", member="n2"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: GuardedMemberDown, eval_time: 10m, exp_alerts: []}
+      - {alertname: GuardedMemberNotParticipating, eval_time: 10m, exp_alerts: []}
+  - name: 'GuardedMemberDown fires: only a coordinator that lags thinks that the member has never run'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_agent_member_up{job="quorate-agent", instance="a", cluster="kv", member="n2"}', values: '1 0x5'}
+      - {series: 'quorate_member_unstarted{job="quorate-coordinator", instance="c", cluster="kv", member="n2"}', values: '1x6'}
+      - {series: 'quorate_member_unstarted{job="quorate-coordinator", instance="d", cluster="kv", member="n2"}', values: '0x6'}
+    alert_rule_test:
+      - alertname: GuardedMemberDown
+        eval_time: 2m
+        exp_alerts:
+          - exp_labels: {severity: critical, cluster: kv, member: n2, quorate_cluster: kv, quorate_target: n2}
+            exp_annotations:
+              summary: 'Member n2 of kv is down'
+              runbook_url: docs/reference/alerts.md#guardedmemberdown
   - name: 'QuorateNoLeader fires'
     interval: 1m
     input_series:
@@ -157,6 +180,15 @@ tests:
     input_series:
       - {series: 'quorate_log_applied_size{job="quorate-coordinator", instance="a"}', values: '6+5x7'}
       - {series: 'quorate_log_certified_size{job="quorate-coordinator", instance="a"}', values: '5+5x7'}
+    alert_rule_test:
+      - alertname: QuorateCertificationLag
+        eval_time: 5m
+        exp_alerts: []
+  - name: 'QuorateCertificationLag is quiet: a busy log that is scraped every ten seconds'
+    interval: 10s
+    input_series:
+      - {series: 'quorate_log_applied_size{job="quorate-coordinator", instance="a"}', values: '6+5x40'}
+      - {series: 'quorate_log_certified_size{job="quorate-coordinator", instance="a"}', values: '5+5x40'}
     alert_rule_test:
       - alertname: QuorateCertificationLag
         eval_time: 5m

@@ -1,5 +1,6 @@
 # Alert rules for Quorate. See docs/how-to/monitor.md; test with `promtool test rules rules.test.yml`.
 # Values of the replicated state are aggregated, so that one event is one alert.
+# A range is at least 4m. Prometheus 3 leaves out its left end, and scrapes once a minute by default.
 groups:
   - name: quorate
     rules:
@@ -8,6 +9,7 @@ groups:
         expr: |
           avg by (cluster, member) (quorate_agent_member_up) < 0.5
           unless max by (cluster, member) (quorate_agent_member_tombstoned) == 1
+          unless min by (cluster, member) (quorate_member_unstarted) == 1
         for: 30s
         labels:
           severity: critical
@@ -57,10 +59,9 @@ groups:
         annotations:
           summary: 'Coordinator {{ $labels.peer }} trails the leader'
           runbook_url: docs/reference/alerts.md#quoratememberlagging
+      # A leaf that was applied a minute ago is not certified yet.
       - alert: QuorateCertificationLag
-        expr: |
-          quorate_log_applied_size - quorate_log_certified_size > 0
-          and changes(quorate_log_certified_size[1m]) == 0
+        expr: quorate_log_applied_size offset 1m > quorate_log_certified_size
         for: 2m
         labels:
           severity: critical
@@ -228,7 +229,9 @@ groups:
           summary: '{{ $labels.cluster }} has more than one writer'
           runbook_url: docs/reference/alerts.md#guardedclustersplit
       - alert: GuardedMemberNotParticipating
-        expr: max without (instance, pod) (quorate_member_participating) == 0
+        expr: |
+          max without (instance, pod) (quorate_member_participating) == 0
+          unless on (cluster, member) min by (cluster, member) (quorate_member_unstarted) == 1
         for: 5m
         labels:
           severity: warning

@@ -56,6 +56,23 @@ fn the_rules_use_only_metrics_that_exist() {
     }
 }
 
+/// At the default scrape interval of a minute, a shorter range may hold fewer than two samples in
+/// Prometheus 3 once a scrape is missed.
+#[test]
+fn every_range_is_at_least_four_minutes() {
+    for file in ["rules.yml", "guarded-system.rules.yml", "dashboard.json"] {
+        let text = read(&shipped(&format!("deploy/monitoring/{file}")));
+        let ranges = text.split('[').filter_map(|rest| Some(rest.split_once(']')?.0));
+        for range in ranges.filter(|it| it.starts_with(|first: char| first.is_ascii_digit())) {
+            let seconds = |unit: char, each: u64| {
+                range.strip_suffix(unit)?.parse::<u64>().ok().map(|count| count * each)
+            };
+            let seconds = seconds('s', 1).or(seconds('m', 60)).or(seconds('h', 3_600));
+            assert!(seconds >= Some(240), "{file} has the range [{range}]");
+        }
+    }
+}
+
 #[test]
 #[ignore = "needs promtool"]
 fn promtool_passes_the_unit_tests() {
