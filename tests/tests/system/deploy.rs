@@ -58,6 +58,28 @@ fn each_unit_stays_within_its_exposure_limit() {
     }
 }
 
+/// The drop-in advises `setpriv`, whose `capset` is one of the calls that the unit denies.
+#[test]
+fn the_nftables_drop_in_allows_setpriv_and_no_other_privileged_call() {
+    let read = |name: &str| std::fs::read_to_string(deploy().join("systemd").join(name));
+    let agent = read("quorate-agent.service").expect("the unit");
+    let drop_in = read("quorate-agent-nftables.conf").expect("the drop-in");
+    assert!(drop_in.contains("`setpriv "), "the advice is gone, and `capset` may go too");
+    let folder = tempfile::tempdir().expect("a directory");
+    let path = folder.path().join("quorate-agent.service");
+    // The analysis names one allowed call of the group, so the other must be denied again.
+    let privileged = |more: &str| {
+        std::fs::write(&path, format!("{agent}\n{more}")).expect("written");
+        let arguments = ["security", "--offline=yes", "--no-pager", &path.to_string_lossy()];
+        let (_, said) = run("systemd-analyze", &arguments)?;
+        said.lines().find(|line| line.contains("~@privileged")).map(str::to_owned)
+    };
+    let Some(with) = privileged(&drop_in) else { return };
+    assert!(with.contains("capset is allowed"), "{with}");
+    let rest = privileged(&format!("{drop_in}SystemCallFilter=~capset\n")).expect("a line");
+    assert!(rest.contains("is not included"), "{rest}");
+}
+
 #[test]
 fn each_unit_starts_a_command_that_exists() {
     for (name, _) in EXPOSURE_MAX {
