@@ -4,6 +4,8 @@
 mod alarm;
 mod cluster;
 mod note;
+mod report;
+mod verdict;
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
@@ -11,6 +13,8 @@ use std::str::FromStr;
 pub use self::alarm::{Alarm, AlarmKind, AlarmSubject, ClusterAlarm};
 pub use self::cluster::ClusterReadings;
 pub use self::note::{FRESH, ReadingNote, Source};
+pub use self::report::{ClusterReport, HaltReport, MemberReport, Seat};
+pub use self::verdict::{Cause, ServiceState, Verdict};
 use crate::id::Word;
 use crate::preflight::Loss;
 use crate::text::{UnknownWord, words};

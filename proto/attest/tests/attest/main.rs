@@ -30,4 +30,5 @@ mod response;
 mod slot;
 mod support;
 mod vectors;
+mod verdict;
 mod voids;

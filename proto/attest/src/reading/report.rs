@@ -1,0 +1,225 @@
+//! The input of a verdict: what a coordinator knows of one cluster at one moment.
+
+use super::{ReadingNote, Role, Source};
+use crate::charter::QuorumKind;
+use crate::id::{ClusterId, MemberId};
+use crate::log_time::LogTime;
+use crate::start::StartKind;
+
+/// A member's place in its cluster, by the charter and the log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Seat {
+    /// It counts towards the quorum.
+    Voter,
+    /// It only follows the cluster.
+    Enforcer,
+    /// A decision is adding it right now.
+    Joining,
+    /// It is tombstoned.
+    Dead,
+}
+
+/// The knowledge of one member. `None` is unknown.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "name and seat are described by their types")]
+pub struct MemberReport {
+    pub name: MemberId,
+    pub seat: Seat,
+    /// Whether it may be banned or isolated, and so sees no progress whatever the others do.
+    pub is_cut_off: bool,
+    /// Whether its agent checks in.
+    pub has_agent: Option<bool>,
+    /// Whether it answers the probes of live agents.
+    pub answers: Option<bool>,
+    /// Whether it has ever answered one.
+    pub has_answered: bool,
+    /// Its last reading, however old.
+    pub note: Option<ReadingNote>,
+    /// Its last known position.
+    pub position: Option<u64>,
+    /// The start of its failure, if it fails.
+    pub failing_since: Option<LogTime>,
+    /// The time since which its role, history and serving have not changed.
+    pub role_since: Option<LogTime>,
+}
+
+/// Whether a member does its part.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Condition {
+    Works,
+    /// It runs, but does not participate.
+    Idle,
+    /// It is stopped or dead, or does not answer.
+    Gone,
+    Unknown,
+}
+
+impl MemberReport {
+    /// Returns a voter of which nothing is known.
+    pub const fn new(name: MemberId) -> Self {
+        Self {
+            name,
+            seat: Seat::Voter,
+            is_cut_off: false,
+            has_agent: None,
+            answers: None,
+            has_answered: false,
+            note: None,
+            position: None,
+            failing_since: None,
+            role_since: None,
+        }
+    }
+
+    /// Returns its reading if that describes the present. That of a lost host is still fresh for
+    /// some seconds, so its agent must also check in.
+    pub(super) fn live_note(&self, now: LogTime) -> Option<&ReadingNote> {
+        self.note.as_ref().filter(|note| self.has_agent == Some(true) && note.is_fresh(now))
+    }
+
+    pub(super) fn running_note(&self, now: LogTime) -> Option<&ReadingNote> {
+        self.live_note(now).filter(|note| note.source == Source::Running)
+    }
+
+    pub(super) fn role(&self) -> Option<Role> {
+        self.note.as_ref()?.reading.role
+    }
+
+    /// Judges it by its reading, or else by the probes.
+    pub(super) fn condition(&self, now: LogTime) -> Condition {
+        let is_running = self.running_note(now).is_some();
+        let participates = self.live_note(now).and_then(|note| note.reading.participating);
+        match (participates, self.answers) {
+            _ if self.seat == Seat::Dead => Condition::Gone,
+            (Some(false), _) if is_running => Condition::Idle,
+            (Some(false), _) | (None, Some(false)) => Condition::Gone,
+            (Some(true), _) | (None, Some(true)) => Condition::Works,
+            (None, None) if is_running => Condition::Works,
+            (None, None) => Condition::Unknown,
+        }
+    }
+
+    /// Returns its reading if that says that it acknowledges writes.
+    pub(super) fn serving_note(&self, now: LogTime) -> Option<&ReadingNote> {
+        let note = self.running_note(now).filter(|_| self.seat != Seat::Dead);
+        note.filter(|note| note.reading.serving == Some(true))
+    }
+
+    /// Returns whether nothing rules out that it serves. A standby does not become the primary unread.
+    pub(super) fn may_serve(&self, now: LogTime) -> bool {
+        let is_final = self.live_note(now).is_some() || self.role() == Some(Role::Follower);
+        let refuses = self.note.as_ref().is_some_and(|note| note.reading.serving == Some(false));
+        matches!(self.condition(now), Condition::Works | Condition::Unknown)
+            && !(refuses && is_final)
+    }
+
+    /// Returns whether its agent is silent, and no other one can tell its state.
+    pub(super) fn is_unheard(&self, now: LogTime) -> bool {
+        self.has_agent == Some(false) && self.condition(now) == Condition::Unknown
+    }
+}
+
+/// A decision that deliberately stops a part of the cluster's work.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct HaltReport {
+    /// The situation in one sentence.
+    pub summary: String,
+    /// The command that ends it, if one is needed.
+    pub command: Option<String>,
+    /// Its start.
+    pub since: Option<LogTime>,
+}
+
+/// The knowledge of one cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "cluster, now and quorum are described by their types")]
+pub struct ClusterReport {
+    pub cluster: ClusterId,
+    pub now: LogTime,
+    pub quorum: QuorumKind,
+    /// Its members, without the removed ones.
+    pub members: Vec<MemberReport>,
+    /// Whether its system recovers by a declaration.
+    pub declares: bool,
+    /// Whether its system needs a first start.
+    pub needs_first_start: bool,
+    /// Whether its system needs a cold start. Such a system may serve with any number of members.
+    pub needs_cold_start: bool,
+    /// Whether the log or an agent says that it has run.
+    pub has_run: bool,
+    /// The number of the declaration that holds the slot, and its kind if it is a start.
+    pub declaring: Option<(u64, Option<StartKind>)>,
+    /// Whether the survivor of the newest declaration has yet to run, so that the dead still count.
+    pub awaits_survivor: bool,
+    /// A halt or quiesce in force.
+    pub halt: Option<HaltReport>,
+}
+
+impl ClusterReport {
+    /// Returns a cluster with a majority quorum, of which only the members are known.
+    pub const fn new(cluster: ClusterId, members: Vec<MemberReport>, now: LogTime) -> Self {
+        Self {
+            cluster,
+            now,
+            quorum: QuorumKind::Majority,
+            members,
+            declares: false,
+            needs_first_start: false,
+            needs_cold_start: false,
+            has_run: false,
+            declaring: None,
+            awaits_survivor: false,
+            halt: None,
+        }
+    }
+
+    /// Returns the members that count towards the quorum.
+    pub(super) fn voters(&self) -> impl Iterator<Item = &MemberReport> {
+        let counts = |seat| seat == Seat::Voter || seat == Seat::Dead && self.awaits_survivor;
+        self.members.iter().filter(move |one| counts(one.seat))
+    }
+
+    pub(super) fn voters_that(&self, condition: Condition) -> impl Iterator<Item = &MemberReport> {
+        self.voters().filter(move |one| one.condition(self.now) == condition)
+    }
+
+    /// Returns the number of voters that form a quorum.
+    pub(super) fn needed(&self) -> usize {
+        self.quorum.of(self.voters().count())
+    }
+
+    /// Returns whether a voter says that it acknowledges writes.
+    pub(super) fn serves(&self) -> bool {
+        self.voters().any(|one| one.serving_note(self.now).is_some())
+    }
+
+    /// Returns whether counting members tells if it serves. A primary may serve alone, and a chain may
+    /// have validators outside the charter, so their readings decide.
+    pub(super) fn needs_quorum(&self) -> bool {
+        let notes = || self.members.iter().filter_map(|one| one.note.as_ref());
+        let tells = |note: &ReadingNote| {
+            matches!(note.reading.role, Some(Role::Writer | Role::Follower))
+                || note.source == Source::Running
+                    && note.reading.participating.or(note.reading.serving).is_some()
+        };
+        let follower_serves = |note: &ReadingNote| {
+            note.reading.role == Some(Role::Follower) && note.reading.serving == Some(true)
+        };
+        self.declares || !notes().any(tells) || notes().any(follower_serves)
+    }
+
+    /// Returns whether anything shows that it has run. Some systems count their founding as position 1,
+    /// before they have a quorum.
+    pub(super) fn has_started(&self) -> bool {
+        let holds = |least| self.members.iter().any(|one| one.position >= Some(least));
+        if self.needs_first_start {
+            return self.has_run || holds(1);
+        }
+        let answered = self.voters().filter(|one| one.has_answered).count();
+        self.has_run || holds(2) || answered >= self.needed()
+    }
+}

@@ -1,0 +1,482 @@
+//! The verdict on a cluster: whether it serves, since when, why, and the next step.
+//!
+//! It authorises nothing. `status`, `doctor`, the board, the metrics and notifications all show it.
+
+use super::report::{ClusterReport, Condition, MemberReport, Seat};
+use super::{AlarmKind, ClusterAlarm, ClusterReadings, FRESH, ReadingNote, Role, Source};
+use crate::charter::QuorumKind;
+use crate::id::MemberId;
+use crate::log_time::{LogTime, Span};
+use crate::shell;
+use crate::start::StartKind;
+use crate::text::words;
+
+/// An election, or a restart of the writer, ends within this time. Only a longer pause is an outage.
+const ELECTION: Span = Span::from_secs(10);
+/// A writer that was replaced notices that within this time.
+const HANDOVER: Span = Span::from_secs(3);
+/// The most names in one list of a summary.
+const NAMES_MAX: usize = 8;
+/// The words before the validators that a view change would restart, in an agent's account of a stall.
+const VIEW_CHANGE_CURES: [&str; 2] = ["A view change restarts ", "View changes restart "];
+
+/// Whether a cluster does its work.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum ServiceState {
+    /// It serves, and no member is known to fail.
+    Serving,
+    /// It serves, or is expected to within seconds, but a member is out or a halt is in force.
+    Degraded,
+    /// It takes no writes or makes no progress, or it is split.
+    NotServing,
+    /// The agents report too little to tell.
+    Unknown,
+}
+
+words!(ServiceState {
+    Serving => "serving",
+    Degraded => "degraded",
+    NotServing => "not-serving",
+    Unknown => "unknown",
+});
+
+/// The reason why a cluster does not simply serve.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Cause {
+    /// Too few members are left.
+    QuorumLost,
+    /// The only writer is stopped, or does not answer.
+    PrimaryLost,
+    /// No member takes writes.
+    NoWrites,
+    /// An agent reports that progress is overdue.
+    Stalled,
+    /// Several members write, each as the only one.
+    TwoWriters,
+    /// No member serves, and the system needs one of them to start alone.
+    ColdStart,
+    /// Nothing shows that it has ever run.
+    NotStarted,
+    /// A halt or quiesce is in force.
+    Halted,
+    /// A member does not do its part.
+    MemberMissing,
+    /// No member has served for a few seconds, as in an election.
+    Electing,
+    /// No agent checks in.
+    AgentsSilent,
+    /// The agents have not been heard yet, or cannot tell.
+    NoReports,
+}
+
+words!(Cause {
+    QuorumLost => "quorum-lost",
+    PrimaryLost => "primary-lost",
+    NoWrites => "no-writes",
+    Stalled => "stalled",
+    TwoWriters => "two-writers",
+    ColdStart => "cold-start",
+    NotStarted => "not-started",
+    Halted => "halted",
+    MemberMissing => "member-missing",
+    Electing => "electing",
+    AgentsSilent => "agents-silent",
+    NoReports => "no-reports",
+});
+
+/// The state of one cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Verdict {
+    /// Whether it serves.
+    pub state: ServiceState,
+    /// The reason, unless it serves.
+    pub cause: Option<Cause>,
+    /// The start of this state, if that is known and it does not simply serve.
+    pub since: Option<LogTime>,
+    /// The reason in one sentence, without the cluster's name or a full stop.
+    pub summary: String,
+    /// The next step, quoted for a POSIX shell.
+    pub command: Option<String>,
+    /// The members that do not do their part.
+    pub missing: Vec<MemberId>,
+}
+
+/// A cluster's failure to serve, before it is explained by a halt or a start that is due.
+struct Outage {
+    cause: Cause,
+    since: Option<LogTime>,
+    summary: String,
+    command: String,
+    /// Whether it may still be an election.
+    is_young: bool,
+}
+
+/// Lists members as `n1, n2 and n3`.
+fn names(members: &[&MemberReport]) -> String {
+    let mut names: Vec<String> =
+        members.iter().take(NAMES_MAX).map(|one| one.name.to_string()).collect();
+    if members.len() > NAMES_MAX {
+        names.push(format!("{} more", members.len() - NAMES_MAX));
+    }
+    let last = names.pop().unwrap_or_default();
+    if names.is_empty() { last } else { format!("{} and {last}", names.join(", ")) }
+}
+
+/// Returns a clause about `members` with the verb for one or for several, unless there are none.
+fn clause(members: &[&MemberReport], [one, several]: [&str; 2]) -> Option<String> {
+    let verb = if members.len() == 1 { one } else { several };
+    (!members.is_empty()).then(|| format!("{} {verb}", names(members)))
+}
+
+/// Appends the details to a statement, if there are any.
+fn because(statement: &str, details: &[String]) -> String {
+    if details.is_empty() {
+        statement.to_owned()
+    } else {
+        format!("{statement}: {}", details.join("; "))
+    }
+}
+
+/// Returns the time at which more than `spare` of `members` had failed.
+fn exceeded(members: &[&MemberReport], spare: usize) -> Option<LogTime> {
+    let mut times: Vec<Option<LogTime>> = members.iter().map(|one| one.failing_since).collect();
+    times.sort_unstable();
+    times.get(spare).copied().flatten()
+}
+
+/// Returns whether an agent says that a view change would restart its own validator. One that sees an
+/// obstacle gives that instead.
+fn view_change_helps(stall: &ClusterAlarm) -> bool {
+    stall.reports.iter().any(|(member, text)| {
+        let cures = VIEW_CHANGE_CURES.iter().filter_map(|cure| Some(text.split_once(cure)?.1));
+        cures.flat_map(|rest| rest.split([' ', ','])).any(|word| word == member.as_str())
+    })
+}
+
+fn status() -> String {
+    shell::quorate("status").into()
+}
+
+impl ClusterReport {
+    /// Judges the cluster.
+    pub fn verdict(&self) -> Verdict {
+        let decided = self.unheard().or_else(|| self.split()).or_else(|| self.under_declaration());
+        decided.unwrap_or_else(|| match self.stall().or_else(|| self.outage()) {
+            Some(outage) => self.explain(outage),
+            None => self.in_service(),
+        })
+    }
+
+    fn conclude(
+        &self,
+        (state, cause): (ServiceState, Cause),
+        since: Option<LogTime>,
+        summary: String,
+        command: Option<String>,
+    ) -> Verdict {
+        let missing = self.missing().map(|one| one.name.clone()).collect();
+        let since = since.map(|since| since.min(self.now));
+        Verdict { state, cause: Some(cause), since, summary, command, missing }
+    }
+
+    fn missing(&self) -> impl Iterator<Item = &MemberReport> {
+        self.members.iter().filter(|one| {
+            matches!(one.condition(self.now), Condition::Gone | Condition::Idle)
+                || one.is_unheard(self.now)
+        })
+    }
+
+    /// Says what is wrong with each of `members`, with those of one kind in one clause.
+    fn describe<'a>(&self, members: impl Iterator<Item = &'a MemberReport>) -> Vec<String> {
+        let mut groups: Vec<([&str; 2], Vec<&MemberReport>)> = Vec::new();
+        for one in members {
+            let is_stopped = one.live_note(self.now).is_some_and(|it| it.source == Source::Disk);
+            let verbs = match one.condition(self.now) {
+                _ if one.seat == Seat::Dead => ["is declared dead", "are declared dead"],
+                _ if one.seat == Seat::Joining => ["is joining", "are joining"],
+                Condition::Gone if is_stopped => ["is stopped", "are stopped"],
+                Condition::Gone => ["does not answer", "do not answer"],
+                Condition::Idle => ["does not participate", "do not participate"],
+                Condition::Unknown => ["is not heard of", "are not heard of"],
+                Condition::Works => continue,
+            };
+            match groups.iter_mut().find(|(known, _)| *known == verbs) {
+                Some((_, group)) => group.push(one),
+                None => groups.push((verbs, vec![one])),
+            }
+        }
+        groups.iter().filter_map(|(verbs, group)| clause(group, *verbs)).collect()
+    }
+
+    /// Returns the present readings of the running members that `counts` accepts.
+    fn readings(&self, counts: impl Fn(&MemberReport) -> bool) -> ClusterReadings {
+        let mut all = ClusterReadings::new(self.members.iter().map(|it| it.name.clone()), self.now);
+        for one in self.members.iter().filter(|one| counts(one)) {
+            if let Some(note) = one.running_note(self.now) {
+                all.insert(&one.name, note.clone());
+            }
+        }
+        all
+    }
+
+    /// Returns the command that leads through a declaration and the regrowth, or else the advice.
+    fn recover(&self) -> String {
+        if self.declares {
+            shell::quorate("declare-dead").argument(&self.cluster).into()
+        } else {
+            status()
+        }
+    }
+
+    fn start(&self) -> String {
+        shell::quorate("system start").option("--cluster", &self.cluster).into()
+    }
+
+    fn unheard(&self) -> Option<Verdict> {
+        let is_heard = |one: &MemberReport| one.has_agent == Some(true) || one.answers.is_some();
+        if self.members.iter().any(is_heard) {
+            return None;
+        }
+        let silent = Vec::from_iter(self.members.iter().filter(|it| it.has_agent == Some(false)));
+        let doctor = Some(shell::quorate("doctor").into());
+        if silent.is_empty() {
+            let summary = "this coordinator has not heard from any of its agents yet".to_owned();
+            return Some(self.conclude(
+                (ServiceState::Unknown, Cause::NoReports),
+                None,
+                summary,
+                doctor,
+            ));
+        }
+        let since = silent.iter().filter_map(|one| one.failing_since).max();
+        let summary = format!("no agent checks in from {}", names(&silent));
+        Some(self.conclude((ServiceState::Unknown, Cause::AgentsSilent), since, summary, doctor))
+    }
+
+    fn split(&self) -> Option<Verdict> {
+        let readings = self.readings(|one| one.seat != Seat::Enforcer);
+        let names_of_writers = readings.writers();
+        let mut writers = Vec::from_iter(&self.members);
+        writers.retain(|one| names_of_writers.contains(&&one.name));
+        let since = writers.iter().filter_map(|one| one.role_since).max()?;
+        let confirmed = since.saturating_add(HANDOVER);
+        writers.retain(|one| one.note.as_ref().is_some_and(|note| note.observed >= confirmed));
+        (writers.len() > 1).then(|| {
+            let summary = format!(
+                "it is split: {} each accept writes as the only writer; keep clients away, and stop \
+                 all but one",
+                names(&writers)
+            );
+            let doctor = Some(shell::quorate("doctor").into());
+            self.conclude((ServiceState::NotServing, Cause::TwoWriters), Some(since), summary, doctor)
+        })
+    }
+
+    fn spare(&self) -> usize {
+        self.voters().count().saturating_sub(self.needed())
+    }
+
+    fn under_declaration(&self) -> Option<Verdict> {
+        let (number, start) = self.declaring.filter(|_| self.awaits_survivor)?;
+        if start == Some(StartKind::First) {
+            let summary = format!("decision {number} is starting it for the first time");
+            let cause = (ServiceState::NotServing, Cause::NotStarted);
+            return Some(self.conclude(cause, None, summary, Some(status())));
+        }
+        let since = exceeded(&Vec::from_iter(self.voters_that(Condition::Gone)), self.spare());
+        let survivor = Vec::from_iter(self.members.iter().filter(|one| one.seat == Seat::Voter));
+        let (cause, state, command) = if start.is_some() {
+            (Cause::ColdStart, "needs a cold start", status())
+        } else {
+            (Cause::QuorumLost, "has lost quorum", self.recover())
+        };
+        let summary =
+            format!("it {state}, and decision {number} is recovering it from {}", names(&survivor));
+        Some(self.conclude((ServiceState::NotServing, cause), since, summary, Some(command)))
+    }
+
+    fn stall(&self) -> Option<Outage> {
+        let alarms = self.readings(|one| one.seat != Seat::Dead && !one.is_cut_off).alarms();
+        let stall = alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::Stalled)?;
+        let reporters = Vec::from_iter(stall.reports.keys().map(MemberId::as_str)).join(", ");
+        let text = stall.text().trim_end_matches('.');
+        Some(Outage {
+            cause: Cause::Stalled,
+            since: Some(stall.since),
+            summary: format!("it is stalled: {text}; reported by {reporters}"),
+            command: if view_change_helps(&stall) {
+                shell::quorate("view-change").option("--cluster", &self.cluster).into()
+            } else {
+                status()
+            },
+            is_young: false,
+        })
+    }
+
+    fn is_young(&self, since: Option<LogTime>) -> bool {
+        since.is_some_and(|since| self.now.since(since) < ELECTION)
+    }
+
+    /// Returns whether a voter serves although a quorum has been gone since `loss`. Right after a loss,
+    /// a member that served before may only not have noticed.
+    fn serves_despite(&self, loss: Option<LogTime>) -> bool {
+        self.voters().any(|one| {
+            let knows = |note: &ReadingNote| {
+                loss.is_none_or(|loss| {
+                    one.role_since > Some(loss) || note.observed.since(loss) > FRESH
+                })
+            };
+            one.serving_note(self.now).is_some_and(|note| self.needs_cold_start || knows(note))
+        })
+    }
+
+    fn outage(&self) -> Option<Outage> {
+        let (now, spare, needs_quorum) = (self.now, self.spare(), self.needs_quorum());
+        let idle = Vec::from_iter(self.voters_that(Condition::Idle));
+        let mut gone = Vec::from_iter(self.voters_that(Condition::Gone));
+        // A member that does not participate confirms the loss of those that nobody probes.
+        gone.extend(self.voters().filter(|one| one.is_unheard(now) && !idle.is_empty()));
+        let lost = |since, details: &[String], is_young| Outage {
+            cause: Cause::QuorumLost,
+            since,
+            summary: because("it has lost quorum", details),
+            command: self.recover(),
+            is_young,
+        };
+        let since = exceeded(&gone, spare);
+        if needs_quorum && gone.len() > spare && !self.serves_despite(since) {
+            let left = self.voters().filter(|one| gone.iter().all(|it| it.name != one.name));
+            let mut details = self.describe(gone.iter().copied());
+            details.extend(clause(&Vec::from_iter(left), ["is left", "are left"]));
+            return Some(lost(since, &details, false));
+        }
+        if self.serves() {
+            return None;
+        }
+        let out = [gone.as_slice(), idle.as_slice()].concat();
+        if needs_quorum && out.len() > spare {
+            let since = exceeded(&out, spare);
+            let is_young =
+                self.is_young(since) || idle.iter().any(|one| self.is_young(one.failing_since));
+            return Some(lost(since, &self.describe(out.iter().copied()), is_young));
+        }
+        (!self.voters().any(|one| one.may_serve(now))).then(|| self.refusal())
+    }
+
+    /// Describes a cluster in which every voter is out or refuses writes.
+    fn refusal(&self) -> Outage {
+        let writers = self.voters().filter(|one| one.role() == Some(Role::Writer));
+        let writer = writers.max_by_key(|one| {
+            let is_running = one.running_note(self.now).is_some();
+            (!one.is_cut_off, is_running, one.note.as_ref().map(|note| note.measured))
+        });
+        let since = writer
+            .and_then(|one| one.failing_since)
+            .or_else(|| self.voters().filter_map(|one| one.failing_since).max());
+        let (cause, summary) = match writer {
+            Some(one) if one.condition(self.now) == Condition::Gone => {
+                let details = self.describe(self.missing());
+                (
+                    Cause::PrimaryLost,
+                    because(&format!("it has lost its primary {}", one.name), &details),
+                )
+            }
+            Some(_) | None => {
+                let problem = writer.into_iter().chain(self.voters()).find_map(|one| {
+                    let problem = one.running_note(self.now)?.reading.problem.as_ref()?;
+                    Some(format!("{} says: {problem}", one.name))
+                });
+                let mut details = self.describe(self.voters_that(Condition::Gone));
+                details.extend(problem);
+                (Cause::NoWrites, because("no member takes writes", &details))
+            }
+        };
+        Outage { cause, since, summary, command: status(), is_young: self.is_young(since) }
+    }
+
+    /// Returns whether a cold start is due. The only member that is left of several needs a declaration.
+    fn is_cold(&self) -> bool {
+        let members = self.members.iter().filter(|one| one.seat != Seat::Enforcer);
+        let live = members.filter(|one| one.has_agent == Some(true)).count();
+        self.needs_cold_start && (live > 1 || self.voters().count() == 1)
+    }
+
+    fn explain(&self, outage: Outage) -> Verdict {
+        let Outage { cause, since, summary, command, is_young } = outage;
+        let (down, details) = (ServiceState::NotServing, self.describe(self.missing()));
+        let is_whole = self.voters_that(Condition::Gone).next().is_none();
+        let may_be_meant = cause == Cause::NoWrites || cause == Cause::Stalled && is_whole;
+        if !self.has_started() {
+            let summary = because("it has not been started yet", &details);
+            self.conclude((down, Cause::NotStarted), None, summary, Some(self.start()))
+        } else if let Some(halt) = self.halt.as_ref().filter(|_| may_be_meant) {
+            let (summary, command) = (halt.summary.clone(), halt.command.clone());
+            self.conclude((down, Cause::Halted), halt.since.or(since), summary, command)
+        } else if is_young {
+            let summary = because("no member is known to take writes at this moment", &details);
+            self.conclude((ServiceState::Degraded, Cause::Electing), since, summary, Some(status()))
+        } else if cause != Cause::Stalled && self.is_cold() {
+            let summary = because("it needs a cold start", &details);
+            // The start needs an attestation for each member whose agent is silent.
+            let has_all = self.members.iter().all(|one| one.has_agent == Some(true));
+            let command = if has_all { self.start() } else { status() };
+            self.conclude((down, Cause::ColdStart), since, summary, Some(command))
+        } else {
+            self.conclude((down, cause), since, summary, Some(command))
+        }
+    }
+
+    /// Judges a cluster of which no outage is known.
+    fn in_service(&self) -> Verdict {
+        let (now, total, needed) = (self.now, self.members.len(), self.needed());
+        let able = self.voters_that(Condition::Works).filter(|one| one.may_serve(now)).count();
+        let least = if self.needs_quorum() { needed } else { 1 };
+        if !self.serves() && able < least {
+            let summary =
+                because("too few members are known to work", &self.describe(self.voters()));
+            let doctor = Some(shell::quorate("doctor").into());
+            return self.conclude((ServiceState::Unknown, Cause::NoReports), None, summary, doctor);
+        }
+        let working = self.members.iter().filter(|one| one.condition(now) == Condition::Works);
+        let count = working.clone().count();
+        if self.missing().next().is_some() {
+            let statement = if self.quorum == QuorumKind::Bft && !self.serves() && able < needed {
+                format!("no stall is reported, but only {able} of the {needed} needed members work")
+            } else {
+                format!("it runs with {count} of {total} members")
+            };
+            let since = self.missing().filter_map(|one| one.failing_since).min();
+            let regrows = self.missing().any(|one| one.seat == Seat::Dead);
+            return self.conclude(
+                (ServiceState::Degraded, Cause::MemberMissing),
+                since,
+                because(&statement, &self.describe(self.missing())),
+                Some(if regrows { self.recover() } else { status() }),
+            );
+        }
+        if let Some(halt) = &self.halt {
+            let (summary, command) = (halt.summary.clone(), halt.command.clone());
+            return self.conclude(
+                (ServiceState::Degraded, Cause::Halted),
+                halt.since,
+                summary,
+                command,
+            );
+        }
+        let mut parts = vec![format!("{count} of {total} members work")];
+        parts.extend(self.describe(self.members.iter()));
+        let unguarded = Vec::from_iter(working.filter(|one| one.has_agent == Some(false)));
+        parts.extend(clause(&unguarded, ["has a silent agent", "have silent agents"]));
+        Verdict {
+            state: ServiceState::Serving,
+            cause: None,
+            since: None,
+            summary: parts.join("; "),
+            command: None,
+            missing: Vec::new(),
+        }
+    }
+}

@@ -1,0 +1,240 @@
+//! The verdict on a cluster, for each way in which one fails or only seems to.
+
+use quorate_attest::charter::QuorumKind;
+use quorate_attest::reading::{
+    Alarm, AlarmKind, AlarmSubject, Cause, ClusterReport, HaltReport, MemberReport, Reading,
+    ReadingNote, Role, Seat, ServiceState, Source,
+};
+use quorate_attest::start::StartKind;
+
+use crate::fixture::{at, charter, key_name};
+
+/// The second at which members fail. Reports are made some seconds later.
+const LOSS: u64 = 1_000;
+const DECLARE: &str = "quorate declare-dead kv";
+const STATUS: &str = "quorate status";
+
+/// Builds a member from two letters. The first is its role: `w`riter, `f`ollower, `s`tandby that takes no
+/// writes, `c`hain node, or `p` for one with only a probe. The second is its state: `+` works, `i` is
+/// idle, `r` refuses writes, `s` is stopped, `x` was lost with its host, `?` the same unseen by probes,
+/// `a` has only lost its agent, and `0` has never run.
+fn member(index: usize, letters: &str, now: u64) -> MemberReport {
+    let (role, state) = letters.split_at(1);
+    let (is_heard, is_stopped) = (!"x?a".contains(state), "s0".contains(state));
+    let mut one = MemberReport::new(format!("n{}", index + 1).parse().unwrap());
+    (one.has_agent, one.has_answered) = (Some(is_heard), state != "0");
+    one.answers = (state != "?").then_some(!is_stopped && state != "x");
+    one.failing_since = (state != "+").then(|| at(LOSS));
+    one.role_since = Some(at(0));
+    if role == "p" {
+        return one;
+    }
+    let mut reading = Reading::at(Some(if state == "0" { 0 } else { 7 }));
+    let participates = !is_stopped && state != "i";
+    reading.participating = Some(participates);
+    reading.serving = (role != "c").then_some(participates && state != "r" && role != "s");
+    reading.role = Some(match role {
+        "w" => Role::Writer,
+        "c" => Role::NotApplicable,
+        _ => Role::Follower,
+    });
+    one.position = reading.position;
+    let names = (charter().origin, "kv".parse().unwrap(), key_name("agent/neo-1"));
+    let mut note = ReadingNote::new(names, at(if is_heard { now } else { LOSS }), reading);
+    note.source = if is_stopped { Source::Disk } else { Source::Running };
+    one.note = Some(note);
+    one
+}
+
+/// Describes the members `seconds` after the loss.
+fn cluster(members: &str, seconds: u64) -> ClusterReport {
+    let now = LOSS + seconds;
+    let members = members.split(' ').enumerate().map(|(index, it)| member(index, it, now));
+    ClusterReport::new("kv".parse().unwrap(), members.collect(), at(now))
+}
+
+fn declaring(members: &str, seconds: u64) -> ClusterReport {
+    let mut report = cluster(members, seconds);
+    report.declares = true;
+    report
+}
+
+fn chain(members: &str, stall: &[(usize, &str)]) -> ClusterReport {
+    let mut report = cluster(members, 60);
+    report.quorum = QuorumKind::Bft;
+    for (index, text) in stall {
+        let mut alarm = Alarm::new(AlarmKind::Stalled, AlarmSubject::Cluster, *text);
+        alarm.since = Some(at(LOSS));
+        report.members[*index].note.as_mut().unwrap().reading.alarms.push(alarm);
+    }
+    report
+}
+
+/// Returns the state and the cause, as in `degraded electing`.
+fn outline(report: &ClusterReport) -> String {
+    let verdict = report.verdict();
+    format!("{} {}", verdict.state, verdict.cause.map_or("-", Cause::as_str))
+}
+
+fn command(report: &ClusterReport) -> String {
+    report.verdict().command.unwrap_or_default()
+}
+
+#[test]
+fn two_lost_hosts_are_an_outage_as_soon_as_their_agents_are_silent() {
+    // The lost members' readings are still fresh, and the survivor may not have noticed yet.
+    for survivor in ["fi", "f+", "w+", "p+"] {
+        let verdict = declaring(&format!("{survivor} fx fx"), 5).verdict();
+        assert_eq!(verdict.state, ServiceState::NotServing, "{survivor}");
+        assert_eq!(verdict.summary, "it has lost quorum: n2 and n3 do not answer; n1 is left");
+        assert_eq!((verdict.since, verdict.command.as_deref()), (Some(at(LOSS)), Some(DECLARE)));
+    }
+    assert_eq!(outline(&declaring("fi w? f?", 5)), "not-serving quorum-lost");
+    assert_eq!(command(&cluster("p+ px px", 5)), STATUS, "nothing says that it declares");
+}
+
+#[test]
+fn the_outage_begins_with_the_loss_that_broke_the_quorum() {
+    let mut report = declaring("fi fx fx", 5);
+    report.members[2].failing_since = Some(at(1));
+    assert_eq!(report.verdict().since, Some(at(LOSS)));
+}
+
+#[test]
+fn a_member_that_goes_on_serving_outweighs_the_count() {
+    assert_eq!(outline(&declaring("w+ fx fx", 20)), "degraded member-missing");
+    let mut shrinks = declaring("f+ fs fs", 1);
+    shrinks.needs_cold_start = true;
+    assert_eq!(outline(&shrinks), "degraded member-missing");
+}
+
+#[test]
+fn an_election_and_a_restart_are_no_outage_until_they_last() {
+    assert_eq!(outline(&declaring("w+ f+ fs", 60)), "degraded member-missing");
+    for members in ["fi fi fi", "wx fi fi"] {
+        assert_eq!(outline(&declaring(members, 6)), "degraded electing");
+        assert_eq!(outline(&declaring(members, 10)), "not-serving quorum-lost");
+    }
+}
+
+#[test]
+fn a_primary_serves_alone_and_its_standbys_do_not_serve_for_it() {
+    assert_eq!(outline(&cluster("w+ s+ s+", 60)), "serving -");
+    assert_eq!(outline(&cluster("w+ sx sx", 6)), "degraded member-missing");
+    assert_eq!(outline(&cluster("ws si si", 3)), "degraded electing");
+    let lost = cluster("wx s+ s?", 10).verdict();
+    assert_eq!(lost.cause, Some(Cause::PrimaryLost));
+    assert!(lost.summary.starts_with("it has lost its primary n1: "), "{}", lost.summary);
+    assert_eq!(outline(&cluster("wr s+ s+", 10)), "not-serving no-writes");
+    assert_eq!(outline(&cluster("w? s+ s+", 60)), "unknown no-reports");
+}
+
+#[test]
+fn silent_agents_make_the_state_unknown_only_if_nobody_else_can_tell() {
+    let unheard = declaring("w? f? f?", 6).verdict();
+    assert_eq!((unheard.cause, unheard.since), (Some(Cause::AgentsSilent), Some(at(LOSS))));
+    let probed = declaring("w+ fa fa", 60).verdict();
+    assert_eq!(probed.state, ServiceState::Serving);
+    assert_eq!(probed.summary, "3 of 3 members work; n2 and n3 have silent agents");
+    let mut restarted = declaring("w? f? f?", 1);
+    restarted.members.iter_mut().for_each(|one| one.has_agent = None);
+    assert_eq!(outline(&restarted), "unknown no-reports");
+}
+
+#[test]
+fn a_chain_is_out_by_its_alarm_and_a_view_change_is_named_only_if_a_candidate_expects_one() {
+    let all = "c+ c+ c+ c+";
+    assert_eq!(outline(&chain(all, &[])), "serving -");
+    assert_eq!(outline(&chain("c+ c+ cx cx", &[])), "degraded member-missing");
+    let cure = "late. A view change restarts one of n3, n4 if its consensus has stopped";
+    let curable = chain(all, &[(0, cure), (2, cure)]);
+    assert_eq!(outline(&curable), "not-serving stalled");
+    assert_eq!(command(&curable), "quorate view-change --cluster kv");
+    assert_eq!(command(&chain(all, &[(0, cure), (2, "late. n3 is not restarted: off")])), STATUS);
+    let mut banned = chain(all, &[(3, "late")]);
+    banned.members[3].is_cut_off = true;
+    assert_eq!(outline(&banned), "serving -");
+}
+
+#[test]
+fn an_enforcer_neither_keeps_nor_breaks_the_quorum() {
+    for (members, expected) in [
+        ("fi fx fx f+ f+", "not-serving quorum-lost"),
+        ("w+ f+ fx fx fx", "degraded member-missing"),
+    ] {
+        let mut report = declaring(members, 6);
+        report.members[3..].iter_mut().for_each(|one| one.seat = Seat::Enforcer);
+        assert_eq!(outline(&report), expected);
+    }
+}
+
+#[test]
+fn two_writers_are_a_split_once_both_were_read_after_the_handover() {
+    let mut report = cluster("w+ w+ s+", 60);
+    assert_eq!(outline(&report), "not-serving two-writers");
+    report.members[1].role_since = Some(at(LOSS + 59));
+    assert_eq!(outline(&report), "serving -");
+    assert_eq!(outline(&cluster("wx w+ s+", 6)), "degraded member-missing");
+}
+
+#[test]
+fn a_declaration_ends_the_outage_only_when_its_survivor_runs() {
+    let mut report = declaring("w+ fx fx", 200);
+    report.members[1..].iter_mut().for_each(|one| one.seat = Seat::Dead);
+    (report.awaits_survivor, report.declaring) = (true, Some((3, None)));
+    let during = report.verdict();
+    assert_eq!((during.cause, during.since), (Some(Cause::QuorumLost), Some(at(LOSS))));
+    (report.awaits_survivor, report.declaring) = (false, None);
+    let after = report.verdict();
+    assert_eq!(after.summary, "it runs with 1 of 3 members: n2 and n3 are declared dead");
+    assert_eq!((after.state, after.command.as_deref()), (ServiceState::Degraded, Some(DECLARE)));
+    report.members[1].seat = Seat::Joining;
+    assert_eq!(outline(&report), "degraded member-missing");
+
+    let mut failed = declaring("fs fx fx", 200);
+    failed.members[1..].iter_mut().for_each(|one| one.seat = Seat::Dead);
+    failed.awaits_survivor = true;
+    assert_eq!(outline(&failed), "not-serving quorum-lost");
+}
+
+#[test]
+fn a_cluster_that_never_ran_needs_its_start_and_one_that_ran_may_need_a_cold_one() {
+    let start = "quorate system start --cluster kv";
+    for members in ["f0 f0 f0", "p+ p0 p0"] {
+        let new = declaring(members, 60);
+        assert_eq!(outline(&new), "not-serving not-started");
+        assert_eq!(command(&new), start);
+    }
+    let mut starting = declaring("f+ f0 f0", 60);
+    (starting.awaits_survivor, starting.declaring) = (true, Some((1, Some(StartKind::First))));
+    assert_eq!(outline(&starting), "not-serving not-started");
+    for (members, expected, next) in [
+        ("fs fs fs", "not-serving cold-start", start),
+        ("fs fs fx", "not-serving cold-start", STATUS),
+        ("fi fx fx", "not-serving quorum-lost", DECLARE),
+    ] {
+        let mut report = declaring(members, 6);
+        (report.needs_first_start, report.needs_cold_start) = (true, true);
+        assert_eq!((outline(&report).as_str(), command(&report).as_str()), (expected, next));
+    }
+}
+
+#[test]
+fn a_halt_explains_refused_writes_but_no_lost_member() {
+    for (members, expected) in [
+        ("wr s+ s+", "not-serving halted"),
+        ("w+ s+ s+", "degraded halted"),
+        ("wx s+ s+", "not-serving primary-lost"),
+    ] {
+        let mut report = cluster(members, 60);
+        report.halt = Some(HaltReport::default());
+        assert_eq!(outline(&report), expected);
+    }
+}
+
+#[test]
+fn a_long_list_of_members_gives_the_number_of_the_rest() {
+    let verdict = cluster(&["px"; 12].join(" "), 6).verdict();
+    assert!(verdict.summary.contains("n7, n8 and 4 more do not answer"), "{}", verdict.summary);
+    assert_eq!(verdict.missing.len(), 12);
+}
