@@ -15,7 +15,7 @@ use crate::{
     tasks::{presence::Presence, readings::Backups},
 };
 
-/// Describes every cluster, or the one that is named. The bans are left out, because they need the log.
+/// Describes every cluster, or the one that is named. The verdict, the bans and the restrictions are left out.
 pub(crate) fn describe(
     machine: &Machine,
     presence: &Presence,
@@ -177,7 +177,13 @@ fn alarms(shown: &pb::MemberReading) -> Vec<pb::Alarm> {
     match (shown.participating, problem.as_str()) {
         (Some(true), _) | (None, "") => {}
         (Some(false), problem) => {
-            let why = if problem.is_empty() { "see its log" } else { problem };
+            let is_stopped = shown.source() == ReadingSource::Disk;
+            let why = match problem {
+                "" if is_stopped && shown.position == Some(0) => "it is stopped, and holds no data",
+                "" if is_stopped => "it is stopped",
+                "" => "see its log",
+                problem => problem,
+            };
             raise("not-participating", format!("{member} does not participate: {why}"), None);
         }
         (None, _) => raise("unreadable", format!("{member} cannot be read: {problem}"), None),

@@ -185,6 +185,7 @@ impl Plan<'_> {
             catalog: self.context.catalog.clone(),
         };
         let router = http::router(state).layer(axum::Extension(self.context.presence.clone()));
+        let router = router.layer(axum::Extension(self.context.verdicts.clone()));
         let notifier = self.context.notifier.clone();
         let alerts =
             http::alertmanager::router(self.context.handle.clone(), notifier.settings.token);

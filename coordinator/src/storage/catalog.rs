@@ -198,7 +198,7 @@ pub(crate) fn charter_note(view: &LeavesView, index: u64) -> Result<Option<Vec<u
 }
 
 /// Returns the epoch of the charter whose only or last entry this is.
-fn charter_ended_by(entry: &[u8]) -> Option<u64> {
+pub(crate) fn charter_ended_by(entry: &[u8]) -> Option<u64> {
     if let Some(part) = CharterPart::of(entry) {
         return (part.number == part.count).then_some(part.epoch.get());
     }
@@ -314,7 +314,7 @@ fn about(kind: LeafKind, text: &str) -> Option<(String, u64)> {
 }
 
 /// Returns the value of the first line with this key, which suffices for validated leaves.
-fn field<'t>(text: &'t str, key: &str) -> Option<&'t str> {
+pub(crate) fn field<'t>(text: &'t str, key: &str) -> Option<&'t str> {
     text.lines().find_map(|line| line.strip_prefix(key)?.strip_prefix(' '))
 }
 

@@ -1,4 +1,4 @@
-//! Background tasks: the leader's duties, leadership handover, alarms and agent check-ins.
+//! Background tasks: the leader's duties, leadership handover, alarms, agent check-ins and verdicts.
 
 pub(crate) mod alarms;
 pub(crate) mod handover;
@@ -7,4 +7,6 @@ pub(crate) mod inspections;
 pub mod leader;
 pub mod presence;
 pub(crate) mod readings;
+pub(crate) mod restrictions;
 pub(crate) mod timers;
+pub(crate) mod verdicts;

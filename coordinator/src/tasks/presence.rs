@@ -8,6 +8,8 @@
 use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 
 use quorate_attest::{
+    agent_statement::Observe,
+    charter::Charter,
     id::{KeyName, ProposalId},
     log_time::LogTime,
     position::Position,
@@ -178,6 +180,15 @@ impl Presence {
                 (AgentState::Silent, None)
             }
             None => (AgentState::Unspecified, None),
+        }
+    }
+
+    /// Returns whether an agent's newest observation describes the present. An agent sends every change,
+    /// so that of a live one does at any age.
+    pub(crate) fn is_current(&self, charter: &Charter, newest: &Observe, now: LogTime) -> bool {
+        match self.liveness(&newest.agent, charter.is_v2()) {
+            (state, Some(_)) => state == AgentState::Live,
+            (_, None) => now.since(newest.observed) <= charter.freshness(&newest.cluster),
         }
     }
 

@@ -8,8 +8,8 @@ use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 use quorate_attest::{
     charter::{AgentLine, Charter},
     id::KeyName,
-    log_time::LogTime,
-    reading::ReadingNote,
+    log_time::{LogTime, Span},
+    reading::{Reading, ReadingNote, Role, Source},
     signed::Signed,
 };
 use quorate_proto::{blocking, pb::v1::BackupStatus};
@@ -21,6 +21,8 @@ use crate::{replica::handle::Handle, storage::readings};
 const SAVE_AFTER: Duration = Duration::from_secs(10);
 /// An agent has no store after this time without a report. One that starts sends none at first.
 const NO_STORE_AFTER: Duration = Duration::from_secs(60);
+/// A failure counts anew after this time without a reading: the member may have recovered meanwhile.
+const GAP_MAX: Span = Span::from_secs(300);
 
 #[derive(Debug)]
 struct HeldReading {
@@ -28,12 +30,36 @@ struct HeldReading {
     arrived: Instant,
     /// The first reading's time since which role, history and serving have not changed.
     role_since: LogTime,
+    /// The first reading's time since which the member has not done its part.
+    failing_since: Option<LogTime>,
+    /// Whether any reading since this coordinator's start showed it doing its part.
+    has_worked: bool,
     is_saved: bool,
 }
 
 impl HeldReading {
     fn new(signed: Signed<ReadingNote>, is_saved: bool) -> Self {
-        Self { role_since: signed.statement.observed, signed, arrived: Instant::now(), is_saved }
+        let ReadingNote { observed, source, .. } = signed.statement;
+        let Reading { participating, serving, role, .. } = signed.statement.reading;
+        let has_worked = source == Source::Running
+            && participating != Some(false)
+            && (serving != Some(false) || role == Some(Role::Follower));
+        let failing_since = (!has_worked).then_some(observed);
+        let arrived = Instant::now();
+        Self { signed, arrived, role_since: observed, failing_since, has_worked, is_saved }
+    }
+
+    /// Continues the failure of the `earlier` reading. The first start of a member begins a new one,
+    /// so that it gets the time of an election.
+    fn follow(&mut self, earlier: &Self) {
+        let (was, is) = (&earlier.signed.statement, &self.signed.statement);
+        let starts = !earlier.has_worked && was.source != is.source && is.source == Source::Running;
+        if self.failing_since.is_some() && !starts && is.observed.since(was.observed) <= GAP_MAX {
+            // After a pause in the readings, the failure may be as old as the last good one.
+            let paused = (!was.is_fresh(is.observed)).then_some(was.observed);
+            self.failing_since = earlier.failing_since.or(paused).or(self.failing_since);
+        }
+        self.has_worked |= earlier.has_worked;
     }
 
     /// Returns whether it is by the key that the charter gives the agent now, not a replaced host's.
@@ -110,8 +136,9 @@ impl HeldReadings {
                 if (was.role, was.serving, &was.history) == (is.role, is.serving, &is.history) {
                     new.role_since = held.role_since;
                 }
+                new.follow(held);
             }
-            memory.readings.insert(note.agent.clone(), new);
+            memory.readings.insert(new.signed.statement.agent.clone(), new);
         });
     }
 
@@ -133,6 +160,12 @@ impl HeldReadings {
         let memory = self.memory.borrow();
         let held = memory.readings.get(line.key.name()).filter(|held| held.is_by(line))?;
         Some((held.signed.clone(), held.role_since))
+    }
+
+    /// Returns since when an agent's readings have shown its member failing, if the newest does.
+    pub(crate) fn failing_since(&self, line: &AgentLine) -> Option<LogTime> {
+        let memory = self.memory.borrow();
+        memory.readings.get(line.key.name()).filter(|held| held.is_by(line))?.failing_since
     }
 
     /// Returns what is known of an agent's backups.

@@ -1,8 +1,32 @@
-//! The words for readings and alarms, shared by `status`, the board and the metrics.
+//! The words for verdicts, readings and alarms, shared by `status`, the board and the metrics.
 
 use crate::pb::v1::{
-    AgentAlarm, ClusterReading, MemberReading, MemberRole, MemberStatus, ReadingSource,
+    AgentAlarm, ClusterReading, ClusterVerdict, MemberReading, MemberRole, MemberStatus,
+    ReadingSource, ServiceState,
 };
+
+impl ServiceState {
+    /// Returns the state in words.
+    #[must_use]
+    pub const fn words(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Degraded => "degraded",
+            Self::NotServing => "not serving",
+            Self::Unknown | Self::Unspecified => "unknown",
+        }
+    }
+}
+
+impl ClusterVerdict {
+    /// Returns the words that precede the summary: `kv is not serving`.
+    #[must_use]
+    pub fn headline(&self, cluster: &str) -> String {
+        let state = self.state();
+        let is_known = !matches!(state, ServiceState::Unknown | ServiceState::Unspecified);
+        format!("{}{cluster} is {}", if is_known { "" } else { "the state of " }, state.words())
+    }
+}
 
 impl AgentAlarm {
     /// Returns whether its severity calls for a person at once.

@@ -16,9 +16,9 @@ use quorate_attest::{
 use quorate_core::{Body, Health, Machine, Observers, health};
 use quorate_proto::identity::Identity;
 use quorate_proto::pb::v1::{
-    self as pb, AgentState, CheckInRequest, CheckInResponse, ListPositionsRequest,
-    ListPositionsResponse, MemberState, RunPreflightRequest, RunPreflightResponse,
-    SubmitPreflightRequest, SubmitPreflightResponse, executors_server::Executors,
+    self as pb, CheckInRequest, CheckInResponse, ListPositionsRequest, ListPositionsResponse,
+    MemberState, RunPreflightRequest, RunPreflightResponse, SubmitPreflightRequest,
+    SubmitPreflightResponse, executors_server::Executors,
 };
 use tonic::{Request, Response, Status};
 
@@ -243,16 +243,13 @@ impl Context {
             .agents(cluster)
             .filter(|line| ledger.tombstone(cluster, &line.member).is_none())
             .collect();
-        // An agent sends every change, so the newest observation of a live one is current at any age.
         let current = |line: &&AgentLine| {
             let name = line.key.name();
             let held = held.iter().map(|signed| &signed.statement).filter(|it| it.agent == *name);
             let all = held.chain(machine.state().observations().latest(name));
             let all = all.filter(|seen| seen.cluster == *cluster);
-            all.max_by_key(|seen| seen.sequence).filter(|seen| match liveness(line) {
-                (state, Some(_)) => state == AgentState::Live,
-                (_, None) => now.since(seen.observed) <= charter.freshness(cluster),
-            })
+            let newest = all.max_by_key(|seen| seen.sequence);
+            newest.filter(|seen| self.presence.is_current(charter, seen, now))
         };
         let observations: Vec<(&MemberId, &Observe)> =
             voices.iter().filter_map(|line| Some((&line.member, current(line)?))).collect();

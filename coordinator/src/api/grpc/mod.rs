@@ -108,6 +108,8 @@ pub struct Context {
     pub presence: Presence,
     /// The inspections of this host and of the agents' hosts.
     pub(crate) inspections: crate::tasks::inspections::Inspections,
+    /// The clusters' verdicts, halts and isolations.
+    pub(crate) verdicts: crate::tasks::verdicts::Verdicts,
     /// The sinks and the outbox.
     pub(crate) notifier: crate::notify::Notifier,
     pub readiness: Readiness,

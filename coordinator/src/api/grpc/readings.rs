@@ -1,6 +1,6 @@
 //! The `Readings` service: check-ins with a reading, and the last known readings. It needs no quorum.
 
-use quorate_attest::{id::ClusterId, reading::ReadingNote, signed::Signed};
+use quorate_attest::{id::ClusterId, log_time::LogTime, reading::ReadingNote, signed::Signed};
 use quorate_core::Machine;
 use quorate_proto::{
     blocking,
@@ -14,7 +14,7 @@ use super::{
     Context, caller, own_text, parse, parse_optional,
     size_limit::{self, Room},
 };
-use crate::{api::readings, notify, replica::verify};
+use crate::{api::readings, notify, replica::verify, tasks::verdicts};
 
 /// The most bytes of a backup's problem.
 const PROBLEM_BYTES_MAX: usize = 600;
@@ -88,6 +88,8 @@ impl Context {
         &self,
         only: Option<ClusterId>,
     ) -> Result<Vec<pb::ClusterReading>, Status> {
+        let is_read = self.verdicts.restrictions.catch_up(self.handle.leaves().size().get()).await;
+        let judged = self.verdicts.current(only.clone()).await;
         let (machine, presence) = (self.machine(Machine::clone)?, self.presence.clone());
         let now = self.now();
         let all =
@@ -96,9 +98,31 @@ impl Context {
         for one in &mut all {
             if let Ok(cluster) = one.cluster.parse::<ClusterId>() {
                 one.bans = self.bans(&cluster, now).await?;
+                one.verdict = judged.get(&cluster).map(verdicts::show);
+                one.restrictions_unknown = !is_read;
+                if is_read {
+                    one.restrictions = self.restrictions(&cluster, now)?;
+                }
             }
         }
         Ok(all)
+    }
+
+    /// Lists the halts and isolations in force in `cluster`.
+    fn restrictions(
+        &self,
+        cluster: &ClusterId,
+        now: LogTime,
+    ) -> Result<Vec<pb::ActiveRestriction>, Status> {
+        let in_force = verify::in_force(&self.handle)?;
+        let all = self.verdicts.restrictions.of(cluster, now);
+        let listed = all.iter().filter(|it| !it.is_quiesce()).map(|it| pb::ActiveRestriction {
+            state: it.state().to_owned(),
+            target: it.target.clone(),
+            summary: it.summary(),
+            command: it.command(&in_force.charter, cluster),
+        });
+        Ok(listed.collect())
     }
 }
 

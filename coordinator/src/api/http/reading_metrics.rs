@@ -1,6 +1,7 @@
 //! The gauges of the members' readings and backups. An unknown value has no series.
 
 use metrics::gauge;
+use quorate_attest::{id::ClusterId, reading::Verdict};
 use quorate_proto::{
     pb::v1::{ClusterReading, MemberReading, MemberRole},
     wkt::Timestamp,
@@ -29,6 +30,15 @@ pub(super) fn record(cluster: &ClusterReading) {
     for member in cluster.members.iter().filter(|member| !member.retired) {
         record_member(&cluster.cluster, member);
     }
+}
+
+pub(super) fn record_verdict(cluster: &ClusterId, verdict: &Verdict) {
+    let labels = [
+        ("cluster", cluster.to_string()),
+        ("state", verdict.state.to_string()),
+        ("cause", verdict.cause.map_or("none", |cause| cause.as_str()).to_owned()),
+    ];
+    gauge!("quorate_cluster_verdict", &labels).set(1);
 }
 
 fn record_member(cluster: &str, member: &MemberReading) {

@@ -11,19 +11,17 @@ use quorate_attest::start::{DECLARE_WORD, HAS_RUN_WORD, RECOVERY_FACT, StartKind
 use super::{Monitor, MonitorState};
 use crate::host::hold::Standstill;
 use crate::probe::Reading;
-use crate::systems;
 
 /// The time after a start in which its members are left to their agents, which start them.
 const JOIN: Span = Span::from_secs(300);
 
 impl Monitor {
-    /// Returns the facts `recovery`, which tell operators' tools what no profile does.
+    /// Returns the facts `recovery`, which tell coordinators and operators' tools how the system recovers.
     pub(super) fn recovery_facts(&self, history: &History) -> Vec<Fact> {
         let charter = history.charter();
-        let declares = charter.cluster(&self.cluster).is_some_and(|line| {
-            systems::declaration(line.adapter.as_str()).is_none()
-                && self.adapters.named_by(&line.adapter, Kind::DeclareDead).is_ok()
-        });
+        let declares = charter
+            .cluster(&self.cluster)
+            .is_some_and(|line| self.adapters.named_by(&line.adapter, Kind::DeclareDead).is_ok());
         let needed = StartKind::ALL.iter().filter(|kind| self.adapters.needs(**kind));
         let mut words: Vec<&str> = needed.map(|kind| kind.as_str()).collect();
         if !words.is_empty() && self.has_run(history) {
