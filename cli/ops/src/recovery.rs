@@ -17,14 +17,14 @@ use quorate_attest::signed::Signed;
 use quorate_attest::start::RECOVERY_FACT;
 use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{
-    AgentState, ClusterStatus, Fact, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest,
-    ListReadingsRequest, ProposalState,
+    AgentState, ClusterReading, ClusterStatus, Fact, GetStatusResponse, ListDecisionsRequest,
+    ListProposalsRequest, ListReadingsRequest, ProposalState,
 };
 use quorate_proto::wkt::Timestamp;
 use serde::Serialize;
 
 use self::advice::{Situation, failover};
-pub use self::restriction::{Restriction, restrictions};
+pub use self::restriction::{Restriction, in_context, restrictions, restrictions_by};
 use crate::failure::Failure;
 use crate::proposal;
 use crate::session::Session;
@@ -144,6 +144,19 @@ pub async fn advise(
     cluster: &ClusterStatus,
     context: Option<&str>,
 ) -> Result<Option<Recovery>, Failure> {
+    let listed = session.client.cluster_readings().await.unwrap_or_default();
+    Box::pin(advise_by(session, status, cluster, &listed, context)).await
+}
+
+/// Like [`advise`], but follows the verdict in `listed`, so that both can be shown together.
+pub async fn advise_by(
+    session: &Session,
+    status: &GetStatusResponse,
+    cluster: &ClusterStatus,
+    listed: &[ClusterReading],
+    context: Option<&str>,
+) -> Result<Option<Recovery>, Failure> {
+    let own = listed.iter().find(|it| it.cluster == cluster.name);
     let readings = readings(session, cluster).await;
     let has_idle = advice::has_idle(&readings);
     if !advice::is_damaged(cluster) && readings.serves() != Some(false) && !has_idle {
@@ -163,14 +176,16 @@ pub async fn advise(
     let names_cluster = status.clusters.len() > 1;
     let mut in_force = Vec::new();
     if fails_over || has_idle {
-        in_force = restrictions(session, status, context).await?;
+        in_force = restrictions_by(session, status, listed, context).await?;
         in_force.retain(|it| it.cluster == cluster.name);
     }
     let mut restricted: BTreeSet<String> = in_force.iter().map(|it| it.target.clone()).collect();
     if has_idle {
-        restricted.extend(Box::pin(banned(session, cluster)).await);
+        restricted.extend(own.into_iter().flat_map(|it| &it.bans).map(|ban| ban.target.clone()));
     }
-    let situation = Situation { restricted, incarnation, names_cluster, context, ..situation };
+    let verdict = own.and_then(|it| it.verdict.as_ref());
+    let situation =
+        Situation { verdict, restricted, incarnation, names_cluster, context, ..situation };
     let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
     let has_no_leader = status.leader_id == 0 || age > AGE_MAX_SECONDS;
     let recovery = if fails_over {
@@ -184,13 +199,6 @@ pub async fn advise(
             if has_no_leader { advice::without_coordinators(recovery) } else { recovery }
         },
     ))
-}
-
-/// Returns the targets of the bans in force in `cluster`. A released coordinator names none.
-async fn banned(session: &Session, cluster: &ClusterStatus) -> Vec<String> {
-    let all = session.client.cluster_readings().await.unwrap_or_default();
-    let own = all.into_iter().filter(|it| it.cluster == cluster.name);
-    own.flat_map(|it| it.bans).map(|ban| ban.target).collect()
 }
 
 /// Returns whether an agent signs the fact `recovery` with this word.
@@ -272,6 +280,7 @@ async fn situation<'a>(
     let charter = charter.filter(|_| has_dead || has_silent || failover::fails_over(cluster));
     Ok(Situation {
         cluster,
+        verdict: None,
         facts,
         readings,
         proposals,

@@ -3,16 +3,17 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::reading::Cause;
 use quorate_attest::shell;
 use quorate_proto::pb::v1::{
-    AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus,
+    AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus, ServiceState,
 };
 
 use super::readings;
 use super::report::{Findings, Outcome};
 use super::survey::{INSPECTION_MAX, Survey, members};
 use crate::names::last;
-use crate::recovery::advise;
+use crate::recovery::advise_by;
 use crate::settle;
 
 /// `inspected` holds the key names of the agents that were inspected from this host.
@@ -105,6 +106,28 @@ pub(super) fn count(
     (size, needed, (unknown == 0 || up >= needed).then_some(up))
 }
 
+/// Returns how a cluster's service counts, and the words for it. Only without a verdict, as from a
+/// released coordinator, are the members counted here.
+fn service(survey: &Survey, charter: &Charter, cluster: &ClusterStatus) -> (Outcome, String) {
+    let listed = survey.listed.iter().find(|it| it.cluster == cluster.name);
+    let Some(verdict) = listed.and_then(|it| it.verdict.as_ref()) else {
+        let (_, needed, up) = count(survey, charter, cluster);
+        let (result, words) = match up {
+            None => (Outcome::Unknown, "it is unknown whether the cluster has a quorum"),
+            Some(up) if up < needed => (Outcome::Failed, "the cluster has lost its quorum"),
+            Some(_) => (Outcome::Passed, "the cluster still has its quorum"),
+        };
+        return (result, words.to_owned());
+    };
+    let result = match verdict.state() {
+        ServiceState::Serving | ServiceState::Degraded => Outcome::Passed,
+        ServiceState::NotServing if verdict.cause == Cause::Halted.as_str() => Outcome::Warning,
+        ServiceState::NotServing => Outcome::Failed,
+        ServiceState::Unknown | ServiceState::Unspecified => Outcome::Unknown,
+    };
+    (result, format!("{}: {}", verdict.headline(&cluster.name), verdict.summary))
+}
+
 async fn health(
     survey: &Survey,
     status: &GetStatusResponse,
@@ -112,20 +135,19 @@ async fn health(
     cluster: &ClusterStatus,
     findings: &mut Findings,
 ) {
-    let (_, needed, up) = count(survey, charter, cluster);
     let missing = cluster.members.iter().filter(|it| !it.removed && it.health() != MemberState::Up);
     let missing: Vec<&str> = missing.map(|member| member.member.as_str()).collect();
-    let (result, consequence) = match up {
-        _ if missing.is_empty() && up.is_none_or(|up| up >= needed) => {
-            let size = cluster.members.iter().filter(|it| is_in_service(it)).count();
-            return findings.pass("members", &cluster.name, format!("all {size} members are up"));
-        }
-        None => (Outcome::Unknown, "it is unknown whether the cluster has a quorum"),
-        Some(up) if up < needed => (Outcome::Failed, "the cluster has lost its quorum"),
-        Some(_) => (Outcome::Warning, "the cluster still has its quorum"),
-    };
+    let (result, words) = service(survey, charter, cluster);
+    if result == Outcome::Passed && missing.is_empty() {
+        let size = cluster.members.iter().filter(|it| is_in_service(it)).count();
+        return findings.pass("members", &cluster.name, format!("all {size} members are up"));
+    }
+    let result = if result == Outcome::Passed { Outcome::Warning } else { result };
     let advice = match &survey.session {
-        Some(session) => Box::pin(advise(session, status, cluster, None)).await.ok().flatten(),
+        Some(session) => {
+            let advice = advise_by(session, status, cluster, &survey.listed, None);
+            Box::pin(advice).await.ok().flatten()
+        }
         None => None,
     };
     let fix = match advice.as_ref().and_then(|advice| advice.next.first()) {
@@ -133,12 +155,12 @@ async fn health(
             let why = step.why.replace('\n', " ");
             format!("{why} `{}`; `quorate status` has all steps", step.command)
         }
-        None if missing.is_empty() => "repair those that `participation` names".to_owned(),
+        None if missing.is_empty() => "see the details in `quorate status`".to_owned(),
         None => "start these members and their agents; `quorate status` has the details".to_owned(),
     };
     let message = match missing.is_empty() {
-        true => format!("too few members participate; {consequence}"),
-        false => format!("not seen up: {}; {consequence}", missing.join(", ")),
+        true => words,
+        false => format!("not seen up: {}; {words}", missing.join(", ")),
     };
     findings.add(result, "members", &cluster.name, message, fix);
 }

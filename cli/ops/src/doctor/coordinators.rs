@@ -41,7 +41,7 @@ pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings)
     sinks(survey, charter, findings);
 }
 
-/// Warns if the coordinators differ in whom they notify, because only the leader sends.
+/// Warns if the coordinators differ in whom they notify, because each sends only to its own sinks.
 fn sinks(survey: &Survey, charter: &Charter, findings: &mut Findings) {
     let listed = survey.answered().filter(|(id, _)| charter.node_ids().any(|listed| listed == *id));
     let all: Vec<_> = listed.filter_map(|(_, answers)| answers.sinks.as_ref()).collect();
@@ -52,7 +52,8 @@ fn sinks(survey: &Survey, charter: &Charter, findings: &mut Findings) {
     {
         return findings.pass("sinks", ALL, "they all notify the same sinks");
     }
-    let message = "they differ in their sinks or in Alertmanager's token; only the leader notifies";
+    let message = "they differ in their sinks or in Alertmanager's token; each notifies only its \
+                   own sinks, as the leader or as the survivor of an outage";
     let fix = "compare them with `quorate notify sinks`; copy [notify], webhook.pem and \
                alertmanager.token to the one that lacks them, and restart it";
     findings.add(Outcome::Warning, "sinks", ALL, message, fix);

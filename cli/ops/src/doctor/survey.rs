@@ -9,9 +9,9 @@ use quorate_attest::reading::ClusterReadings;
 use quorate_attest::signed::Signed;
 use quorate_proto::client::{CallError, Client, Route};
 use quorate_proto::pb::v1::{
-    AgentInspection, AgentState, AutomationBar, Budget, Consistency, GetCharterRequest,
-    GetStatusRequest, GetStatusResponse, HostReport, InspectRequest, InspectSinksResponse,
-    Inspection, ListBudgetsRequest, ListReadingsRequest, MemberStatus, View,
+    AgentInspection, AgentState, AutomationBar, Budget, ClusterReading, Consistency,
+    GetCharterRequest, GetStatusRequest, GetStatusResponse, HostReport, InspectRequest,
+    InspectSinksResponse, Inspection, ListBudgetsRequest, ListReadingsRequest, MemberStatus, View,
 };
 use quorate_proto::wkt::Timestamp;
 use tokio::task::JoinSet;
@@ -67,6 +67,8 @@ pub(super) struct Survey {
     pub(super) budgets: Option<Vec<Budget>>,
     /// The bars by cluster, or the reason for having none; `None` if the coordinators are too old to list them.
     pub(super) bars: Option<Result<BTreeMap<String, Vec<AutomationBar>>, String>>,
+    /// One coordinator's account of each cluster, with its verdict. Released coordinators give none.
+    pub(super) listed: Vec<ClusterReading>,
     /// The readings of the members in service, by cluster. Released coordinators list none.
     pub(super) readings: BTreeMap<String, ClusterReadings>,
 }
@@ -108,17 +110,21 @@ impl Survey {
             survey.charter = signed.map(|signed| signed.statement);
             let request = ListBudgetsRequest { cluster: String::new(), consistency };
             survey.budgets = client.list_budgets(request).await.ok().map(|it| it.budgets);
-            survey.bars = match client.cluster_readings().await {
-                Ok(all) => Some(Ok(all.into_iter().map(|it| (it.cluster, it.bars)).collect())),
-                Err(CallError::NotServed { .. }) => None,
-                Err(error) => Some(Err(cause(&error))),
-            };
             survey.readings = survey.list_readings(&client).await;
             let began = Instant::now();
             while survey.may_be_changing() && began.elapsed() < RENEWAL {
                 tokio::time::sleep(POLL * 2).await;
                 survey.readings = survey.list_readings(&client).await;
             }
+            let listed = client.cluster_readings().await;
+            survey.bars = match &listed {
+                Ok(all) => {
+                    Some(Ok(all.iter().map(|it| (it.cluster.clone(), it.bars.clone())).collect()))
+                }
+                Err(CallError::NotServed { .. }) => None,
+                Err(error) => Some(Err(cause(error))),
+            };
+            survey.listed = listed.unwrap_or_default();
         }
         Self { session: Some(session), ..survey }
     }

@@ -14,14 +14,14 @@ use std::collections::BTreeSet;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
 use quorate_attest::number::{FencingToken, Incarnation};
-use quorate_attest::reading::ClusterReadings;
+use quorate_attest::reading::{Cause, ClusterReadings};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::DECLARE_WORD;
 use quorate_node::observe::STOPPED_FACT;
 use quorate_node::systems;
 use quorate_proto::pb::v1::{
-    AgentState, ClusterStatus, Decision, DecisionState, Fact, MemberState, MemberStatus, Proposal,
-    ProposalState, ValidatorRole,
+    AgentState, ClusterStatus, ClusterVerdict, Decision, DecisionState, Fact, MemberState,
+    MemberStatus, Proposal, ProposalState, ValidatorRole,
 };
 use quorate_proto::shell;
 
@@ -35,6 +35,8 @@ use crate::recovery::{Action, Recovery, Step, Survivor, has_word};
 /// The inputs of the advice for one cluster.
 pub(super) struct Situation<'a> {
     pub(super) cluster: &'a ClusterStatus,
+    /// The coordinator's verdict; a released one gives none.
+    pub(super) verdict: Option<&'a ClusterVerdict>,
     /// The newest facts of its agents.
     pub(super) facts: Vec<Fact>,
     /// The last reading of each member.
@@ -80,6 +82,8 @@ pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
     let mut recovery = first.or_else(|| {
         if situation.needs_second_choice() {
             Some(situation.second_choice())
+        } else if situation.awaits_members() {
+            Some(situation.not_started())
         } else if situation.has_lost_quorum() {
             Some(situation.lost_quorum())
         } else if situation.is_stalled() {
@@ -242,12 +246,35 @@ impl<'a> Situation<'a> {
         })
     }
 
+    fn cause(&self) -> Option<Cause> {
+        self.verdict?.cause.parse().ok()
+    }
+
+    /// Returns whether the verdict is an outage for lack of members; `None` if it does not tell. Only then
+    /// does the advice judge that by itself.
+    fn is_out(&self) -> Option<bool> {
+        use Cause::{ColdStart, Electing, MemberMissing, NoWrites, PrimaryLost, QuorumLost};
+        let is_any = |causes: &[Cause]| self.cause().is_some_and(|it| causes.contains(&it));
+        let is_out = is_any(&[QuorumLost, ColdStart, PrimaryLost, NoWrites]);
+        (is_out || self.verdict?.cause.is_empty() || is_any(&[MemberMissing, Electing]))
+            .then_some(is_out)
+    }
+
+    /// Returns whether too few members answer. One that [`Self::is_stalled`] has enough.
     fn has_lost_quorum(&self) -> bool {
         let voters = self.voters();
         let failing = voters.iter().filter(|member| is_failing(member)).count();
+        let lacks_majority = 2 * failing >= voters.len();
+        // A BFT quorum is lost before the majority is.
+        let lacks_quorum =
+            self.cause() == Some(Cause::QuorumLost) && failing > 1 && !self.none_participates();
+        let is_lost = match self.is_out() {
+            Some(is_out) => is_out && (lacks_majority || lacks_quorum),
+            None => lacks_majority && !self.serves_without_majority(),
+        };
         self.failed_declaration().is_some()
             || self.needs_second_choice()
-            || (voters.len() > 1 && 2 * failing >= voters.len() && !self.serves_without_majority())
+            || (voters.len() > 1 && is_lost)
     }
 
     fn has_signed_stop(&self, member: &MemberStatus) -> bool {

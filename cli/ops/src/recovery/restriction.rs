@@ -1,6 +1,7 @@
 //! The halts and isolations that no later decision has ended.
 //!
-//! They are derived from the newest decisions, and bind nothing: the agents enforce them.
+//! A coordinator lists them with the readings. For a released one, they are derived here from the
+//! newest decisions. They bind nothing: the agents enforce them.
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::leaf::Leaf;
@@ -8,7 +9,8 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::pb::v1::{
-    Decision, DecisionState, Execution, GetStatusResponse, ListDecisionsRequest, View,
+    ClusterReading, Decision, DecisionState, Execution, GetStatusResponse, ListDecisionsRequest,
+    View,
 };
 use serde::Serialize;
 
@@ -40,8 +42,52 @@ pub struct Restriction {
     pub command: String,
 }
 
+/// Adds the caller's `--context` to a command that a coordinator has suggested.
+pub fn in_context(command: &str, context: Option<&str>) -> String {
+    let option = match context.filter(|_| !command.is_empty()) {
+        None => return command.to_owned(),
+        Some(name) if name.starts_with('-') => shell::command([format!("--context={name}")]),
+        Some(name) => shell::command(["--context", name]),
+    };
+    match command.split_once(" -- ") {
+        Some((options, arguments)) => format!("{options} {option} -- {arguments}"),
+        None => format!("{command} {option}"),
+    }
+}
+
 /// Returns the restrictions of all clusters, oldest first. Their commands repeat `context`.
 pub async fn restrictions(
+    session: &Session,
+    status: &GetStatusResponse,
+    context: Option<&str>,
+) -> Result<Vec<Restriction>, Failure> {
+    let readings = session.client.cluster_readings().await.unwrap_or_default();
+    Box::pin(restrictions_by(session, status, &readings, context)).await
+}
+
+/// Like [`restrictions`], for a caller that has the readings.
+pub async fn restrictions_by(
+    session: &Session,
+    status: &GetStatusResponse,
+    readings: &[ClusterReading],
+    context: Option<&str>,
+) -> Result<Vec<Restriction>, Failure> {
+    if readings.is_empty() || readings.iter().any(|it| it.restrictions_unknown) {
+        return Box::pin(derive(session, status, context)).await;
+    }
+    let listed = readings.iter().flat_map(|read| {
+        read.restrictions.iter().map(move |one| Restriction {
+            cluster: read.cluster.clone(),
+            state: if one.state == "isolated" { "isolated" } else { "halted" },
+            target: one.target.clone(),
+            summary: one.summary.clone(),
+            command: in_context(&one.command, context),
+        })
+    });
+    Ok(listed.collect())
+}
+
+async fn derive(
     session: &Session,
     status: &GetStatusResponse,
     context: Option<&str>,
@@ -229,6 +275,27 @@ impl<'a> ActiveRestrictions<'a> {
         if proposal.kind == Kind::Halt && !decision.rollback && !agents.is_empty() && !is_over {
             let (target, halt) = (decision.target.clone(), Some(Halt { mode, agents }));
             self.0.push(Entry { decision, target, halt });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_context_is_quoted_and_precedes_arguments_that_look_like_flags() {
+        for (command, context, expected) in [
+            ("quorate status", None, "quorate status"),
+            ("", Some("ben"), ""),
+            ("quorate status", Some("b n"), "quorate status --context 'b n'"),
+            (
+                "quorate declare-dead -- -kv",
+                Some("ben"),
+                "quorate declare-dead --context ben -- -kv",
+            ),
+        ] {
+            assert_eq!(in_context(command, context), expected);
         }
     }
 }

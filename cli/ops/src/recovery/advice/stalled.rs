@@ -43,7 +43,8 @@ impl Situation<'_> {
     pub(super) fn is_stalled(&self) -> bool {
         let voters = self.voters();
         let out = voters.iter().filter(|one| is_failing(one) || self.is_idle(one)).count();
-        self.cluster.members.len() > 1 && self.none_participates() && 2 * out >= voters.len()
+        let is_out = self.is_out().unwrap_or(2 * out >= voters.len());
+        self.cluster.members.len() > 1 && self.none_participates() && is_out
     }
 
     /// Returns the steps that bring back a missing member with its data.

@@ -1,7 +1,7 @@
 //! The advice for a cluster that needs a first or cold start, or has just had one.
 
 use quorate_attest::id::MemberId;
-use quorate_attest::reading::{ReadingNote, Source};
+use quorate_attest::reading::{Cause, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{HAS_RUN_WORD, START_PARAM, StartKind};
 use quorate_proto::pb::v1::{AgentState, ClusterStatus, DecisionState, MemberStatus, Proposal};
@@ -11,6 +11,7 @@ use crate::recovery::{Action, Recovery, Step, has_word};
 
 /// The time after a start in which a member that runs is taken to be joining.
 const JOIN_SECONDS: u64 = 300;
+const NOT_STARTED: &str = "has not been started yet";
 
 /// Returns whether `proposal` is a first or cold start.
 pub(in crate::recovery) fn is_start(proposal: &Proposal) -> bool {
@@ -72,7 +73,17 @@ impl Situation<'_> {
         // The only member that is left of several needs a plain declaration.
         let voters = self.voters();
         let is_last = voters.len() > 1 && live.len() == 1;
-        (self.needs(StartKind::Cold) && !is_last).then_some(StartKind::Cold)
+        let is_due = self.needs(StartKind::Cold) && !is_last && self.is_out() != Some(false);
+        is_due.then_some(StartKind::Cold)
+    }
+
+    /// Returns whether the cluster has never run, and needs only its members to be started.
+    pub(super) fn awaits_members(&self) -> bool {
+        self.cause() == Some(Cause::NotStarted) && !self.needs(StartKind::First)
+    }
+
+    pub(super) fn not_started(&self) -> Recovery {
+        self.recovery(false, NOT_STARTED, start_members(self.cluster))
     }
 
     /// Returns the advice if a start is due, unless a declaration or start waits for votes or is decided.
@@ -121,7 +132,7 @@ impl Situation<'_> {
             next.push(self.as_caller(Action::Start, None, &why, &words));
         }
         let summary = match self.failed_declaration() {
-            _ if is_first => "has not been started yet".to_owned(),
+            _ if is_first => NOT_STARTED.to_owned(),
             Some(decision) => super::not_recovered(decision),
             None => "takes no writes, and needs a cold start".to_owned(),
         };

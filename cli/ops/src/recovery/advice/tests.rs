@@ -32,6 +32,7 @@ fn cluster(members: &[(MemberState, bool, u64)]) -> ClusterStatus {
 fn situation(cluster: &ClusterStatus) -> Situation<'_> {
     Situation {
         cluster,
+        verdict: None,
         facts: Vec::new(),
         readings: ClusterReadings::new([], LogTime::MIN),
         proposals: Vec::new(),
@@ -389,6 +390,21 @@ fn members_that_answer_without_participating_have_lost_their_quorum() {
     assert!(
         first_command(&held).contains("--survivor n1 --dead n2=attest:powered-off --dead n3=stop")
     );
+}
+
+#[test]
+fn the_advice_follows_the_verdict_where_the_probes_alone_would_mislead() {
+    let verdict = |cause: &str| ClusterVerdict { cause: cause.to_owned(), ..Default::default() };
+    let (new, lost, electing) =
+        (verdict("not-started"), verdict("quorum-lost"), verdict("electing"));
+    let stopped = cluster(&[(Down, true, 0); 3]);
+    let unstarted = Situation { verdict: Some(&new), ..situation(&stopped) };
+    let starts = "StartMember n1, StartMember n2, StartMember n3";
+    assert_eq!(outline(&unstarted), (false, starts.to_owned()));
+    let down = cluster(&[(Up, true, 9), (Down, true, 9), (Up, true, 9)]);
+    let idle = |verdict, facts| Situation { verdict, ..taking_part(&down, [false; 3], facts) };
+    assert!(outline(&idle(Some(&lost), &[])).0);
+    assert!(!outline(&idle(Some(&electing), &["n1", "n3"])).0);
 }
 
 #[test]
