@@ -29,6 +29,12 @@ pub(crate) enum Exit {
     NotAuthorised,
     /// `--wait` timed out; the operation continues.
     WaitTimedOut,
+    /// `status --check`: a cluster is degraded.
+    Degraded,
+    /// `status --check`: the state of a cluster is unknown.
+    Unknown,
+    /// `status --check`: a cluster does not serve.
+    NotServing,
     /// Ctrl-C.
     Interrupted,
     /// SIGTERM.
@@ -37,7 +43,7 @@ pub(crate) enum Exit {
 
 impl Exit {
     /// Every code, in numerical order.
-    pub(crate) const ALL: [Exit; 12] = [
+    pub(crate) const ALL: [Exit; 15] = [
         Exit::Ok,
         Exit::Error,
         Exit::Usage,
@@ -48,6 +54,9 @@ impl Exit {
         Exit::Precondition,
         Exit::NotAuthorised,
         Exit::WaitTimedOut,
+        Exit::Degraded,
+        Exit::Unknown,
+        Exit::NotServing,
         Exit::Interrupted,
         Exit::Terminated,
     ];
@@ -64,6 +73,9 @@ impl Exit {
             Exit::Precondition => 7,
             Exit::NotAuthorised => 8,
             Exit::WaitTimedOut => 9,
+            Exit::Degraded => 10,
+            Exit::Unknown => 11,
+            Exit::NotServing => 12,
             Exit::Interrupted => 130,
             Exit::Terminated => 143,
         }
@@ -84,6 +96,9 @@ impl Exit {
             }
             Exit::NotAuthorised => "not authorised: this identity may not do it",
             Exit::WaitTimedOut => "the wait timed out; the operation continues",
+            Exit::Degraded => "status --check: a cluster is degraded",
+            Exit::Unknown => "status --check: the state of a cluster is unknown",
+            Exit::NotServing => "status --check: a cluster is not serving",
             Exit::Interrupted => "interrupted (SIGINT)",
             Exit::Terminated => "terminated (SIGTERM)",
         }

@@ -3,19 +3,26 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_ops::failure::Failure;
-use quorate_ops::recovery::{Action, Recovery, advise, restrictions};
+use quorate_ops::failure::{Failure, FailureKind};
+use quorate_ops::recovery::{Action, Recovery, advise_by, in_context, restrictions_by};
 use quorate_ops::session::Session;
 use quorate_ops::settle;
-use quorate_proto::client::CallError;
-use quorate_proto::pb::v1::{ClusterReading, GetStatusRequest, GetStatusResponse};
+use quorate_proto::client::{CallError, Route};
+use quorate_proto::pb::v1::{
+    ClusterReading, GetStatusRequest, GetStatusResponse, ListClusterReadingsRequest, ServiceState,
+};
+use tokio::task::JoinSet;
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
-use crate::output::{self, View};
+use crate::output::{self, Format, View};
 use crate::view::settlement::{OpenSettlement, Unheard};
 use crate::view::status::StatusPage;
+use crate::view::verdict;
+
+/// The time that the remaining coordinators get for their verdicts, after there was no quorum.
+const SURVIVORS_WITHIN: Duration = Duration::from_secs(2);
 
 /// Arguments of `status`.
 #[derive(Debug, Args)]
@@ -23,15 +30,19 @@ use crate::view::status::StatusPage;
 Examples:
   quorate status --watch
   quorate status --stale -o json
+  quorate status --check
 
-For a cluster that has lost a member or its quorum, or needs a first or cold start, the page ends
-with the next command.")]
+The page begins with each cluster's verdict: serving, degraded, not serving or unknown, with the
+reason and the next command. It ends with all steps of a recovery that is due.")]
 pub(crate) struct StatusArgs {
     /// Refresh repeatedly: redraws on a terminal, otherwise prints JSON lines [default interval:
     /// 2s]
     #[arg(long, num_args = 0..=1, require_equals = true, value_name = "SPAN",
         value_parser = watch_span)]
     watch: Option<Option<Duration>>,
+    /// Exit with the worst verdict: 0 serving, 10 degraded, 11 unknown, 12 not serving
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
     /// Also compute the state hashes
     #[arg(long)]
     hashes: bool,
@@ -51,8 +62,8 @@ fn watch_span(text: &str) -> Result<Duration, String> {
 pub(crate) async fn run(args: StatusArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let Some(span) = args.watch else {
-        once(&session, &args, env).await?;
-        return Ok(Exit::Ok);
+        let worst = Box::pin(once(&session, &args, env)).await?;
+        return Ok(if args.check { worst } else { Exit::Ok });
     };
     let span = span.unwrap_or(Duration::from_secs(2)).max(Duration::from_millis(100));
     tokio::select! {
@@ -66,7 +77,7 @@ pub(crate) async fn run(args: StatusArgs, env: &Env) -> CommandResult {
 async fn watch(session: &Session, args: &StatusArgs, span: Duration, env: &Env) {
     let mut looks = 0;
     loop {
-        if let Err(failure) = once(session, args, env).await {
+        if let Err(failure) = Box::pin(once(session, args, env)).await {
             // A watch continues without a quorum, which is when it is needed most.
             env.printer.fail(&failure);
         }
@@ -78,9 +89,16 @@ async fn watch(session: &Session, args: &StatusArgs, span: Duration, env: &Env) 
     }
 }
 
-async fn once(session: &Session, args: &StatusArgs, env: &Env) -> Result<(), Failure> {
+/// Prints one page, and returns the exit code of the worst verdict.
+async fn once(session: &Session, args: &StatusArgs, env: &Env) -> CommandResult {
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: args.hashes };
-    let status = session.client.get_status(request).await?;
+    let status = match session.client.get_status(request).await.map_err(Failure::from) {
+        Ok(status) => status,
+        Err(failure) if failure.kind == FailureKind::NoQuorum => {
+            return Box::pin(without_quorum(session, args, env, failure)).await;
+        }
+        Err(failure) => return Err(failure),
+    };
     if is_skewed(&status.version, env!("CARGO_PKG_VERSION")) {
         env.printer.say(format!(
             "warning: the coordinator is version {}, but this CLI is {}",
@@ -90,17 +108,89 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> Result<(), Fai
     }
     let status = Box::pin(page(session, status, env)).await;
     if args.watch.is_none() {
-        return env.printer.print(&status);
-    }
-    if env.printer.is_live() {
+        env.printer.print(&status)?;
+    } else if env.printer.is_live() {
         let mut paper = env.printer.paper();
         status.draw(&mut paper);
         // Move the cursor home, then clear each line and the rest of the screen, to redraw without
         // flicker.
         let page = paper.into_text().replace('\n', "\u{1b}[K\n");
-        return env.printer.raw(format!("\u{1b}[H{page}\u{1b}[J").as_bytes());
+        env.printer.raw(format!("\u{1b}[H{page}\u{1b}[J").as_bytes())?;
+    } else {
+        env.printer.event(&status)?;
     }
-    env.printer.event(&status)
+    Ok(worst(&status.readings))
+}
+
+/// Returns the exit code of the worst verdict. A released coordinator gives none.
+fn worst(readings: &[ClusterReading]) -> Exit {
+    let exit = |read: &ClusterReading| match read.verdict.as_ref().map(|it| it.state()) {
+        Some(ServiceState::Serving) => Exit::Ok,
+        Some(ServiceState::Degraded) => Exit::Degraded,
+        Some(ServiceState::NotServing) => Exit::NotServing,
+        Some(ServiceState::Unknown | ServiceState::Unspecified) | None => Exit::Unknown,
+    };
+    readings.iter().map(exit).max().unwrap_or(Exit::Unknown)
+}
+
+/// Shows the verdicts of a coordinator that still answers, and then fails with `failure`. Programs find
+/// the verdicts in its metadata. For `--check`, an outage outweighs the failure.
+async fn without_quorum(
+    session: &Session,
+    args: &StatusArgs,
+    env: &Env,
+    mut failure: Failure,
+) -> CommandResult {
+    let readings = from_a_survivor(session, env).await;
+    let context = env.global.connection.context.as_deref();
+    for read in &readings {
+        let (name, Some(one)) = (&read.cluster, &read.verdict) else { continue };
+        let words = format!("{}: {}", one.headline(name), one.summary);
+        failure = failure.with(&format!("verdict.{name}"), words);
+        if let Some(command) = verdict::own_command(one) {
+            failure = failure.with(&format!("next.{name}"), in_context(command, context));
+        }
+    }
+    if env.printer.is_live() || env.printer.format() == Format::Table && args.watch.is_none() {
+        let mut paper = env.printer.paper();
+        verdict::draw_without_quorum(&mut paper, &readings, context);
+        env.printer.raw(paper.into_text().as_bytes())?;
+    }
+    if args.check && worst(&readings) == Exit::NotServing {
+        env.printer.fail(&failure);
+        return Ok(Exit::NotServing);
+    }
+    Err(failure)
+}
+
+/// Returns the readings of the coordinator that answers first. All are asked at once, because a host
+/// that is off would use up the time.
+async fn from_a_survivor(session: &Session, env: &Env) -> Vec<ClusterReading> {
+    let limit = SURVIVORS_WITHIN.min(env.global.connection.timeout);
+    let mut calls = JoinSet::new();
+    for id in session.client.endpoints().map(|it| it.id) {
+        let client = session.client.clone().with_deadline(limit);
+        calls.spawn(async move {
+            let mut request =
+                ListClusterReadingsRequest { page_size: i32::MAX, ..Default::default() };
+            let mut all = Vec::new();
+            loop {
+                let page = client.list_cluster_readings(Route::Only(id), request.clone());
+                let page = Box::pin(page).await.ok().filter(|page| !page.clusters.is_empty())?;
+                all.extend(page.clusters);
+                if page.next_page_token.is_empty() {
+                    return Some(all);
+                }
+                request.page_token = page.next_page_token;
+            }
+        });
+    }
+    while let Some(answer) = calls.join_next().await {
+        if let Ok(Some(all)) = answer {
+            return all;
+        }
+    }
+    Vec::new()
 }
 
 /// Returns whether two versions differ by more than one minor version. An unparsable version does
@@ -120,7 +210,9 @@ fn is_skewed(one: &str, other: &str) -> bool {
 /// Adds the readings, the restrictions and the advice to the coordinator's answer.
 async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> StatusPage {
     let context = env.global.connection.context.as_deref();
-    let restrictions = restrictions(session, &status, context).await.unwrap_or_else(|failure| {
+    let readings = readings(session, env).await;
+    let restrictions = restrictions_by(session, &status, &readings, context).await;
+    let restrictions = restrictions.unwrap_or_else(|failure| {
         env.printer.say(format!(
             "warning: halts and isolations are not shown: {}; run `quorate status` again",
             failure.message
@@ -135,7 +227,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         Vec::new()
     });
     let settlement = OpenSettlement::of(unsettled);
-    let mut recovery = recovery(session, &status, env).await;
+    let mut recovery = recovery(session, &status, &readings, env).await;
     for one in restrictions.iter().filter(|one| one.state == "isolated") {
         // The gate would refuse the start.
         let member = one.target.strip_prefix("member:");
@@ -145,16 +237,16 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
                 .retain(|it| it.action != Action::StartMember || it.member.as_deref() != member);
         }
     }
-    let readings = readings(session, env).await;
+    let context = context.map(str::to_owned);
     let unheard = Unheard::of(&status);
-    StatusPage { status, recovery, readings, restrictions, settlement, unheard }
+    StatusPage { status, recovery, readings, restrictions, settlement, unheard, context }
 }
 
 async fn readings(session: &Session, env: &Env) -> Vec<ClusterReading> {
     session.client.cluster_readings().await.unwrap_or_else(|error| {
         if !matches!(error, CallError::NotServed { .. }) {
             env.printer.say(format!(
-                "warning: roles, lag and backups are not shown: {error}; run `quorate status` again"
+                "warning: verdicts and readings are not shown: {error}; run `quorate status` again"
             ));
         }
         Vec::new()
@@ -163,11 +255,16 @@ async fn readings(session: &Session, env: &Env) -> Vec<ClusterReading> {
 
 /// Returns advice for every cluster that needs it. A failed call is a warning: the status page is
 /// still worth printing.
-async fn recovery(session: &Session, status: &GetStatusResponse, env: &Env) -> Vec<Recovery> {
+async fn recovery(
+    session: &Session,
+    status: &GetStatusResponse,
+    readings: &[ClusterReading],
+    env: &Env,
+) -> Vec<Recovery> {
     let mut all = Vec::new();
     let context = env.global.connection.context.as_deref();
     for cluster in &status.clusters {
-        match advise(session, status, cluster, context).await {
+        match advise_by(session, status, cluster, readings, context).await {
             Ok(advice) => all.extend(advice),
             Err(failure) => env.printer.say(format!(
                 "warning: no recovery advice for {}: {}; run `quorate status` again",
@@ -180,7 +277,26 @@ async fn recovery(session: &Session, status: &GetStatusResponse, env: &Env) -> V
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::pb::v1::ClusterVerdict;
+
     use super::*;
+
+    #[test]
+    fn the_check_gives_the_worst_verdict_and_unknown_without_one() {
+        use ServiceState::{Degraded, NotServing, Serving, Unknown};
+        let code = |states: &[ServiceState]| {
+            let read = |state: &ServiceState| ClusterReading {
+                verdict: Some(ClusterVerdict { state: (*state).into(), ..Default::default() }),
+                ..ClusterReading::default()
+            };
+            worst(&Vec::from_iter(states.iter().map(read))).code()
+        };
+        assert_eq!(code(&[Serving, Serving]), 0);
+        assert_eq!(code(&[Degraded, Serving]), 10);
+        assert_eq!(code(&[Degraded, Unknown]), 11);
+        assert_eq!(code(&[NotServing, Unknown, Degraded]), 12);
+        assert_eq!(code(&[]), 11);
+    }
 
     #[test]
     fn adjacent_minor_versions_cause_no_warning() {

@@ -21,6 +21,7 @@ pub(crate) mod settlement;
 pub(crate) mod status;
 mod tally;
 pub(crate) mod tls;
+pub(crate) mod verdict;
 
 pub(crate) use decision::{WithLosses, draw_losses, outcome as decision_outcome};
 pub(crate) use incident::draw_checklist;

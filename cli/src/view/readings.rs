@@ -1,6 +1,9 @@
 //! The members' readings, the alarms and the bans on the status page.
 
-use quorate_proto::pb::v1::{ActiveBan, ClusterReading, MemberReading};
+use std::collections::BTreeMap;
+
+use quorate_attest::reading::{AlarmKind, Cause};
+use quorate_proto::pb::v1::{ActiveBan, AgentAlarm, ClusterReading, MemberReading};
 
 use super::{at, ms, span_ms};
 use crate::output::time::{now_ms, span};
@@ -18,15 +21,33 @@ pub(super) fn cells(reading: &MemberReading) -> [String; 4] {
     [reading.role_text(), number(reading.position), number(reading.lag), age]
 }
 
-/// Draws one line for each kind and subject of the agents' alarms.
+/// Returns the alarm whose text is in the cluster's verdict.
+pub(super) fn in_verdict(read: &ClusterReading) -> Option<&AgentAlarm> {
+    read.verdict.as_ref().filter(|verdict| verdict.cause == Cause::Stalled.as_str())?;
+    read.agent_alarms.iter().find(|alarm| alarm.kind == AlarmKind::Stalled.as_str())
+}
+
+/// Draws the agents' texts that `shown` lacks. Only a validator's own agent knows why it is left alone.
+pub(super) fn draw_other_reports(paper: &mut Paper, alarm: &AgentAlarm, shown: &str) {
+    let mut others: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    for (member, text) in &alarm.reports {
+        others.entry(text.trim_end_matches('.')).or_default().push(member);
+    }
+    for (text, members) in others.iter().filter(|(text, _)| !shown.contains(**text)) {
+        paper.line(format_args!("  according to {}: {text}.", members.join(", ")));
+    }
+}
+
+/// Draws each kind and subject of the agents' alarms that no verdict has shown.
 pub(super) fn draw_agent_alarms(paper: &mut Paper, clusters: &[ClusterReading]) {
-    for ClusterReading { cluster, agent_alarms, .. } in clusters {
-        for alarm in agent_alarms {
+    for read @ ClusterReading { cluster, agent_alarms, .. } in clusters {
+        for alarm in agent_alarms.iter().filter(|alarm| in_verdict(read) != Some(*alarm)) {
             let (tone, sign) =
                 if alarm.is_urgent() { (Tone::Bad, "✖") } else { (Tone::Warn, "●") };
             let text = paper.tone(tone, format!("{sign} {cluster}: {}", alarm.summary));
             let since = at(paper, alarm.since.as_ref());
             paper.line(format_args!("{text} Began {since}; reported by {}.", alarm.reporters()));
+            draw_other_reports(paper, alarm, &alarm.summary);
         }
     }
 }
@@ -65,7 +86,7 @@ pub(super) fn draw_attention(paper: &mut Paper, cluster: &ClusterReading) {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::pb::v1::{AgentAlarm, MemberRole, MemberStatus, ReadingSource};
+    use quorate_proto::pb::v1::{MemberRole, MemberStatus, ReadingSource};
 
     use super::*;
     use crate::output::{ColorChoice, Format, Printer, TimeFormat};

@@ -1,15 +1,15 @@
-//! The status page. Items that need an operator come first.
+//! The status page: the verdicts, what is in force, the members, the coordinators, and the advice.
 
+use quorate_attest::reading::Cause;
 use quorate_ops::recovery::{Recovery, Restriction, Survivor};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterStatus, GetStatusResponse, MemberReading, MemberState,
-    MemberStatus,
+    MemberStatus, ServiceState,
 };
 use serde::Serialize;
 
-use super::leaf::head_facts;
 use super::settlement::{OpenSettlement, Unheard};
-use super::{automation, decision, last, read_line, readings, short, word};
+use super::{automation, decision, last, lasts, read_line, readings, short, verdict, word};
 use crate::output::{Paper, Tone, View};
 
 fn draw_attention(paper: &mut Paper, status: &GetStatusResponse) {
@@ -17,20 +17,40 @@ fn draw_attention(paper: &mut Paper, status: &GetStatusResponse) {
         let text = paper.tone(Tone::Bad, format!("✖ {}: {}", alarm.name, alarm.message));
         paper.line(text);
     }
-    if !status.unacknowledged.is_empty() {
-        let count = status.unacknowledged.len();
-        let text = format!("● {count} unacknowledged: quorate decision ack DECISION --comment …");
-        let text = paper.tone(Tone::Warn, text);
-        paper.line(text);
-        let rows = status.unacknowledged.iter().map(|one| decision::row(paper, one)).collect();
-        paper.table(&decision::HEADER, rows);
-        if status.more_unacknowledged {
-            paper.line("and older ones: quorate decision list --unacknowledged");
-        }
-    }
     if !status.pauses.is_empty() {
         automation::draw_pauses(paper, &status.pauses);
     }
+}
+
+fn draw_unacknowledged(paper: &mut Paper, status: &GetStatusResponse) {
+    if status.unacknowledged.is_empty() {
+        return;
+    }
+    let count = status.unacknowledged.len();
+    let text = format!("● {count} unacknowledged: quorate decision ack DECISION --comment …");
+    let text = paper.tone(Tone::Warn, text);
+    paper.line(text);
+    let rows = status.unacknowledged.iter().map(|one| decision::row(paper, one)).collect();
+    paper.table(&decision::HEADER, rows);
+    if status.more_unacknowledged {
+        paper.line("and older ones: quorate decision list --unacknowledged");
+    }
+}
+
+/// Returns what a member that answers its probe fails to do, by its reading and the verdict.
+fn shortfall(
+    paper: &Paper,
+    member: &MemberStatus,
+    read: Option<&ClusterReading>,
+) -> Option<String> {
+    let verdict = read?.verdict.as_ref()?;
+    let is_down =
+        verdict.state() == ServiceState::NotServing && verdict.cause != Cause::TwoWriters.as_str();
+    if is_down {
+        return Some(paper.tone(Tone::Bad, "but ✖ cannot serve"));
+    }
+    let is_idle = MemberReading::of(member, read).participating == Some(false);
+    is_idle.then(|| paper.tone(Tone::Warn, "but ● takes no part"))
 }
 
 /// Returns a member's current health. A released coordinator sends only the state that the rules see.
@@ -88,7 +108,10 @@ fn draw_cluster(
                 Ok(MemberState::Unreachable | MemberState::Fenced | MemberState::Unspecified)
                 | Err(_) => ("●", Tone::Warn),
             };
-            let shown = paper.tone(tone, format!("{sign} {state}"));
+            let mut shown = paper.tone(tone, format!("{sign} {state}"));
+            if let Some(rest) = shortfall(paper, member, read).filter(|_| tone == Tone::Good) {
+                shown = format!("{shown} {rest}");
+            }
             let agent = match member.agent_state() {
                 AgentState::Silent => {
                     paper.tone(Tone::Warn, format!("{} (silent)", last(&member.agent)))
@@ -96,7 +119,8 @@ fn draw_cluster(
                 AgentState::Live | AgentState::Unspecified => last(&member.agent).to_owned(),
             };
             let state = if member.removed { "- removed".to_owned() } else { shown };
-            let seen = super::at(paper, member.seen.as_ref());
+            // An agent reports only changes, so its last fact may be old and still true.
+            let seen = super::at(paper, member.agent_heard.or(member.seen).as_ref());
             let mut row =
                 vec![member.member.clone(), state, agent, member.tombstoned_by.clone(), seen];
             if has_readings {
@@ -105,7 +129,7 @@ fn draw_cluster(
             row
         })
         .collect();
-    let mut header = vec!["member", "state", "agent", "tombstone", "seen"];
+    let mut header = vec!["member", "state", "agent", "tombstone", "heard"];
     header.extend(readings::HEADER.into_iter().filter(|_| has_readings));
     paper.table(&header, rows);
 }
@@ -125,6 +149,16 @@ fn draw_status(
     read_line(paper, status.read.as_ref());
     readings::draw_agent_alarms(paper, readings);
     draw_attention(paper, status);
+    for cluster in &status.clusters {
+        let read = readings.iter().find(|it| it.cluster == cluster.name);
+        draw_cluster(paper, cluster, read, restrictions);
+    }
+    draw_coordinators(paper, status);
+    draw_unacknowledged(paper, status);
+}
+
+fn draw_coordinators(paper: &mut Paper, status: &GetStatusResponse) {
+    let GetStatusResponse { coordinator_id, version, origin, log_size, .. } = status;
     let leader = match status.leader_id {
         0 => paper.tone(Tone::Bad, "✖ none known"),
         id => format!("{id} ({}), term {}", status.leader_address, status.term),
@@ -133,32 +167,22 @@ fn draw_status(
         0 => 0,
         quota => status.store_bytes.saturating_mul(100) / quota,
     };
+    let store = format!("{percent} % of {} MiB", status.store_quota_bytes >> 20);
+    let head = status.head.as_ref().map_or("no certified head yet".to_owned(), |head| {
+        let (signers, time) = (lasts(&head.cosigners), super::at(paper, head.time.as_ref()));
+        let (count, needed) = (head.cosigners.len(), head.threshold);
+        format!("{} leaves, cosigned by {signers} ({count}/{needed}), as of {time}", head.size)
+    });
+    paper.heading(format_args!("Coordinators of {origin}"));
     paper.facts(&[
-        ("origin", status.origin.clone()),
-        ("charter", format!("epoch {}, {}", status.epoch, short(&status.charter_id))),
-        (
-            "answered by",
-            format!("coordinator {}, version {}", status.coordinator_id, status.version),
-        ),
-        ("leader", leader),
+        ("leader", format!("{leader}; answered by {coordinator_id}, version {version}")),
         ("quorum", format!("{} coordinators: {}", status.coordinators, status.safety)),
-        ("log", format!("{} leaves", status.log_size)),
-        ("store", format!("{percent} % of {} MiB", status.store_quota_bytes >> 20)),
+        ("charter", format!("epoch {}, {}", status.epoch, short(&status.charter_id))),
+        ("log", format!("{log_size} leaves, {store}")),
+        ("certified", head),
         ("state hash", status.state_hash.clone()),
         ("ledger hash", status.ledger_hash.clone()),
     ]);
-    match &status.head {
-        Some(head) => {
-            paper.heading("Certified head");
-            let facts = head_facts(paper, head);
-            paper.facts(&facts[1..]);
-        }
-        None => paper.line("no certified head yet"),
-    }
-    for cluster in &status.clusters {
-        let read = readings.iter().find(|it| it.cluster == cluster.name);
-        draw_cluster(paper, cluster, read, restrictions);
-    }
 }
 
 /// The coordinator's answer, and the recovery advice derived from it.
@@ -180,10 +204,17 @@ pub(crate) struct StatusPage {
     /// The clusters of a recovered log whose agents are all silent.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub unheard: Option<Unheard>,
+    /// The caller's `--context`, which suggested commands repeat.
+    #[serde(skip)]
+    pub context: Option<String>,
 }
 
 impl View for StatusPage {
     fn draw(&self, paper: &mut Paper) {
+        let context = self.context.as_deref();
+        // An open settlement withholds the advice, and comes before any of it.
+        let settle = self.settlement.as_ref().map(|_| quorate_ops::settle::COMMAND);
+        verdict::draw(paper, &self.readings, (&self.recovery, settle), context);
         draw_status(&self.status, &self.readings, &self.restrictions, paper);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {

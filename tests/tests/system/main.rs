@@ -29,3 +29,4 @@ mod secrets;
 mod simulation;
 mod slot;
 mod stale_reads;
+mod verdict;

@@ -114,3 +114,9 @@ fn a_recovery_ends_the_declaration_that_was_waiting() {
 fn a_plan_never_takes_old_positions_for_no_loss() {
     run("old_positions");
 }
+
+#[test]
+#[ignore = "a minute; needs etcd and etcdctl"]
+fn the_surviving_coordinator_gives_the_verdict_and_the_declaration() {
+    run("verdict");
+}

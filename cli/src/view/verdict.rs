@@ -1,0 +1,137 @@
+//! The clusters' verdicts, with which the status page begins.
+
+use std::cmp::Reverse;
+
+use quorate_ops::recovery::{Recovery, in_context};
+use quorate_proto::pb::v1::{ClusterReading, ClusterVerdict, ServiceState};
+
+use super::{at, readings};
+use crate::output::{Paper, Tone};
+
+/// The command of a verdict whose steps only the advice knows.
+const STATUS: &str = "quorate status";
+/// The step where there is no advice either.
+const DOCTOR: &str = "quorate doctor";
+
+/// Returns the verdict's command, unless that only leads to the status page.
+pub(crate) fn own_command(verdict: &ClusterVerdict) -> Option<&str> {
+    Some(verdict.command.as_str()).filter(|it| !it.is_empty() && *it != STATUS)
+}
+
+/// Draws the verdicts. Where one points to this page, the next step is `settle` if a settlement is open,
+/// and otherwise the first of the advice.
+pub(super) fn draw(
+    paper: &mut Paper,
+    readings: &[ClusterReading],
+    (recovery, settle): (&[Recovery], Option<&str>),
+    context: Option<&str>,
+) {
+    draw_each(paper, readings, |cluster, verdict| {
+        if verdict.command != STATUS {
+            return in_context(&verdict.command, context);
+        }
+        let advice = recovery.iter().find(|it| it.cluster == cluster);
+        match advice.and_then(|advice| advice.next.first()).filter(|_| settle.is_none()) {
+            Some(step) => format!("{} {}", step.why.replace('\n', " "), step.command),
+            None => in_context(settle.unwrap_or(DOCTOR), context),
+        }
+    });
+}
+
+/// Draws the verdicts of a coordinator that has no quorum. The failure that follows has the other steps.
+pub(crate) fn draw_without_quorum(
+    paper: &mut Paper,
+    readings: &[ClusterReading],
+    context: Option<&str>,
+) {
+    draw_each(paper, readings, |_, verdict| {
+        in_context(own_command(verdict).unwrap_or_default(), context)
+    });
+}
+
+/// Draws each verdict, the worst first, with the step that `next` gives for its cluster.
+fn draw_each(
+    paper: &mut Paper,
+    all: &[ClusterReading],
+    next: impl Fn(&str, &ClusterVerdict) -> String,
+) {
+    let look = |verdict: &ClusterVerdict| match verdict.state() {
+        ServiceState::Serving => (0, "✔", Tone::Good),
+        ServiceState::Degraded => (1, "●", Tone::Warn),
+        ServiceState::Unknown | ServiceState::Unspecified => (2, "●", Tone::Warn),
+        ServiceState::NotServing => (3, "✖", Tone::Bad),
+    };
+    let mut judged = Vec::from_iter(all.iter().filter_map(|it| Some((it, it.verdict.as_ref()?))));
+    judged.sort_by_key(|(_, verdict)| Reverse(look(verdict).0));
+    for (read, verdict) in judged {
+        let (_, sign, tone) = look(verdict);
+        let headline = paper.tone(tone, format!("{sign} {}", verdict.headline(&read.cluster)));
+        paper.line(format_args!("{headline}: {}.", verdict.summary));
+        if let Some(alarm) = readings::in_verdict(read) {
+            readings::draw_other_reports(paper, alarm, &verdict.summary);
+        }
+        let since = at(paper, verdict.since.as_ref());
+        paper.facts(&[("  since", since), ("  next", next(&read.cluster, verdict))]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::pb::v1::AgentAlarm;
+
+    use super::*;
+    use crate::output::{ColorChoice, Format, Printer, TimeFormat};
+
+    fn reading(
+        cluster: &str,
+        state: ServiceState,
+        [cause, summary, command]: [&str; 3],
+    ) -> ClusterReading {
+        let verdict = ClusterVerdict {
+            state: state.into(),
+            cause: cause.to_owned(),
+            since: "2026-01-01T00:00:00Z".parse().ok().filter(|_| !cause.is_empty()),
+            summary: summary.to_owned(),
+            command: command.to_owned(),
+            ..ClusterVerdict::default()
+        };
+        ClusterReading { cluster: cluster.to_owned(), verdict: Some(verdict), ..Default::default() }
+    }
+
+    fn page(readings: &[ClusterReading]) -> String {
+        let printer = Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Iso8601);
+        let mut paper = printer.paper();
+        draw(&mut paper, readings, (&[], None), Some("ben"));
+        paper.into_text()
+    }
+
+    #[test]
+    fn an_outage_comes_first_with_its_start_and_its_command() {
+        let lost = ["quorum-lost", "it has lost quorum", "quorate declare-dead kv"];
+        let all = [
+            reading("db", ServiceState::Serving, ["", "3 of 3 members work", ""]),
+            reading("kv", ServiceState::NotServing, lost),
+        ];
+        assert_eq!(
+            page(&all),
+            "✖ kv is not serving: it has lost quorum.\n  since  2026-01-01T00:00:00Z\n  next   \
+             quorate declare-dead kv --context ben\n✔ db is serving: 3 of 3 members work.\n"
+        );
+    }
+
+    #[test]
+    fn a_stall_shows_every_account_once_and_never_points_to_this_page() {
+        let mut chain =
+            reading("neo", ServiceState::NotServing, ["stalled", "it is stalled: late", STATUS]);
+        let reports = [("n1", "late"), ("n2", "late."), ("n4", "consensus is off")];
+        chain.agent_alarms.push(AgentAlarm {
+            kind: "stalled".to_owned(),
+            reports: reports.map(|(member, text)| (member.to_owned(), text.to_owned())).into(),
+            ..AgentAlarm::default()
+        });
+        let page = page(&[chain]);
+        assert_eq!(page.matches("late").count(), 1, "{page}");
+        assert!(page.contains("\n  according to n4: consensus is off.\n"), "{page}");
+        assert!(page.contains(DOCTOR) && !page.contains(STATUS), "{page}");
+    }
+}
