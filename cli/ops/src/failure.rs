@@ -80,6 +80,8 @@ local_reasons! {
     BadArgument = "BAD_ARGUMENT", Usage, "a flag, an argument or a value is wrong";
     ChecklistOpen = "CHECKLIST_OPEN", Precondition,
         "a closing check did not pass automatically and was not signed off";
+    ClusterServes = "CLUSTER_SERVES", Precondition,
+        "the cluster serves and has no dead member, so `declare-dead` has nothing to do";
     ConfigInvalid = "CONFIG_INVALID", Usage, "a configuration is wrong or names no coordinator";
     DemoFailed = "DEMO_FAILED", Error, "a process of the demo ended, or a step did not happen";
     FileExists = "FILE_EXISTS", Error, "the file already exists; nothing is overwritten";

@@ -5,13 +5,14 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
-//! [`recovery`], [`doctor`], [`recover`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
+//! [`recovery`], [`doctor`], [`recover`], [`declare_dead`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
 pub mod audit;
 pub mod backup;
 pub mod checklist;
 pub mod clock;
+pub mod declare_dead;
 pub mod deployment;
 pub mod doctor;
 pub mod draft;

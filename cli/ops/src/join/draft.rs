@@ -68,8 +68,40 @@ pub struct Standing {
 impl Standing {
     /// Returns whether the charter in force lists every key of `requests`.
     pub fn lists(&self, requests: &[Request]) -> bool {
-        let mut keys = requests.iter().flat_map(Request::keys);
-        keys.all(|(role, keys)| listed(&self.charter, role, keys.signing.public()).is_some())
+        requests.iter().all(|request| request.is_listed_in(&self.charter))
+    }
+
+    /// Returns whether `request` asks for a new host of `member` and for nothing else, with keys that
+    /// no charter has listed.
+    pub fn can_replace(&self, cluster: &ClusterId, member: &str, request: &Request) -> bool {
+        let is_for_member = request.agent().is_some_and(|role| {
+            role.member.member.as_str() == member
+                && role.member.cluster_in(&self.charter).is_ok_and(|it| it == *cluster)
+        });
+        is_for_member
+            && request.operator.is_none()
+            && request.keys().all(|(_, keys)| !self.used.contains(keys.signing.public()))
+    }
+
+    /// Returns what a new host replaces: its member's agent and, if it brings a coordinator, the one
+    /// on the member's old host.
+    pub fn replaced_by(&self, cluster: &ClusterId, request: &Request) -> Vec<Removal> {
+        let member = request.agent().map(|role| &role.member.member);
+        let mut removals = Vec::new();
+        for line in self.charter.agents(cluster).filter(|line| Some(&line.member) == member) {
+            removals.push(Removal { role: Role::Agent, id: id_of(&line.key).to_owned() });
+            let host =
+                self.charter.host_of(line.key.name()).filter(|_| request.coordinator.is_some());
+            removals.extend(host.map(|id| Removal { role: Role::Coordinator, id: id.to_string() }));
+        }
+        removals
+    }
+}
+
+impl Request {
+    /// Returns whether `charter` lists all of its keys.
+    pub fn is_listed_in(&self, charter: &Charter) -> bool {
+        self.keys().all(|(role, keys)| listed(charter, role, keys.signing.public()).is_some())
     }
 }
 

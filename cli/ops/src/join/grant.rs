@@ -147,6 +147,12 @@ impl Grant {
         Digest::of(self.text().as_bytes())
     }
 
+    /// Returns whether its charter lists the keys of `request`, unlike a grant for an earlier host.
+    pub fn answers(&self, request: &Request) -> bool {
+        Signed::<Charter>::parse(self.charter.as_bytes())
+            .is_ok_and(|signed| request.is_listed_in(&signed.statement))
+    }
+
     /// Returns the key names that the charter gives the newcomer.
     pub fn names(&self) -> Vec<String> {
         let name = |part: &Part| part.key.split('+').next().unwrap_or_default().to_owned();

@@ -141,6 +141,16 @@ impl Request {
         self.agent.is_some()
     }
 
+    /// Returns the coordinator that it asks for.
+    pub fn coordinator(&self) -> Option<&CoordinatorRole> {
+        self.coordinator.as_ref().map(|(role, _)| role)
+    }
+
+    /// Returns the agent that it asks for.
+    pub fn agent(&self) -> Option<&AgentRole> {
+        self.agent.as_ref().map(|(role, _)| role)
+    }
+
     /// Describes each requested role in a few words.
     pub fn roles(&self) -> Vec<String> {
         let coordinator = self.coordinator.iter().map(|(role, _)| match &role.beside {

@@ -216,6 +216,15 @@ pub(super) fn is_collection(path: &Path) -> bool {
     read.is_ok() && is_format(&begin)
 }
 
+/// Reads only the summary of a collection, and verifies nothing.
+pub(super) fn summary(path: &Path) -> Option<Collection> {
+    let mut file = BufReader::new(std::fs::File::open(path).ok().filter(|_| is_collection(path))?);
+    file.skip_until(b'\n').ok()?;
+    let mut line = Vec::new();
+    file.take(SUMMARY_BYTES_MAX).read_until(b'\n', &mut line).ok()?;
+    serde_json::from_slice(&line).ok()
+}
+
 fn is_format(line: &[u8]) -> bool {
     [FORMAT_1, FORMAT_2].iter().any(|format| line == format.as_bytes())
 }

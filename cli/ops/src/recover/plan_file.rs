@@ -356,6 +356,25 @@ impl Plan {
             || dead.any(|it| it == (line.member.clone(), How::Attest(POWERED_OFF.to_owned())))
     }
 
+    /// Returns the hosts that the signers attest to be off, each by its member or as `coordinator/ID`.
+    pub fn powered_off(&self) -> Vec<String> {
+        let agents = self.previous.agent.iter().filter(|line| self.is_powered_off(line.key.name()));
+        let removed = self.previous.node_ids().filter(|id| {
+            self.charter().node_ids().all(|kept| kept != *id)
+                && self.previous.agents_on_host(*id).is_empty()
+        });
+        let members = agents.map(|line| line.member.to_string());
+        let hosts: BTreeSet<String> =
+            members.chain(removed.map(|id| format!("coordinator/{id}"))).collect();
+        hosts.into_iter().collect()
+    }
+
+    /// Returns the operator who opens the plan's proposals, if it has any.
+    pub fn proposer(&self) -> Option<&KeyName> {
+        let mut ballots = self.declarations.iter().map(Bundle::ballot).chain(&self.abandons);
+        ballots.next().map(|it| &it.proposal().proposer)
+    }
+
     /// Returns the highest incarnation that the kept log or a survivor's host knows.
     pub(super) fn known_incarnation(&self) -> Incarnation {
         self.kept.as_ref().map_or(self.previous.origin.incarnation, |kept| kept.incarnation)

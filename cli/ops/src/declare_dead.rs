@@ -1,0 +1,10 @@
+//! What `quorate declare-dead` has to do next, derived from the deployment's state alone.
+//!
+//! [`Quorum::ask`] tells whether the coordinators can decide. If so, [`Due::read`] turns the
+//! [advice](crate::recovery) into the next acts; otherwise [`crate::recover`] comes first.
+
+mod due;
+mod quorum;
+
+pub use self::due::{Choice, Due};
+pub use self::quorum::Quorum;
