@@ -172,6 +172,23 @@ pub(super) struct Submission {
     playbooks: Vec<PathBuf>,
 }
 
+impl Submission {
+    /// Returns the options for an amendment that its signers have confirmed already.
+    pub(super) fn confirmed(charter: &Charter) -> Self {
+        Self {
+            mutation: Mutation { dry_run: false, request_id: None },
+            expect: Expect {
+                expect_epoch: None,
+                expect_leader: None,
+                expect_token: None,
+                expect_answering: None,
+            },
+            confirmation: Confirmation { confirm: Some(Some(charter.origin.network.to_string())) },
+            playbooks: Vec::new(),
+        }
+    }
+}
+
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Show(args) => show(&args, env).await,

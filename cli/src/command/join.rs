@@ -1,8 +1,8 @@
 //! `quorate join`: adds and replaces coordinators, agents, operators and clusters.
 
-mod approve;
+pub(super) mod approve;
 mod describe;
-mod newcomer;
+pub(super) mod newcomer;
 
 use clap::Subcommand;
 

@@ -12,6 +12,7 @@ mod completions;
 mod coordinator;
 mod data;
 mod decision;
+mod declare_dead;
 mod doctor;
 mod draft;
 mod drill;
@@ -79,6 +80,8 @@ pub(crate) enum Command {
     /// Show which shared hosts are awaited after a restart; permit starting without one
     #[command(subcommand)]
     Hosts(hosts::Verb),
+    /// Recover a cluster that has lost its quorum from one survivor, and grow it back
+    DeclareDead(Box<declare_dead::Args>),
     /// Ban a Byzantine peer: propose, approve and follow the decision
     Ban(ban::BanArgs),
     /// Force a view change on a stalled chain: propose, approve and follow the decision
@@ -201,6 +204,7 @@ pub(crate) fn run(cli: Cli, printer: Printer) -> CommandResult {
         Command::Automation(verb) => block_on(automation::run(verb, &env)),
         Command::Charter(verb) => block_on(charter::run(verb, &env)),
         Command::Quorum(verb) => block_on(quorum::run(verb, &env)),
+        Command::DeclareDead(args) => block_on(Box::pin(declare_dead::run(&args, &env))),
         Command::Recover(verb) => recover::run(verb, &env),
         Command::Board(args) => block_on(board::run(args, &env)),
         Command::Budget(verb) => block_on(budget::run(verb, &env)),

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use quorate_ops::failure::{Failure, FailureKind};
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
-use quorate_ops::recover::{self, Collect, OpenSlot, Plan};
+use quorate_ops::recover::{self, Collect, OpenSlot, Plan, Verified};
+use quorate_ops::session::Session;
 use quorate_ops::signing::Signer;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::shell;
@@ -34,7 +35,8 @@ Examples:
   quorate recover collect --config prod/coordinator-1/coordinator.toml --out host1.collection
   quorate recover collect --from host4.collection --out host1.collection
 
-Run it on each surviving coordinator's host. The host then cosigns nothing and starts no member
+If a guarded cluster is down, run `quorate declare-dead` instead: it leads through these steps too.
+Run this on each surviving coordinator's host. The host then cosigns nothing and starts no member
 until `recover apply` or `recover abort`. A running coordinator pauses and resumes by itself.")]
     Collect(CollectArgs),
     /// Plan a new incarnation from the longest certified log, and report what it loses
@@ -142,18 +144,18 @@ pub(crate) struct SignArgs {
 
 /// The options of an operator who signs a plan.
 #[derive(Debug, Args)]
-struct PlanSigningArgs {
+pub(super) struct PlanSigningArgs {
     /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
+    pub(super) key: Option<PathBuf>,
     /// A file from `recover abort`, one per survivor of a plan that this key signed
     #[arg(long, value_name = "FILE")]
-    abort: Vec<PathBuf>,
+    pub(super) abort: Vec<PathBuf>,
     /// Attest that the survivors of a plan that this key signed before are destroyed
     #[arg(long)]
-    survivor_destroyed: bool,
+    pub(super) survivor_destroyed: bool,
     #[command(flatten)]
-    confirmation: Confirmation,
+    pub(super) confirmation: Confirmation,
 }
 
 /// Arguments of `recover apply`.
@@ -220,29 +222,77 @@ fn collect(args: CollectArgs, env: &Env) -> CommandResult {
 }
 
 fn plan(args: &PlanArgs, env: &Env) -> CommandResult {
-    let pinned = args.settlement.trusted(env)?;
-    let mut plan = recover::plan(&args.collections, &args.reason, pinned.as_ref())?;
-    let PlanSigningArgs { key, abort, survivor_destroyed, .. } = &args.signing;
-    let release = recover::release(abort, *survivor_destroyed, plan.previous_charter())?;
     let files = (args.collections.as_slice(), args.out.as_path());
-    args.settlement.add_to(&mut plan, files, (key.as_deref(), &release), env)?;
-    args.declaration.add_to(&mut plan, &args.reason, args.signing.key.as_deref(), env)?;
+    let parts = (&args.settlement, &args.declaration);
+    let mut plan = draft(files, &args.reason, parts, &args.signing, env)?;
     if args.sign {
         // Before the guard records a signature that could not be saved.
         plan.write(&args.out)?;
         if args.signing.confirmation.confirm.is_some() {
-            let sign = shell::quorate("recover sign").argument(args.out.display());
-            plan.check_unread(recover_settlement::pinned(env)?.as_ref()).map_err(|it| {
-                it.help(format!("the plan is saved; read and sign it with `{sign}`"))
-            })?;
+            check_unread(&plan, &args.out, env)?;
         }
         sign(&mut plan, &args.signing, env)?;
     }
     save(&mut plan, &args.out, env)
 }
 
+/// Builds an unsigned plan from the collections in `files`, for the file that follows them.
+pub(super) fn draft(
+    files: (&[PathBuf], &Path),
+    reason: &str,
+    (settlement, declaration): (&SettlementArgs, &DeclarationArgs),
+    signing: &PlanSigningArgs,
+    env: &Env,
+) -> Result<Plan, Failure> {
+    let mut plan = recover::plan(files.0, reason, settlement.trusted(env)?.as_ref())?;
+    let PlanSigningArgs { key, abort, survivor_destroyed, .. } = signing;
+    let release = recover::release(abort, *survivor_destroyed, plan.previous_charter())?;
+    settlement.add_to(&mut plan, files, (key.as_deref(), &release), env)?;
+    declaration.add_to(&mut plan, reason, key.as_deref(), env)?;
+    Ok(plan)
+}
+
+/// Checks that the plan, which is saved at `path`, may be signed before anybody has read it.
+pub(super) fn check_unread(plan: &Plan, path: &Path, env: &Env) -> Result<(), Failure> {
+    let sign = shell::quorate("recover sign").argument(path.display());
+    plan.check_unread(recover_settlement::pinned(env)?.as_ref())
+        .map_err(|it| it.help(format!("the plan is saved; read and sign it with `{sign}`")))
+}
+
 /// Shows the plan, asks for the attestation, and signs.
 fn sign(plan: &mut Plan, args: &PlanSigningArgs, env: &Env) -> Result<(), Failure> {
+    sign_after(plan, args, env, |plan| {
+        let view = PlanView::of(plan);
+        if args.confirmation.confirm.is_none() {
+            let mut paper = env.printer.aside();
+            view.draw(&mut paper);
+            env.printer.explain_page(paper);
+        } else if let Some(listing) = &plan.report().settlement {
+            attest_plan(listing).for_each(|line| env.printer.explain(line));
+        }
+        let network = plan.charter().origin.network.to_string();
+        question(plan, &view, network).settle(&args.confirmation, None, &env.printer).map(drop)
+    })
+}
+
+/// Builds the prompt before a signature, which the operator confirms with `name`.
+pub(super) fn question(plan: &Plan, view: &PlanView, name: String) -> Question {
+    Question {
+        danger: Danger::Irreversible,
+        cluster: name,
+        act: format!("replacing the coordinators of {}", plan.charter().origin.network),
+        impact: view.attestation(),
+        answering: None,
+    }
+}
+
+/// Checks the key, prints the warnings for it, and signs once `ask` has the operator's consent.
+pub(super) fn sign_after(
+    plan: &mut Plan,
+    args: &PlanSigningArgs,
+    env: &Env,
+    ask: impl FnOnce(&mut Plan) -> Result<(), Failure>,
+) -> Result<(), Failure> {
     let signer = Signer::of(args.key.as_deref(), &env.context()?)?;
     plan.check_signer(&signer)?;
     // Not the new charter: its keys come from the collections, which nobody has signed.
@@ -252,22 +302,7 @@ fn sign(plan: &mut Plan, args: &PlanSigningArgs, env: &Env) -> Result<(), Failur
     for warning in unpinned.into_iter().flatten().chain(plan.doubtful_declarations(&guard)?) {
         env.printer.explain(format!("warning: {warning}"));
     }
-    let view = PlanView::of(plan);
-    if args.confirmation.confirm.is_none() {
-        let mut paper = env.printer.aside();
-        view.draw(&mut paper);
-        env.printer.explain_page(paper);
-    } else if let Some(listing) = &plan.report().settlement {
-        attest_plan(listing).for_each(|line| env.printer.explain(line));
-    }
-    let question = Question {
-        danger: Danger::Irreversible,
-        cluster: plan.charter().origin.network.to_string(),
-        act: format!("replacing the coordinators of {}", plan.charter().origin.network),
-        impact: view.attestation(),
-        answering: None,
-    };
-    question.settle(&args.confirmation, None, &env.printer)?;
+    ask(plan)?;
     plan.sign(&signer, &guard, &release)
 }
 
@@ -291,25 +326,34 @@ fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-async fn verify(args: &VerifyArgs, env: &Env) -> CommandResult {
-    let plan = args.plan.as_deref().map(Plan::read).transpose()?;
-    let session = env.session()?;
-    let deadline = args.wait.span().map(|span| Instant::now() + span);
-    let result = loop {
-        match recover::verify(&session, plan.as_ref()).await {
-            Ok(verified) => break verified,
+/// Verifies the recovered log, and tries again for up to `limit` while the coordinators start.
+pub(super) async fn verified(
+    session: &Session,
+    plan: Option<&Plan>,
+    limit: Option<Duration>,
+) -> Result<Verified, Failure> {
+    let began = Instant::now();
+    loop {
+        match recover::verify(session, plan).await {
+            Ok(verified) => return Ok(verified),
             Err(failure) => {
                 let may_pass = matches!(
                     failure.kind,
                     FailureKind::NoQuorum | FailureKind::Negative | FailureKind::Precondition
                 );
-                if !may_pass || deadline.is_none_or(|deadline| Instant::now() > deadline) {
+                if !may_pass || limit.is_none_or(|limit| began.elapsed() > limit) {
                     return Err(failure);
                 }
             }
         }
         tokio::time::sleep(VERIFY_AGAIN).await;
-    };
+    }
+}
+
+async fn verify(args: &VerifyArgs, env: &Env) -> CommandResult {
+    let plan = args.plan.as_deref().map(Plan::read).transpose()?;
+    let session = env.session()?;
+    let result = verified(&session, plan.as_ref(), args.wait.span()).await?;
     let is_planned = |slot: &&OpenSlot| {
         plan.iter()
             .flat_map(Plan::abandons)

@@ -26,7 +26,7 @@ const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL: Duration = Duration::from_millis(500);
 
 /// The options of `recover plan` for the declaration.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct DeclarationArgs {
     /// The etcd member that restarts alone; all others are attested as powered off [default: the
     /// only member on a surviving shared host]
@@ -59,12 +59,17 @@ fn parse_validity(text: &str) -> Result<Duration, String> {
     Ok(span)
 }
 
-fn parse_param(text: &str) -> Result<Param, String> {
+pub(super) fn parse_param(text: &str) -> Result<Param, String> {
     let param = text.split_once('=').and_then(|(key, value)| format!("{key} {value}").parse().ok());
     param.ok_or_else(|| "write it as KEY=VALUE".to_owned())
 }
 
 impl DeclarationArgs {
+    /// Returns the options that leave the clusters and their survivors to the plan.
+    pub(super) fn with(accept_loss: Option<AcceptedLoss>, params: Vec<Param>) -> Self {
+        Self { accept_loss, params, ..Self::default() }
+    }
+
     /// Adds the declarations to `plan`. Their proposer owns `key`, or else the context's identity.
     pub(super) fn add_to(
         &self,
@@ -93,14 +98,14 @@ impl DeclarationArgs {
     }
 }
 
-/// Ends the actions that were under way, opens the plan's declarations with their votes, and waits up
-/// to `limit` for each outcome.
-pub(super) async fn open(
-    plan: &Plan,
+/// Ends the actions that were under way within `limit`, and opens the plan's declarations with their
+/// votes. Returns those that are still needed.
+pub(super) async fn submit<'p>(
+    plan: &'p Plan,
     session: &Session,
     limit: Option<Duration>,
     env: &Env,
-) -> CommandResult {
+) -> Result<Vec<&'p Bundle>, Failure> {
     let held = end_actions(plan, session, limit.unwrap_or(AGENT_TIMEOUT), env).await?;
     // All are opened first, so that their waits overlap.
     let mut opened = Vec::new();
@@ -127,8 +132,18 @@ pub(super) async fn open(
              lost, `quorate status` prints the command that abandons its action",
         ));
     }
+    Ok(opened)
+}
+
+/// Submits the plan's proposals, and waits up to `limit` for each declaration's outcome.
+pub(super) async fn open(
+    plan: &Plan,
+    session: &Session,
+    limit: Option<Duration>,
+    env: &Env,
+) -> CommandResult {
     let mut exit = Exit::Ok;
-    for bundle in opened {
+    for bundle in submit(plan, session, limit, env).await? {
         let (cluster, id) = (&bundle.proposal().cluster, bundle.proposal().id().to_string());
         let show = shell::quorate("proposal show").argument(short(&id));
         env.printer.explain(format!("The declaration for {cluster} is submitted: {show}"));

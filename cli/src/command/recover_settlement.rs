@@ -22,7 +22,7 @@ use crate::output::View as _;
 use crate::view::recover::Step;
 
 /// The sources of a settlement.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 #[command(next_help_heading = "Settlement")]
 struct Sources {
     /// An agent to ask, at its peer_statements.listen; it names the others of its cluster
@@ -61,7 +61,7 @@ impl Sources {
 }
 
 /// The options of `recover plan` for the settlement.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(super) struct SettlementArgs {
     /// The lowest number for the new incarnation [default: above every known one]
     #[arg(long, value_name = "N", help_heading = "Settlement")]

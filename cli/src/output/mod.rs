@@ -76,11 +76,12 @@ pub(crate) struct Printer {
     color: ColorChoice,
     time: TimeFormat,
     is_asked: bool,
+    is_nested: bool,
 }
 
 impl Printer {
     pub(crate) fn new(format: Format, color: ColorChoice, time: TimeFormat) -> Self {
-        Self { format, color, time, is_asked: false }
+        Self { format, color, time, is_asked: false, is_nested: false }
     }
 
     /// Records whether the format was chosen explicitly, in which case streams use it even without
@@ -88,6 +89,17 @@ impl Printer {
     #[must_use]
     pub(crate) fn asked(self, is_asked: bool) -> Self {
         Self { is_asked, ..self }
+    }
+
+    /// Returns the printer for a command that runs as one step of another. Its results are only
+    /// context, so that standard output keeps to the outer command's.
+    #[must_use]
+    pub(crate) fn nested(self) -> Self {
+        Self { is_nested: true, ..self }
+    }
+
+    pub(crate) fn is_nested(&self) -> bool {
+        self.is_nested
     }
 
     pub(crate) fn format(&self) -> Format {
@@ -126,6 +138,12 @@ impl Printer {
     /// # Errors
     /// Standard output could not be written. A closed pipe is not an error.
     pub(crate) fn print<V: View>(&self, view: &V) -> Result<(), Failure> {
+        if self.is_nested {
+            let mut paper = self.aside();
+            view.draw(&mut paper);
+            self.explain_page(paper);
+            return Ok(());
+        }
         let text = match self.format {
             Format::Table => {
                 let mut paper = self.paper();

@@ -2,6 +2,7 @@
 //! members, certificates and charter changes.
 
 mod backup;
+mod declare_dead;
 mod doctor;
 mod hosts;
 mod join;

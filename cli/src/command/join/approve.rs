@@ -26,7 +26,7 @@ use crate::output::{Paper, View};
 
 /// The option that names the deployment's directory.
 #[derive(Debug, Args)]
-pub(super) struct DeploymentArg {
+pub(in crate::command) struct DeploymentArg {
     /// The directory with ca.key and cluster-NAME.toml [default: that of the client configuration]
     #[arg(long, value_name = "DIR")]
     deployment: Option<PathBuf>,
@@ -44,7 +44,11 @@ impl DeploymentArg {
         })
     }
 
-    fn describe(&self, query: &Query, env: &Env) -> Result<Cluster, Failure> {
+    pub(in crate::command) fn describe(
+        &self,
+        query: &Query,
+        env: &Env,
+    ) -> Result<Cluster, Failure> {
         Record::read(&self.directory(env)?, &query.cluster)?.describe(query)
     }
 }
@@ -253,6 +257,7 @@ fn founding(notes: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
     Ok(signed)
 }
 
+/// Enrols the journals of the requested agents.
 async fn enrol(
     session: &Session,
     charter: &Charter,
@@ -270,15 +275,16 @@ async fn enrol(
 }
 
 /// The inputs of the grants under one charter.
-struct GrantInputs<'a> {
-    deployment: &'a DeploymentArg,
-    own_ca: bool,
-    signed: &'a Signed<Charter>,
-    env: &'a Env,
+pub(in crate::command) struct GrantInputs<'a> {
+    pub(in crate::command) deployment: &'a DeploymentArg,
+    pub(in crate::command) own_ca: bool,
+    pub(in crate::command) signed: &'a Signed<Charter>,
+    pub(in crate::command) env: &'a Env,
 }
 
 impl GrantInputs<'_> {
-    fn issue(
+    /// Returns the grant of each request, with its warnings.
+    pub(in crate::command) fn issue(
         &self,
         requests: &[Request],
         coordinators: &BTreeMap<u64, CoordinatorAddress>,

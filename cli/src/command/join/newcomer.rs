@@ -16,6 +16,11 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
 
+/// What a new coordinator needs from the others, because a grant holds no secret.
+pub(in crate::command) const CARRY_OVER: &str = "if other coordinators notify or take alerts, first \
+    copy their [notify] tables with the secret files, webhook.pem and alertmanager.token; add this \
+    host to Prometheus and Alertmanager";
+
 /// Arguments of `join request`.
 #[derive(Debug, Args)]
 #[command(group(ArgGroup::new("roles").required(true).multiple(true)))]
@@ -65,7 +70,7 @@ pub(crate) struct AcceptArgs {
     fingerprint: Option<Digest>,
 }
 
-fn parse_coordinator(text: &str) -> Result<HostPort, String> {
+pub(in crate::command) fn parse_coordinator(text: &str) -> Result<HostPort, String> {
     let address = match parse_host(text) {
         Ok(host) => HostPort { host, port: PORT_DEFAULT },
         Err(_) => text.parse()?,
@@ -76,7 +81,9 @@ fn parse_coordinator(text: &str) -> Result<HostPort, String> {
     Ok(address)
 }
 
-fn parse_agent(text: &str) -> Result<(MemberName, Option<HostPort>), String> {
+pub(in crate::command) fn parse_agent(
+    text: &str,
+) -> Result<(MemberName, Option<HostPort>), String> {
     let (name, address) = text.split_once('=').map_or((text, None), |(a, b)| (a, Some(b)));
     let name = name.parse::<MemberName>().map_err(|error| error.to_string())?;
     Ok((name, address.map(str::parse).transpose()?))
@@ -110,26 +117,36 @@ impl View for RequestView {
     }
 }
 
-/// Generates the keys and writes the request.
-pub(super) fn request(args: RequestArgs, env: &Env) -> CommandResult {
+/// Returns the roles of a host's daemons. A coordinator is beside the agent's member unless `beside`
+/// names another.
+pub(in crate::command) fn roles(
+    (coordinator, beside): (Option<HostPort>, Option<MemberName>),
+    (agent, agent_port): (Option<(MemberName, Option<HostPort>)>, Option<u16>),
+) -> Result<Roles, Failure> {
     let mut roles = Roles::default();
-    if let Some(client) = args.coordinator {
+    if let Some(client) = coordinator {
         let port = client.port.checked_add(1);
         let port =
             port.ok_or_else(|| Failure::usage("--coordinator: the peer port would exceed 65535"))?;
-        let beside = args.beside.or_else(|| args.agent.as_ref().map(|(name, _)| name.clone()));
+        let beside = beside.or_else(|| agent.as_ref().map(|(name, _)| name.clone()));
         let peer = HostPort { host: client.host.clone(), port };
         roles.coordinator = Some(CoordinatorRole { client, peer, beside });
     }
-    if let Some((member, address)) = args.agent {
-        if args.agent_port.is_some() && address.is_none() {
+    if let Some((member, address)) = agent {
+        if agent_port.is_some() && address.is_none() {
             return Err(Failure::usage("--agent-port needs the member's address")
                 .help(format!("write --agent {member}=HOST:PORT")));
         }
         let program =
             std::env::current_exe().ok().and_then(|path| path.to_str().map(str::to_owned));
-        roles.agent = Some(AgentRole { member, address, port: args.agent_port, program });
+        roles.agent = Some(AgentRole { member, address, port: agent_port, program });
     }
+    Ok(roles)
+}
+
+/// Generates the keys and writes the request.
+pub(super) fn request(args: RequestArgs, env: &Env) -> CommandResult {
+    let mut roles = roles((args.coordinator, args.beside), (args.agent, args.agent_port))?;
     (roles.operator, roles.ssh_key, roles.move_aside) =
         (args.operator, args.ssh_key, args.move_aside);
     let out = args.out.unwrap_or_else(|| args.dir.join("join.request"));
@@ -199,10 +216,7 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
         warnings: accepted.warnings,
     })?;
     if has_coordinator {
-        env.printer.explain(
-            "if other coordinators notify or take alerts, first copy their [notify] tables, \
-             webhook.pem and alertmanager.token; add this host to Prometheus and Alertmanager",
-        );
+        env.printer.explain(CARRY_OVER);
     }
     Ok(Exit::Ok)
 }

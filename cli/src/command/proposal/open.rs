@@ -373,7 +373,7 @@ fn draft(
 
 /// Prints the vote commands for the remaining operators.
 fn ask_for_votes(response: &OpenProposalResponse, contexts: &[String], env: &Env) {
-    if let Some(proposal) = &response.proposal {
+    if let Some(proposal) = response.proposal.as_ref().filter(|_| !env.printer.is_nested()) {
         let lines = next_votes(proposal, contexts);
         if !lines.is_empty() {
             env.printer.say("Next, for each operator whose vote is missing:");

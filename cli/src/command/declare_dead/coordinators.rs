@@ -1,0 +1,272 @@
+//! The operators' steps while the coordinators have no quorum: the plan, its signatures, and its submission.
+
+use std::path::PathBuf;
+
+use quorate_ops::declare_dead::Quorum;
+use quorate_ops::failure::Failure;
+use quorate_ops::files::COORDINATOR_CONFIG;
+use quorate_ops::proposal::fetch;
+use quorate_ops::recover::{Exchange, Plan};
+
+use super::report::{Next, Place, Turn};
+use super::survivor::{START_THEM, follows};
+use super::{Guide, here};
+use crate::command::recover::{self, PlanSigningArgs};
+use crate::command::recover_declaration::{self, DeclarationArgs};
+use crate::command::recover_settlement::SettlementArgs;
+use crate::confirm::can_ask;
+use crate::exit::Exit;
+use crate::output::time::now_ms;
+use crate::view::last;
+use crate::view::recover::PlanView;
+
+impl Guide<'_> {
+    /// Takes one turn before the coordinators are known to have a quorum and no plan is left to submit.
+    pub(super) async fn without_quorum(&mut self) -> Result<Turn, Failure> {
+        let Some(mut files) = self.read_files()? else { return self.reporter.pause().await };
+        let has_begun = files.plan.is_some() || !files.collections.is_empty();
+        let quorum = Quorum::ask(self.session, has_begun).await?;
+        let Some(refusal) = &quorum.refusal else {
+            let first = quorum.answers.iter().take(1).filter(|_| !has_begun);
+            for alarm in first.flat_map(|status| &status.alarms) {
+                self.env.printer.explain(format!("warning: {}", alarm.message));
+            }
+            // The plan may have arrived, and been applied, while the coordinators were asked.
+            let Some(files) = self.read_files()? else { return self.reporter.pause().await };
+            return Box::pin(self.submit_plan(files)).await;
+        };
+        let plan = files.plan.as_ref();
+        let is_applied = plan.is_some_and(|plan| quorum.answers.iter().any(|it| follows(it, plan)));
+        if !is_applied && !quorum.is_minority() {
+            return Err(refusal.clone());
+        }
+        if self.advance_host(plan, &quorum)? {
+            return Ok(Turn::Again);
+        }
+        // The signatures will attest that every other coordinator is off or suspended.
+        let may_plan = has_begun && (is_applied || quorum.answers.is_empty());
+        if !may_plan {
+            return self.ask_to_collect(refusal, &quorum);
+        }
+        let mut plan = match files.plan.take() {
+            Some(plan) => plan,
+            None => self.draft(&mut files)?,
+        };
+        let has_signed = self.sign(&mut plan)?;
+        if has_signed && self.advance_host(Some(&plan), &quorum)? {
+            return Ok(Turn::Again);
+        }
+        // A coordinator needs a moment to start after the plan is applied.
+        let is_starting = !has_signed && plan.missing_signatures() == 0 && self.opens(&plan);
+        if is_starting && !self.reporter.waits() && self.is_settling() {
+            return self.reporter.pause().await;
+        }
+        self.pass_on(&plan).await
+    }
+
+    /// Reads the files, unless the awaited plan is damaged, as it is while it is being copied.
+    fn read_files(&mut self) -> Result<Option<Exchange>, Failure> {
+        match Exchange::read(here()) {
+            Err(failure) if self.reporter.has_reported() => {
+                self.reporter.note(format!("waiting: {}", failure.message));
+                Ok(None)
+            }
+            files => files.map(Some),
+        }
+    }
+
+    fn advance_host(&mut self, plan: Option<&Plan>, quorum: &Quorum) -> Result<bool, Failure> {
+        self.host.as_mut().map_or(Ok(false), |host| host.advance(plan, &quorum.answers, self.env))
+    }
+
+    fn on_survivors(&self, why: &str) -> Next {
+        let line = self.reporter.line().option("--config", COORDINATOR_CONFIG);
+        Next::new(Place::Survivor, None, why, &line)
+    }
+
+    fn ask_to_collect(&mut self, refusal: &Failure, quorum: &Quorum) -> Result<Turn, Failure> {
+        let mut summary = format!(
+            "The coordinators have no quorum, so nothing can be decided yet: {}.\n{START_THEM}",
+            refusal.message
+        );
+        let ids = Vec::from_iter(quorum.answers.iter().map(|it| it.coordinator_id.to_string()));
+        let why = if ids.is_empty() {
+            summary +=
+                "\nIf every coordinator's store is lost, begin with `quorate restore BACKUP`.";
+            "Otherwise power them off. This asks, then suspends the host and copies its log:"
+                .to_owned()
+        } else {
+            format!(
+                "Otherwise power them off. This asks, then suspends the host and copies its log \
+                 (still running: coordinator {}):",
+                ids.join(", ")
+            )
+        };
+        let next = self.on_survivors(&why).answered(vec!["--suspend".to_owned()]);
+        self.reporter.end(("no-quorum", summary), vec![next], Exit::NoQuorum)
+    }
+
+    fn signing(&self, key: PathBuf) -> PlanSigningArgs {
+        PlanSigningArgs {
+            key: Some(key),
+            abort: self.args.abort.clone(),
+            survivor_destroyed: self.args.survivor_destroyed,
+            confirmation: self.args.confirmation.clone(),
+        }
+    }
+
+    fn draft(&mut self, files: &mut Exchange) -> Result<Plan, Failure> {
+        let (key, _) = self.keys()?.swap_remove(0);
+        files.retire_outdated()?;
+        let declaration = DeclarationArgs::with(self.args.accept_loss, self.args.params.clone());
+        let (path, settlement) = (here().join(Exchange::PLAN), SettlementArgs::default());
+        let (files, parts) = ((&files.collections[..], &*path), (&settlement, &declaration));
+        let plan = recover::draft(files, &self.args.reason, parts, &self.signing(key), self.env)?;
+        self.memory.has_planned = true;
+        Ok(plan)
+    }
+
+    /// Shows the plan to each key that it lacks, asks, and signs. Returns whether any key signed.
+    fn sign(&mut self, plan: &mut Plan) -> Result<bool, Failure> {
+        if plan.charter().cluster(&self.cluster).is_none() {
+            return Err(Failure::usage(format!("the plan has no cluster named {}", self.cluster))
+                .help(
+                    "correct the name, or move another deployment's files out of this directory",
+                ));
+        }
+        let (path, hosts, mut has_signed) =
+            (here().join(Exchange::PLAN), plan.powered_off(), false);
+        for (key, name) in self.keys()? {
+            if plan.missing_signatures() == 0 || plan.signers().contains(&name) {
+                continue;
+            }
+            let has_options = self.args.accept_loss.is_some() || !self.args.params.is_empty();
+            if has_options && !self.memory.has_planned {
+                return Err(Failure::usage(
+                    "--accept-loss and --param do not change an existing plan",
+                )
+                .help("leave them out to sign it as it is; `quorate recover plan` changes it"));
+            }
+            let ask = |plan: &mut Plan| -> Result<(), Failure> {
+                let view = PlanView::of(plan);
+                self.env.printer.explain(format!("The plan for {} to sign:", last(name.as_str())));
+                self.env.printer.print(&view)?;
+                self.env.printer.explain(START_THEM);
+                let confirmation = self.attest(&hosts)?;
+                let question = recover::question(plan, &view, self.cluster.to_string());
+                if confirmation.confirm.is_some() || !can_ask() {
+                    question.impact.iter().for_each(|line| self.env.printer.explain(line));
+                }
+                let settled = question.settle(&confirmation, None, &self.env.printer);
+                settled.map_err(|it| it.with("cost", question.impact.join(" ")))?;
+                // Before the guard records a signature that could not be saved.
+                plan.write(&path)?;
+                if confirmation.confirm.is_some() && plan.signers().is_empty() {
+                    recover::check_unread(plan, &path, self.env)?;
+                }
+                Ok(())
+            };
+            let signed = recover::sign_after(plan, &self.signing(key), self.env, ask);
+            signed.map_err(|failure| self.completed(failure, &hosts))?;
+            plan.write(&path)?;
+            has_signed = true;
+        }
+        Ok(has_signed)
+    }
+
+    /// Returns whether the caller goes on with `plan` once it is applied.
+    fn opens(&self, plan: &Plan) -> bool {
+        plan.proposer().map_or(self.memory.has_planned, |it| self.own_name().as_ref() == Some(it))
+    }
+
+    /// Returns the step of the operator who goes on with `plan`.
+    fn by_planner(&self, plan: &Plan, why: &str) -> Next {
+        match plan.proposer().filter(|_| !self.opens(plan)) {
+            Some(name) => self.by_operator(last(name.as_str()), why),
+            None => self.by_caller(why),
+        }
+    }
+
+    /// Reports who needs the plan next. Only the planner waits.
+    async fn pass_on(&mut self, plan: &Plan) -> Result<Turn, Failure> {
+        let (missing, waits) = (plan.missing_signatures() as usize, self.reporter.waits());
+        let (heading, next) = if missing > 0 {
+            let signers = plan.signers();
+            let operators = plan.charter().operator.iter().map(|line| line.key.name());
+            let names = operators.filter(|it| !signers.contains(*it)).map(|it| it.as_str());
+            let answers = self.reporter.answers(&plan.powered_off());
+            let steps = self.by_each(&Vec::from_iter(names), missing, "This shows it, and signs:");
+            let steps = steps.into_iter().map(|it| it.with_files([Exchange::PLAN]));
+            let summary = format!(
+                "{} needs {missing} more signature(s). Copy it back here once it has them.",
+                Exchange::PLAN
+            );
+            (("sign-plan", summary), steps.map(|it| it.answered(answers.clone())).collect())
+        } else {
+            let log =
+                Some(plan.report().source.as_str()).filter(|_| plan.charter().coordinators() > 1);
+            let apply = self.on_survivors(&self.reporter.resumes("applies the plan"));
+            let mut steps =
+                vec![apply.with_files([Exchange::PLAN].into_iter().chain(log)).optional(waits)];
+            if !waits || !self.opens(plan) {
+                let why = self.reporter.resumes("verifies the recovered log and goes on");
+                steps
+                    .push(self.by_planner(plan, &why).with_files([Exchange::PLAN]).optional(waits));
+            }
+            (("apply", format!("{} is signed.", Exchange::PLAN)), steps)
+        };
+        if self.opens(plan) {
+            return self.reporter.hand_over(heading, next, Exit::Ok).await;
+        }
+        self.reporter.end(heading, next, Exit::Ok)
+    }
+
+    /// Verifies the recovered log and opens the plan's proposals, if a plan here is in force.
+    async fn submit_plan(&mut self, files: Exchange) -> Result<Turn, Failure> {
+        let charter = if files.plan.is_some() { Some(self.session.charter().await?) } else { None };
+        let Some(plan) = files.plan.as_ref().filter(|it| Some(it.charter()) == charter.as_ref())
+        else {
+            self.memory.has_quorum = true;
+            return Ok(Turn::Again);
+        };
+        let mut is_unopened = false;
+        for proposal in plan.declarations().iter().map(|it| it.proposal()) {
+            is_unopened |= proposal.expires.get() > now_ms()
+                && fetch(self.session, &proposal.id().to_string()).await.is_err();
+        }
+        let instead =
+            format!("To propose a new declaration instead, move {} away.", Exchange::PLAN);
+        if is_unopened && !self.opens(plan) {
+            let summary = format!("The coordinators are recovered. {instead}");
+            let next =
+                self.by_planner(plan, &self.reporter.resumes("opens the signed declaration"));
+            let next = next.with_files([Exchange::PLAN]).optional(self.reporter.waits());
+            return self.reporter.end(("applied", summary), vec![next], Exit::Ok);
+        }
+        if is_unopened && plan.missing_signatures() > 0 {
+            let summary = format!(
+                "The coordinators are recovered, but this copy of the plan lacks a signature. {instead}"
+            );
+            let next = self.by_caller(&self.reporter.resumes("opens the signed declaration"));
+            let next = next.with_files([Exchange::PLAN]).optional(self.reporter.waits());
+            return self.reporter.hand_over(("applied", summary), vec![next], Exit::Ok).await;
+        }
+        let limit = Some(self.args.limit());
+        self.env
+            .printer
+            .print(&Box::pin(recover::verified(self.session, Some(plan), limit)).await?)?;
+        let is_valid = plan.declarations().iter().all(|it| it.proposal().expires.get() > now_ms());
+        if self.opens(plan) && is_valid {
+            let submitted = recover_declaration::submit(plan, self.session, limit, self.env);
+            // One that an earlier run opened is followed only while it is under way.
+            let opened = Box::pin(submitted).await?.into_iter().filter(|_| is_unopened);
+            for proposal in opened.map(|it| it.proposal()) {
+                self.memory.awaited.insert(proposal.target.to_string(), proposal.id().to_string());
+            }
+        }
+        files.retire(here())?;
+        (self.memory.has_quorum, self.memory.settling) = (true, None);
+        self.reporter.restart();
+        Ok(Turn::Again)
+    }
+}

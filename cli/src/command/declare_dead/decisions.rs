@@ -1,0 +1,260 @@
+//! The operators' steps while the coordinators have a quorum: proposing, voting and following.
+
+use quorate_attest::charter::Charter;
+use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::shell;
+use quorate_ops::declare_dead::{Choice, Due};
+use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::proposal::fetch;
+use quorate_ops::recovery::Action;
+use quorate_proto::error_code::ErrorCode;
+use quorate_proto::pb::v1::{Proposal, ProposalState, Tally, ValidatorRole};
+
+use super::Guide;
+use super::report::{Next, Place, Turn};
+use super::survivor::START_THEM;
+use crate::args::{Confirmation, Expect, Mutation, Submission, Wait};
+use crate::command::proposal::{self, guide, wait_for};
+use crate::command::vote;
+use crate::exit::Exit;
+use crate::view::{last, short};
+
+/// Returns how many more operators must approve, because the observers cannot make up for them.
+fn operators_needed(proposal: &Proposal) -> usize {
+    let needed = |tally: &Tally| {
+        let observers = tally.missing.iter().filter(|it| it.role() != ValidatorRole::Operator);
+        let votes =
+            (tally.need.saturating_sub(tally.have) as usize).saturating_sub(observers.count());
+        votes.max(tally.operators_need.saturating_sub(tally.operators_have) as usize)
+    };
+    proposal.tally.as_ref().filter(|_| proposal.state() == ProposalState::Open).map_or(0, needed)
+}
+
+fn missing_operators(proposal: &Proposal) -> Vec<&str> {
+    let missing = proposal.tally.iter().flat_map(|tally| &tally.missing);
+    missing.filter(|it| it.role() == ValidatorRole::Operator).map(|it| it.name.as_str()).collect()
+}
+
+fn submission(confirmation: Confirmation, answering: Option<u32>) -> Submission {
+    Submission {
+        mutation: Mutation { dry_run: false, request_id: None },
+        expect: Expect {
+            expect_epoch: None,
+            expect_leader: None,
+            expect_token: None,
+            expect_answering: answering,
+        },
+        confirmation,
+        wait: Wait { wait: None },
+    }
+}
+
+impl Guide<'_> {
+    /// Takes one turn with a quorum of coordinators.
+    pub(super) async fn with_quorum(&mut self) -> Result<Turn, Failure> {
+        let charter = self.session.charter().await?;
+        let context = self.env.global.connection.context.as_deref();
+        let due = Box::pin(Due::read(self.session, &charter, &self.cluster, context)).await?;
+        for proposal in &due.proposals {
+            self.memory.awaited.insert(proposal.target.clone(), proposal.id.clone());
+            if Box::pin(self.vote(proposal)).await? {
+                return Ok(Turn::Again);
+            }
+        }
+        // Nothing is proposed before the outcome of what has ended is known.
+        let is_listed = |target: &String| due.proposals.iter().any(|it| it.target == *target);
+        if let Some(target) = self.memory.awaited.keys().find(|it| !is_listed(it)).cloned() {
+            return Box::pin(self.follow(target)).await;
+        }
+        if let Some(choice) = due.choice.as_ref().filter(|_| self.memory.targets.is_empty()) {
+            if due.is_unsure && self.is_settling() {
+                return self.reporter.pause().await;
+            }
+            return Box::pin(self.declare(choice, &due)).await;
+        }
+        if due.serves
+            && !self.memory.has_recovered
+            && let Some(turn) = Box::pin(self.grow(&charter, &due)).await?
+        {
+            return Ok(turn);
+        }
+        if let Some(proposal) = due.proposals.iter().find(|it| operators_needed(it) > 0) {
+            return Box::pin(self.ask_for_votes(proposal)).await;
+        }
+        match due.proposals.first() {
+            Some(proposal) => Box::pin(self.follow(proposal.target.clone())).await,
+            None => self.conclude(&charter, &due).await,
+        }
+    }
+
+    /// Shows the choice and its alternatives, asks for the attestation, and proposes.
+    async fn declare(&mut self, choice: &Choice, due: &Due) -> Result<Turn, Failure> {
+        let Choice { survivor, dead, fenced, attested, cautions, .. } = choice;
+        if self.args.powered_off.contains(survivor) {
+            return Err(Failure::usage(format!(
+                "--powered-off names {survivor}, whose agent runs and which would be the survivor"
+            ))
+            .help("check which hosts are off; `quorate status` shows what the agents report"));
+        }
+        let mut paper = self.env.printer.aside();
+        paper.line(format_args!("{}.", due.summary));
+        paper.line(START_THEM);
+        due.steps.iter().for_each(|step| Next::advised(step).draw(&mut paper));
+        paper.heading(format_args!("Otherwise {survivor} goes on as the survivor"));
+        cautions.iter().for_each(|line| paper.line(line));
+        self.env.printer.explain_page(paper);
+        let mut words = vec!["declare-dead".to_owned(), format!("--survivor={survivor}")];
+        words.push(format!("--reason={}", self.args.reason));
+        words.extend(dead.iter().map(|it| format!("--dead={it}")));
+        words.extend(fenced.iter().map(|it| format!("--fenced={it}")));
+        words.extend(self.args.accept_loss.map(|loss| format!("--accept-loss={loss}")));
+        let params = self.args.params.iter().map(|it| it.to_string().replacen(' ', "=", 1));
+        words.extend(params.map(|it| format!("--param={it}")));
+        self.propose(format!("cluster:{}", self.cluster), words, attested, due).await
+    }
+
+    /// Opens and approves a proposal as `proposal create WORDS` does. The coordinators refuse it if
+    /// another number of members answers than the advice has seen.
+    pub(super) async fn propose(
+        &mut self,
+        target: String,
+        mut words: Vec<String>,
+        hosts: &[String],
+        due: &Due,
+    ) -> Result<Turn, Failure> {
+        words.push(format!("--cluster={}", self.cluster));
+        let mut create = guide::creation(words)?;
+        (create.approve, create.key) = (true, Some(self.keys()?.swap_remove(0).0));
+        create.submit = submission(self.attest(hosts)?, Some(due.answering));
+        let opened = Box::pin(proposal::run(proposal::Verb::Create(Box::new(create)), self.env));
+        opened.await.map_err(|failure| self.completed(failure, hosts))?;
+        self.memory.targets.insert(target);
+        self.memory.settling = None;
+        self.reporter.restart();
+        Ok(Turn::Again)
+    }
+
+    /// Returns the members that an approval of the proposal `id` attests to be off.
+    async fn attested_by(&self, id: &str) -> Result<Vec<String>, Failure> {
+        let (text, _) = fetch(self.session, id).await?;
+        let attested = Declaration::hows(&text).filter(|(_, how)| matches!(how, How::Attest(_)));
+        Ok(attested.map(|(member, _)| member.to_string()).collect())
+    }
+
+    /// Approves with one key whose vote is missing, as `vote approve` does. Returns whether there was one.
+    async fn vote(&mut self, proposal: &Proposal) -> Result<bool, Failure> {
+        if proposal.state() == ProposalState::Decided {
+            return Ok(false);
+        }
+        let (id, missing) = (&proposal.id, missing_operators(proposal));
+        let due = self.keys()?.into_iter().find(|(key, name)| {
+            missing.contains(&name.as_str())
+                && !self.memory.votes.contains(&(id.clone(), key.clone()))
+        });
+        let Some((key, name)) = due else { return Ok(false) };
+        let Proposal { kind, target, proposer, .. } = proposal;
+        let (by, voter) = (last(proposer), last(name.as_str()));
+        self.env
+            .printer
+            .explain(format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
+        let hosts = self.attested_by(id).await?;
+        let submit = submission(self.attest(&hosts)?, None);
+        let cast = vote::CastArgs::on(id.clone(), Some(key.clone()), submit);
+        match Box::pin(vote::run(vote::Verb::Approve(cast), self.env)).await {
+            // The other votes were enough, or it has ended; following it says which.
+            Err(failure) if failure.reason == ErrorCode::ProposalClosed.reason() => {}
+            Err(failure) => return Err(self.completed(failure, &hosts)),
+            Ok(_) => {}
+        }
+        self.memory.votes.insert((id.clone(), key));
+        self.reporter.restart();
+        Ok(true)
+    }
+
+    async fn ask_for_votes(&mut self, proposal: &Proposal) -> Result<Turn, Failure> {
+        let (needed, names) = (operators_needed(proposal), missing_operators(proposal));
+        let is_waiting = self.memory.has_second && self.reporter.waits();
+        let why = if is_waiting {
+            self.reporter.resumes("asks for the vote")
+        } else {
+            "This shows what it costs, and votes:".to_owned()
+        };
+        let answers = self.reporter.answers(&self.attested_by(&proposal.id).await?);
+        let steps = self.by_each(&names, needed, &why).into_iter();
+        let next = steps.map(|it| it.answered(answers.clone()).optional(is_waiting)).collect();
+        let Proposal { id, kind, target, .. } = proposal;
+        let summary =
+            format!("Proposal {} ({kind} {target}) needs {needed} more vote(s).", short(id));
+        self.reporter.hand_over(("vote", summary), next, Exit::Ok).await
+    }
+
+    /// Follows the awaited proposal for `target` to its outcome. A failure ends the run.
+    async fn follow(&mut self, target: String) -> Result<Turn, Failure> {
+        let Some(id) = self.memory.awaited.get(&target).cloned() else { return Ok(Turn::Again) };
+        let exit = Box::pin(wait_for(self.session, &id, self.args.limit(), self.env)).await?;
+        if exit != Exit::Ok {
+            let show = shell::quorate("proposal show").argument(short(&id));
+            let summary = format!(
+                "The proposal for {target} has not taken effect; `{show}` gives the cause. Keep every \
+                 data directory as it is."
+            );
+            let next = self.by_caller("This goes on from here, with another survivor if need be:");
+            return self.reporter.end(("failed", summary), vec![next], exit);
+        }
+        self.memory.awaited.remove(&target);
+        self.memory.has_recovered |= target.starts_with("cluster:");
+        self.memory.targets.insert(target);
+        self.memory.settling = None;
+        self.reporter.restart();
+        Ok(Turn::Again)
+    }
+
+    /// Reports what is left when there is nothing to propose, vote on or follow.
+    async fn conclude(&mut self, charter: &Charter, due: &Due) -> Result<Turn, Failure> {
+        if [&due.lost, &due.joined, &due.returned].iter().any(|members| !members.is_empty()) {
+            return self.ask_for_hosts(charter, due);
+        }
+        let has_acted = !self.memory.targets.is_empty();
+        let is_whole = due.serves && !due.has_dead;
+        if (!is_whole || (has_acted && !due.steps.is_empty())) && self.is_settling() {
+            self.reporter.note("waiting: the agents' newest reports".to_owned());
+            return self.reporter.pause().await;
+        }
+        let mut next = Vec::from_iter(due.steps.iter().map(Next::advised));
+        if !is_whole {
+            if next.is_empty() && due.choice.is_none() {
+                let why = "No declaration is due now. This shows what is:";
+                next.push(Next::new(Place::Operator, None, why, &shell::quorate("status")));
+            }
+            let heading = ("advice", format!("{}.", due.summary));
+            let needs_hold = due.steps.iter().any(|it| it.action == Action::Hold);
+            if !needs_hold || !self.reporter.waits() {
+                next.push(self.by_caller("Then this goes on:"));
+                return self.reporter.end(heading, next, Exit::Precondition);
+            }
+            next.push(self.by_caller(&self.reporter.resumes("goes on")).optional(true));
+            return self.reporter.hand_over(heading, next, Exit::Precondition).await;
+        }
+        let join = shell::quorate("join request").argument("new");
+        let join =
+            join.option("--network", &charter.origin.network).option("--coordinator", "HOST");
+        let are_few = charter.coordinators() < 3;
+        if has_acted || self.reporter.has_reported() {
+            let why = "Fewer than three coordinators tolerate no failure. Add more:";
+            next.extend(
+                are_few.then(|| Next::new(Place::NewHost, None, why, &join).optional(true)),
+            );
+            let summary = format!("Cluster {} serves, and has no dead member.", self.cluster);
+            return self.reporter.end(("done", summary), next, Exit::Ok);
+        }
+        let help = if !due.steps.is_empty() {
+            format!("{}; `quorate status` prints the next step", due.summary)
+        } else if are_few {
+            format!("fewer than three coordinators tolerate no failure; on each new host: {join}")
+        } else {
+            "`quorate doctor` checks that it could be recovered".to_owned()
+        };
+        let message = format!("{} serves, so there is nothing to declare", self.cluster);
+        Err(Failure::local(LocalReason::ClusterServes, message).help(help))
+    }
+}

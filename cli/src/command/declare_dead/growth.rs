@@ -1,0 +1,312 @@
+//! The operators' steps that bring the dead members back: the amendment for their new hosts, the grants,
+//! and the rejoins.
+
+use quorate_attest::charter::Charter;
+use quorate_attest::shell;
+use quorate_attest::signed::Signed;
+use quorate_node::systems;
+use quorate_ops::declare_dead::{Due, Quorum};
+use quorate_ops::failure::Failure;
+use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::join::{self, Draft, Grant, Query, Request, Standing};
+use quorate_ops::recovery::Action;
+use quorate_ops::signing::Signer;
+use quorate_proto::file::{self, Replace};
+
+use super::new_host::{grant_file, request_file};
+use super::report::{Next, Place, Turn};
+use super::{Guide, here};
+use crate::command::charter::{self, Submission};
+use crate::command::join::approve::GrantInputs;
+use crate::confirm::{Danger, Question};
+use crate::exit::Exit;
+use crate::view::last;
+
+/// The file in which an amendment collects its signatures.
+const AMENDMENT: &str = "join.charter";
+
+/// Returns the requests in the current directory for `members`, each with its member.
+fn requests<'m>(members: &[&'m String]) -> Result<Vec<(&'m str, Request)>, Failure> {
+    let mut found = Vec::new();
+    for member in members.iter().copied() {
+        let path = here().join(request_file(member));
+        if path.exists() {
+            found.push((member.as_str(), Request::read_file(&path)?));
+        }
+    }
+    Ok(found)
+}
+
+/// Returns the names of the operators whose signatures `signed` carries. They are not verified.
+fn signers(signed: &Signed<Charter>, old: &Charter) -> Vec<String> {
+    let keys = signed.lines.iter().filter_map(|line| old.operator_of_line(line));
+    keys.map(|key| key.name().to_string()).collect()
+}
+
+impl Guide<'_> {
+    /// Takes the next step towards the full size, if one is due before any vote or outcome.
+    pub(super) async fn grow(
+        &mut self,
+        charter: &Charter,
+        due: &Due,
+    ) -> Result<Option<Turn>, Failure> {
+        let absent = Vec::from_iter(due.lost.iter().chain(&due.joined));
+        // An amendment would end the open rejoins.
+        if due.proposals.is_empty() && !absent.is_empty() {
+            if let Some(turn) = Box::pin(self.amend(charter, &absent)).await? {
+                return Ok(Some(turn));
+            }
+            // The rejoins are proposed together, so that their veto windows overlap.
+            if !due.joined.is_empty() {
+                return Box::pin(self.start_hosts(charter, &due.joined)).await.map(Some);
+            }
+        }
+        let target = |member: &String| format!("member:{member}");
+        let mut targets = due.returned.iter().map(target);
+        let Some(target) = targets.find(|it| !self.memory.targets.contains(it)) else {
+            return Ok(None);
+        };
+        if let Some(drafter) = self.memory.drafter.clone() {
+            let next = self.by_operator(&drafter, &self.reporter.resumes("proposes their rejoins"));
+            let (summary, waits) = ("The new hosts run.".to_owned(), self.reporter.waits());
+            let next = vec![next.optional(waits)];
+            return self.reporter.hand_over(("rejoin", summary), next, Exit::Ok).await.map(Some);
+        }
+        // Without a joiner, a readmission only opens the gate.
+        let line = charter.cluster(&self.cluster);
+        let joins = line.is_some_and(|it| systems::declaration(it.adapter.as_str()).is_some());
+        let kind = if joins { "rejoin" } else { "readmit" };
+        let words = [kind, target.as_str(), "--reason=back to full size"].map(str::to_owned);
+        self.propose(target, words.to_vec(), &[], due).await.map(Some)
+    }
+
+    /// Drafts, signs or submits the amendment for new hosts, if a request or a draft is here.
+    async fn amend(&mut self, old: &Charter, absent: &[&String]) -> Result<Option<Turn>, Failure> {
+        let (path, mut requests) = (here().join(AMENDMENT), requests(absent)?);
+        let draft = path.exists().then(|| charter::read(&path)).transpose()?;
+        let draft = draft.filter(|it| it.statement.previous == Some(old.id()));
+        requests.retain(|(_, request)| !request.is_listed_in(old));
+        if requests.is_empty() && draft.is_none() {
+            return Ok(None);
+        }
+        let in_force = join::signed_charter(self.session, 0).await?;
+        let standing = Box::pin(join::standing(self.session, &in_force)).await?;
+        if standing.charter != *old {
+            return Ok(Some(Turn::Again));
+        }
+        requests.retain(|(member, request)| standing.can_replace(&self.cluster, member, request));
+        let is_complete =
+            |it: &Signed<Charter>| requests.iter().all(|(_, one)| one.is_listed_in(&it.statement));
+        let mut signed = match draft.filter(is_complete) {
+            Some(draft) => draft,
+            None if requests.is_empty() => return Ok(None),
+            None => Box::pin(self.draft_amendment(&standing, &requests, absent)).await?,
+        };
+        if signed.statement.operator != old.operator {
+            return Err(Failure::usage(format!(
+                "{AMENDMENT} changes the operators, not only hosts"
+            ))
+            .help(format!(
+                "remove it, or review and sign it with `quorate charter sign {AMENDMENT}`"
+            )));
+        }
+        let has_signed = self.sign_amendment(&mut signed, old, &requests)?;
+        if join::check_successor(old, &signed).is_ok() {
+            // The file does not get the last signature, so only one run submits it.
+            let submission = Submission::confirmed(old);
+            Box::pin(charter::send(&signed, &submission, None, self.env)).await?;
+            self.reporter.restart();
+            return Ok(Some(Turn::Again));
+        }
+        if has_signed {
+            let written = file::replace(&path, &signed.to_bytes(), Replace::DURABLE);
+            written.map_err(|why| Failure::file(&path, why))?;
+        }
+        let signers = signers(&signed, old);
+        let names = old.operator.iter().map(|line| line.key.name().as_str());
+        let names = Vec::from_iter(names.filter(|name| signers.iter().all(|it| it != name)));
+        let why = "This shows it and signs, and then votes on the rejoins:";
+        let next = self.by_each(&names, 1, why).into_iter().map(|it| it.with_files([AMENDMENT]));
+        self.memory.has_second = true;
+        let summary = format!("{AMENDMENT} adds the new hosts, and needs another signature.");
+        self.reporter.hand_over(("sign-charter", summary), next.collect(), Exit::Ok).await.map(Some)
+    }
+
+    fn grants<'s>(&'s self, signed: &'s Signed<Charter>) -> GrantInputs<'s> {
+        let (deployment, own_ca) = (&self.args.deployment, self.args.own_ca);
+        GrantInputs { deployment, own_ca, signed, env: self.env }
+    }
+
+    async fn draft_amendment(
+        &self,
+        standing: &Standing,
+        named: &[(&str, Request)],
+        absent: &[&String],
+    ) -> Result<Signed<Charter>, Failure> {
+        let requests = Vec::from_iter(named.iter().map(|(_, request)| request.clone()));
+        let running = Quorum::ask(self.session, false).await?.answers;
+        let running =
+            Vec::from_iter(running.iter().map(|it| format!("coordinator/{}", it.coordinator_id)));
+        let removals = requests.iter().flat_map(|it| standing.replaced_by(&self.cluster, it));
+        let removals = Vec::from_iter(removals.filter(|it| !running.contains(&it.to_string())));
+        let describe = |query: &Query| self.args.deployment.describe(query, self.env);
+        let draft = Draft::amendment(standing, &requests, &removals, &describe)?;
+        let left_out =
+            absent.iter().filter(|it| named.iter().all(|(member, _)| *member != it.as_str()));
+        let left_out =
+            left_out.map(|it| format!("{} is not here, so {it} is left out", request_file(it)));
+        for warning in draft.warnings.into_iter().chain(left_out) {
+            self.env.printer.explain(format!("warning: {warning}"));
+        }
+        let signed = Signed::new(draft.charter, Vec::new());
+        // A trial: a failure after the amendment would leave coordinators that cannot start.
+        self.grants(&signed).issue(&requests, &standing.coordinators, Some(self.session))?;
+        Ok(signed)
+    }
+
+    /// Shows the amendment to each key that it lacks, asks, and signs. Returns whether any key signed.
+    fn sign_amendment(
+        &mut self,
+        signed: &mut Signed<Charter>,
+        old: &Charter,
+        requests: &[(&str, Request)],
+    ) -> Result<bool, Failure> {
+        let (before, mut keys) = (signers(signed, old), self.keys()?);
+        let count = keys.len();
+        keys.retain(|(_, name)| before.iter().all(|it| it != name.as_str()));
+        if keys.len() == count {
+            self.memory.drafter = before.first().map(|name| last(name).to_owned());
+        }
+        let mut has_signed = false;
+        for (key, name) in keys {
+            if join::check_successor(old, signed).is_ok() {
+                break;
+            }
+            let printer = &self.env.printer;
+            printer.explain(format!("The amendment for {} to sign:", last(name.as_str())));
+            for (member, request) in requests {
+                let (roles, fingerprint) = (request.roles().join(", "), request.fingerprint());
+                printer.explain(format!(
+                    "{}: {roles}; fingerprint {fingerprint}",
+                    request_file(member)
+                ));
+            }
+            charter::explain(old, &signed.statement, self.env);
+            let question = Question {
+                danger: Danger::Irreversible,
+                cluster: self.cluster.to_string(),
+                act: format!("adding the new hosts in epoch {}", signed.statement.epoch),
+                impact: vec!["ends        all open proposals".to_owned()],
+                answering: None,
+            };
+            let settled = question.settle(&self.args.confirmation, None, printer);
+            settled.map_err(|failure| self.completed(failure, &[]))?;
+            let own = Signer::open(&key)?.sign(signed.statement.clone());
+            let lines = signed.lines.iter().chain(&own.lines).cloned().collect();
+            *signed = Signed::new(own.statement, lines);
+            has_signed = true;
+        }
+        Ok(has_signed)
+    }
+
+    /// Enrols the journals of `requests`, and then writes their grants, whose files mark both as done.
+    async fn write_grants(&self, requests: &[(&str, Request)]) -> Result<(), Failure> {
+        let signed = join::signed_charter(self.session, 0).await?;
+        let standing = Box::pin(join::standing(self.session, &signed)).await?;
+        let signer = Signer::open(&self.keys()?.swap_remove(0).0)?;
+        for (member, request) in requests {
+            let one = std::slice::from_ref(request);
+            let issued =
+                self.grants(&signed).issue(one, &standing.coordinators, Some(self.session))?;
+            join::enrol(self.session, &signed.statement, request, &signer).await?;
+            for (grant, warnings) in issued {
+                warnings.iter().for_each(|it| self.env.printer.explain(format!("warning: {it}")));
+                grant.write(&here().join(grant_file(member)))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the missing grants, and reports what the hosts of `joined` still have to do.
+    async fn start_hosts(&mut self, charter: &Charter, joined: &[String]) -> Result<Turn, Failure> {
+        self.memory.has_newcomers = true;
+        let waits = self.reporter.waits();
+        let mut requests = requests(&Vec::from_iter(joined))?;
+        // The drafter's run is waiting to write the grants.
+        let is_second = waits && self.memory.drafter.is_some();
+        requests.retain(|(_, request)| request.is_listed_in(charter) && !is_second);
+        let granted = |(member, request): &(&str, Request)| {
+            let path = here().join(grant_file(member));
+            Grant::read(&path).ok().filter(|grant| grant.answers(request))
+        };
+        let missing = Vec::from_iter(requests.iter().filter(|it| granted(it).is_none()).cloned());
+        if !missing.is_empty() {
+            Box::pin(self.write_grants(&missing)).await?;
+        } else if !waits && self.memory.drafter.is_none() && self.is_settling() {
+            return self.reporter.pause().await;
+        }
+        let mut next = Vec::new();
+        for (member, grant) in requests.iter().filter_map(|it| Some((it.0, granted(it)?))) {
+            let why = format!(
+                "The grant's fingerprint is {}.\n{}",
+                grant.fingerprint(),
+                self.reporter.resumes("accepts it, and prints how to start the daemons")
+            );
+            let line = self.reporter.line().option("--join", member);
+            let accept = Next::new(Place::NewHost, Some(member), &why, &line);
+            next.push(accept.with_files([grant_file(member)]).optional(waits));
+        }
+        if requests.is_empty() {
+            let why = self.reporter.resumes("writes the grants for the new hosts");
+            let by = self.memory.drafter.as_ref().map(|name| self.by_operator(name, &why));
+            let files = joined.iter().map(|member| request_file(member));
+            next.push(by.unwrap_or_else(|| self.by_caller(&why).with_files(files)).optional(waits));
+        } else if !waits {
+            next.push(self.by_caller("Once their daemons run, this proposes the rejoins:"));
+        }
+        let summary = format!(
+            "The new hosts of {} have joined, and their agents do not run yet. If one is lost, replace \
+             its request here by a new one.",
+            joined.join(", ")
+        );
+        self.reporter.hand_over(("start-hosts", summary), next, Exit::Ok).await
+    }
+
+    /// Ends the run with the steps that give each dead member a host.
+    pub(super) fn ask_for_hosts(&mut self, charter: &Charter, due: &Due) -> Result<Turn, Failure> {
+        let mut next = Vec::new();
+        for member in &due.lost {
+            let agent = charter.agents(&self.cluster).find(|line| line.member.as_str() == member);
+            let is_beside = agent.is_some_and(|line| charter.host_of(line.key.name()).is_some());
+            let mut line = self.reporter.line().option("--join", format!("{member}=HOST:PORT"));
+            line = line.option("--network", &charter.origin.network);
+            // A recovery has removed the coordinators of the lost hosts.
+            if is_beside || (charter.shares_hosts() && charter.coordinators() < 3) {
+                line = line.option("--coordinator", "HOST");
+            }
+            let why = "Give its address for HOST, and the member's client port for PORT. This makes \
+                       its keys and a request:";
+            next.push(Next::new(Place::NewHost, Some(member.as_str()), why, &line));
+        }
+        if !due.lost.is_empty() {
+            let why =
+                "If the old host comes back instead, keep a copy of its member's data, and run:";
+            let line = shell::quorate("agent run").option("--config", AGENT_CONFIG);
+            next.push(Next::new(Place::Host, None, why, &line).optional(true));
+        }
+        let is_returned = |member: &String| due.returned.contains(member);
+        let rejoins = due.steps.iter().filter(|it| it.action == Action::Rejoin);
+        let rejoins = rejoins.filter(|it| it.member.as_ref().is_some_and(is_returned));
+        let mut why = Vec::from_iter(rejoins.map(|it| it.why.as_str()));
+        why.push("This brings the members back:");
+        let files = due.lost.iter().map(|member| request_file(member));
+        next.push(self.by_caller(&why.join("\n")).with_files(files));
+        let dead = due.lost.iter().chain(&due.joined).chain(&due.returned).map(String::as_str);
+        let summary = format!(
+            "Cluster {} serves. Still declared dead: {}.",
+            self.cluster,
+            Vec::from_iter(dead).join(", ")
+        );
+        self.reporter.end(("new-hosts", summary), next, Exit::Ok)
+    }
+}

@@ -1,0 +1,130 @@
+//! The steps on a new host: `join request` and `join accept`.
+
+use std::path::{Path, PathBuf};
+
+use quorate_attest::id::NetworkName;
+use quorate_attest::shell;
+use quorate_ops::deployment::HostPort;
+use quorate_ops::failure::Failure;
+use quorate_ops::join::{self, Accepted, Grant, MemberName, Request};
+use quorate_proto::file;
+use quorate_proto::identity::Role;
+
+use super::report::{Next, Place, Reporter, Turn};
+use super::{Args, here};
+use crate::command::join::newcomer::{self, CARRY_OVER};
+use crate::exit::{CommandResult, Exit};
+
+pub(super) fn request_file(member: &str) -> String {
+    format!("{member}.request")
+}
+
+pub(super) fn grant_file(member: &str) -> String {
+    format!("{member}.grant")
+}
+
+/// Makes the request unless it exists, and accepts its grant once that is here.
+pub(super) async fn run(
+    agent: &(MemberName, Option<HostPort>),
+    args: &Args,
+    reporter: &mut Reporter<'_>,
+) -> CommandResult {
+    let member = agent.0.member.as_str();
+    let directory = args.into.clone().unwrap_or_else(|| PathBuf::from(format!("quorate-{member}")));
+    let request = request(agent, args, &directory)?;
+    let path = here().join(grant_file(member));
+    let grant = loop {
+        match path.exists().then(|| Grant::read(&path)) {
+            Some(Ok(grant)) if grant.answers(&request) => break grant,
+            Some(Ok(_)) => reporter.note(format!("{} answers another request", path.display())),
+            // It may still be on its way.
+            Some(Err(failure)) if reporter.has_reported() => reporter.note(failure.message.clone()),
+            Some(Err(failure)) => return Err(failure),
+            None => {}
+        }
+        let summary = format!(
+            "{} asks for: {}. Its fingerprint is {}.\nThis host then needs {} from the operator.",
+            request_file(member),
+            request.roles().join(", "),
+            request.fingerprint(),
+            path.display()
+        );
+        let why = "Once the requests of all new hosts are there, this approves them:";
+        let next = Next::new(Place::Operator, None, why, &reporter.line());
+        // The report that led here has named that step already.
+        let next = next.with_files([request_file(member)]).answered(reporter.answers(&[]));
+        let handed =
+            reporter.hand_over(("requested", summary), vec![next.optional(true)], Exit::Ok);
+        if let Turn::End(exit) = handed.await? {
+            return Ok(exit);
+        }
+    };
+    let accepted = join::accept(&directory, &grant)?;
+    let mut summary = vec![format!("This host has joined by the grant {}.", grant.fingerprint())];
+    summary.extend(accepted.warnings.iter().map(|warning| format!("warning: {warning}")));
+    if request.coordinator().is_some() {
+        summary.push(format!("Before you start its coordinator: {CARRY_OVER}."));
+    }
+    reporter.end(("accepted", summary.join("\n")), daemons(&accepted, member), Exit::Ok)?;
+    Ok(Exit::Ok)
+}
+
+/// Returns this host's request, which is made unless `directory` has its keys.
+fn request(
+    agent: &(MemberName, Option<HostPort>),
+    args: &Args,
+    directory: &Path,
+) -> Result<Request, Failure> {
+    let path = here().join(request_file(agent.0.member.as_str()));
+    let (mut name, address) = agent.clone();
+    name.cluster = name.cluster.or_else(|| args.cluster.clone());
+    let roles = newcomer::roles((args.coordinator.clone(), None), (Some((name, address)), None))?;
+    if path.exists() && directory.join("agent").exists() {
+        let made = Request::read_file(&path)?;
+        let is_same = |network: &NetworkName| {
+            made.network() == network
+                && made.coordinator() == roles.coordinator.as_ref()
+                && made.agent().is_some_and(|it| it.address == agent.1)
+        };
+        if args.network.as_ref().is_none_or(is_same) {
+            return Ok(made);
+        }
+        let message = format!("{} asks for: {}", path.display(), made.roles().join(", "));
+        return Err(Failure::usage(message).help(
+            "repeat the first command to go on with it, or add --into NEW_DIR to make new keys",
+        ));
+    }
+    let network = args.network.as_ref().ok_or_else(|| {
+        Failure::usage(format!("there is no {} with its keys in {}", path.display(), directory.display()))
+            .help("run this where the request was made, with the same --into; for a new one, add --network")
+    })?;
+    match join::request(directory, network, &roles, &path) {
+        Ok((request, _)) => Ok(request),
+        Err(failure) if failure.help.as_ref().is_some_and(|it| it.contains("--move-aside")) => {
+            Err(failure.help("name another directory with --into"))
+        }
+        Err(failure) => Err(failure),
+    }
+}
+
+/// Returns the steps that start the accepted daemons.
+fn daemons(accepted: &Accepted, member: &str) -> Vec<Next> {
+    let mut steps = Vec::new();
+    for joined in &accepted.roles {
+        let folder = file::parent(&joined.config).display();
+        if !joined.is_certified {
+            let why =
+                format!("Have your authority sign {folder}/tls.csr, and install the certificate:");
+            let line = shell::quorate("tls install").argument(&folder).argument("CERTIFICATE");
+            steps.push(Next::new(Place::NewHost, Some(member), &why, &line.option("--ca", "CA")));
+        }
+        let role = joined.identity.role();
+        let line =
+            shell::quorate(if role == Role::Coordinator { "coordinator run" } else { "agent run" });
+        let why =
+            format!("Start the {role}, or install {folder} as a service with `quorate-install`:");
+        let line = line.option("--config", joined.config.display());
+        steps.push(Next::new(Place::NewHost, Some(member), &why, &line));
+    }
+    steps
+}

@@ -1,0 +1,195 @@
+//! The steps on a surviving coordinator's host: `recover collect` and `recover apply`.
+
+use std::path::{Path, PathBuf};
+
+use quorate_attest::shell;
+use quorate_ops::declare_dead::Quorum;
+use quorate_ops::failure::{Failure, FailureKind, LocalReason};
+use quorate_ops::recover::{self, Collect, Exchange, Plan, SurvivingHost};
+use quorate_proto::pb::v1::GetStatusResponse;
+
+use super::report::{Next, Place, Reporter, Turn};
+use super::{Args, here};
+use crate::args::Confirmation;
+use crate::command::parse::typed_words;
+use crate::command::proposal::guide::command_with;
+use crate::confirm::{Danger, Question};
+use crate::env::Env;
+use crate::exit::{CommandResult, Exit};
+
+/// The alternative to every step that gives the lost hosts up.
+pub(super) const START_THEM: &str =
+    "If the lost hosts can come back soon, start them instead: nothing is lost then.";
+
+/// Returns whether a coordinator runs under the charter of `plan`.
+pub(super) fn follows(status: &GetStatusResponse, plan: &Plan) -> bool {
+    let charter = plan.charter();
+    status.origin == charter.origin.to_string() && status.epoch == charter.epoch.get()
+}
+
+/// This machine as a surviving coordinator's host.
+pub(super) struct Survivor<'a> {
+    args: &'a Args,
+    config: &'a Path,
+    host: SurvivingHost,
+    is_collected: bool,
+    is_applied: bool,
+}
+
+impl<'a> Survivor<'a> {
+    pub(super) fn open(config: &'a Path, args: &'a Args) -> Result<Self, Failure> {
+        let host = SurvivingHost::open(config)?;
+        Ok(Self { args, config, host, is_collected: false, is_applied: false })
+    }
+
+    fn collection(&self) -> PathBuf {
+        here().join(format!("coordinator-{}.collection", self.host.id()))
+    }
+
+    /// Applies `plan` if it is for this host, or else collects once. Returns whether it did either.
+    /// `answers` are the coordinators' own views.
+    pub(super) fn advance(
+        &mut self,
+        plan: Option<&Plan>,
+        answers: &[GetStatusResponse],
+        env: &Env,
+    ) -> Result<bool, Failure> {
+        if self.is_applied {
+            return Ok(false);
+        }
+        // A coordinator under a later charter shows that the plan is of an earlier recovery.
+        let is_repeated = |plan: &Plan| {
+            !self.host.is_suspended()
+                && self.host.has_applied(plan)
+                && answers.iter().all(|it| it.coordinator_id != self.host.id() || follows(it, plan))
+        };
+        if let Some(plan) = plan.filter(|plan| self.host.can_apply(plan) || is_repeated(plan)) {
+            let source = Path::new(&plan.report().source).file_name().map(|it| here().join(it));
+            let log = source.filter(|it| it.exists() && *it != self.collection());
+            env.printer.print(&recover::apply(plan, log.as_deref(), self.config)?)?;
+            self.is_applied = true;
+            return Ok(true);
+        }
+        if self.is_collected {
+            return Ok(false);
+        }
+        if !self.host.is_suspended() {
+            self.confirm(env)?;
+        }
+        let mut request = Collect::default();
+        (request.config, request.out) = (self.config.to_owned(), Some(self.collection()));
+        env.printer.print(&recover::collect(&request)?)?;
+        self.is_collected = true;
+        Ok(true)
+    }
+
+    fn confirm(&self, env: &Env) -> Result<(), Failure> {
+        if self.args.suspend {
+            return Ok(());
+        }
+        env.printer.explain(START_THEM);
+        let impact = "A suspended host cosigns nothing and starts no member, until the operators' \
+                      plan is applied or you run `quorate recover abort`.";
+        let question = Question {
+            danger: Danger::Cluster,
+            cluster: String::new(),
+            act: format!("suspend the host of coordinator {}", self.host.id()),
+            impact: vec![impact.to_owned()],
+            answering: None,
+        };
+        let asked = question.settle(&Confirmation { confirm: None }, None, &env.printer);
+        asked.map(drop).map_err(|failure| {
+            if failure.kind != FailureKind::NotConfirmed {
+                return failure;
+            }
+            let message = format!("{}: this needs your word; add --suspend", question.act);
+            Failure::local(LocalReason::NotConfirmed, message)
+                .with("flags", "--suspend")
+                .help(command_with(typed_words().collect(), ["--suspend".to_owned()]))
+        })
+    }
+
+    /// Returns the coordinators' own views, unless they can decide without a recovery.
+    async fn check_quorum(
+        &self,
+        plan: Option<&Plan>,
+        reporter: &Reporter<'_>,
+        env: &Env,
+    ) -> Result<Vec<GetStatusResponse>, Failure> {
+        let asked = match self.host.session(env.global.connection.timeout) {
+            Ok(session) => Quorum::ask(&session, false).await,
+            Err(failure) => Err(failure),
+        };
+        let quorum = asked.map_err(|mut failure| {
+            failure.message = format!("cannot ask the coordinators: {}", failure.message);
+            let collect =
+                shell::quorate("recover collect").option("--config", self.config.display());
+            let collect = collect.option("--out", self.collection().display());
+            failure
+                .help(format!("if they have no quorum, run `{collect}`, then this command again"))
+        })?;
+        let applied = plan.filter(|plan| self.host.has_applied(plan));
+        if applied.is_some_and(|plan| quorum.answers.iter().any(|it| follows(it, plan))) {
+            return Ok(quorum.answers);
+        }
+        match &quorum.refusal {
+            Some(_) if quorum.is_minority() => Ok(quorum.answers),
+            Some(refusal) => Err(refusal.clone()),
+            None => Err(Failure::local(
+                LocalReason::RecoveryRefused,
+                "the coordinators have a quorum, so this host is not suspended",
+            )
+            .help(format!("on an operator's machine: {}", reporter.line()))),
+        }
+    }
+
+    /// Does this host's steps without an operator's key.
+    pub(super) async fn run(mut self, reporter: &mut Reporter<'_>, env: &Env) -> CommandResult {
+        let plan = Exchange::read(here())?.plan;
+        let mut answers = Vec::new();
+        if !self.host.is_suspended() {
+            answers = self.check_quorum(plan.as_ref(), reporter, env).await?;
+        }
+        self.advance(plan.as_ref(), &answers, env)?;
+        // The hosts that the operators will attest, for a script's answers.
+        let drafted = self
+            .is_collected
+            .then(|| recover::plan(&[self.collection()], &self.args.reason, None).ok());
+        let hosts = drafted.flatten().map(|plan| plan.powered_off()).unwrap_or_default();
+        let id = self.host.id();
+        while !self.is_applied {
+            let summary = format!(
+                "Coordinator {id} is suspended. It needs {} here, once the operators have signed it.\n\
+                 To go back instead, run `quorate recover abort`.",
+                Exchange::PLAN
+            );
+            let why =
+                "Power off the lost hosts. This plans the recovery, shows its cost, and signs:";
+            let next = Next::new(Place::Operator, None, why, &reporter.line())
+                .with_files([self.collection().display().to_string()])
+                .answered(reporter.answers(&hosts));
+            if let Turn::End(exit) =
+                reporter.hand_over(("collected", summary), vec![next], Exit::Ok).await?
+            {
+                return Ok(exit);
+            }
+            match Exchange::read(here()) {
+                Ok(files) => {
+                    let plan = files.plan.filter(|plan| self.host.can_apply(plan));
+                    self.advance(plan.as_ref(), &[], env)?;
+                }
+                // The plan may still be on its way.
+                Err(failure) => reporter.note(format!("waiting: {}", failure.message)),
+            }
+        }
+        let summary =
+            format!("Coordinator {id} is recovered. Start it and its agent, unless they run.");
+        let why = reporter.resumes("verifies the recovered log and goes on");
+        let next = Next::new(Place::Operator, None, &why, &reporter.line())
+            .with_files([Exchange::PLAN])
+            .answered(reporter.answers(&[]));
+        // The report of the last signature has named that step already.
+        reporter.end(("applied", summary), vec![next.optional(true)], Exit::Ok)?;
+        Ok(Exit::Ok)
+    }
+}

@@ -1,0 +1,31 @@
+//! `quorate declare-dead`, through the command line. Each test is a script in this folder.
+
+use quorate_tests::manual;
+
+#[test]
+fn no_host_is_suspended_and_no_plan_is_signed_without_an_explicit_word() {
+    manual::run_script(&["disaster/declare_dead/refusals"], "", "5m");
+}
+
+#[test]
+#[ignore = "four minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
+fn dedicated_coordinators_recover_etcd_although_runs_are_interrupted_and_repeated() {
+    manual::run_script(&["disaster/declare_dead/dedicated"], "", "15m");
+}
+
+#[test]
+#[ignore = "five minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
+fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
+    let scripts = ["disaster/recover/shared/hosts", "disaster/declare_dead/shared"];
+    let said = manual::run_script(&scripts, "", "20m");
+    let typed: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("typed: ")).collect();
+    assert!((8..=12).contains(&typed.len()), "{typed:#?}");
+}
+
+/// The members are FAKES.
+#[test]
+#[ignore = "a minute"]
+fn a_system_file_recovers_by_signed_stops_after_a_hold_and_a_failed_declaration() {
+    let scripts = ["disaster/system_file/site", "disaster/declare_dead/system_file"];
+    manual::run_script(&scripts, "", "10m");
+}
