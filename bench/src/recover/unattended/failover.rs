@@ -33,8 +33,8 @@ pub(super) const EQUAL_TIMEOUTS: Scenario = Scenario {
 /// The least `ttl` that Patroni supports, in seconds.
 const SHORTEST_TTL: u32 = 20;
 const TIMEOUT: Duration = Duration::from_secs(180);
-/// The age of each cluster at the loss, so that both tools are measured in a steady state.
-const AGE: Duration = Duration::from_secs(65);
+/// The time for which a client writes before the loss: two of Patroni's default cycles.
+const AGE: Duration = Duration::from_secs(20);
 const PLAYBOOK: &str = include_str!("../../../../deploy/playbooks/s43-unattended-failover.toml");
 /// A fake fence agent for a host that is off already.
 const FENCE: &str = "#!/bin/sh\nif grep -qx action=status; then exit 2; fi\n";
