@@ -1,13 +1,13 @@
 //! Measures the recovery of a real etcd cluster that has lost two of its three members.
 //!
-//! A run follows the manual: an unedited `quorate init`, then the commands that `quorate status`
-//! prints. etcd comes from the PATH and uses client TLS, peer TLS and authentication.
+//! A run follows the manual: `quorate init` with one sink, then the command in the page and those that
+//! it prints. etcd comes from the PATH and uses client TLS, peer TLS and authentication.
 //!
 //! * `site`: the hosts and their processes; `etcd_access`: certificates, users, reads and writes.
-//! * `operator`: watches `status` and pastes its commands.
+//! * `receiver`: the notifications; `operator`: runs the commands that are printed.
 //! * `scenario`: the loss, the faults and the rollback; `writes`: the clients and their checker.
-//! * `colocated`: the further steps when the coordinators are lost with the members.
-//! * `restored`: those when all three members are lost; `large_restore`: the cost of its size.
+//! * `colocated`: the further checks when the coordinators are lost with the members.
+//! * `restored`: the first steps when all three members are lost; `large_restore`: the cost of its size.
 //! * `report`: the figures and their limits.
 //! * `unattended`: recoveries of other systems that need no operator, one figure each.
 
@@ -15,6 +15,7 @@ mod colocated;
 mod etcd_access;
 mod large_restore;
 mod operator;
+mod receiver;
 mod report;
 mod restored;
 mod scenario;

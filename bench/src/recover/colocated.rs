@@ -1,85 +1,23 @@
-//! The steps for shared hosts, where one loss takes the quorum of etcd and that of the coordinators.
-//!
-//! The operators start from `quorate status`, and run the command that each command prints.
+//! The checks for shared hosts, where one loss takes the quorum of etcd and that of the coordinators.
 
-use std::process::Output;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Result, ensure};
 use futures::future::try_join_all;
 use quorate_attest::cosignature::Cosignature;
 use quorate_attest::note::Note;
 use tokio::time::{Instant, sleep};
 
-use super::site::{COORDINATOR_PORT, LOST, MEMBERS, Site};
-use crate::world::NETWORK;
+use super::site::{COORDINATOR_PORT, LOST, MEMBERS, SURVIVOR, Site};
 
-/// The host that is left.
-const SURVIVOR: usize = 0;
-/// The operators give up after this many commands.
-const COMMANDS_MAX: usize = 12;
 /// The time for which the old hosts are watched after their gates have refused.
 const WATCHED: Duration = Duration::from_secs(20);
 /// The time that the old coordinators get to elect a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(90);
 const POLL: Duration = Duration::from_secs(1);
 
-/// Recovers both quorums; returns the commands that were typed.
-pub(super) async fn recover(site: &Site) -> Result<Vec<String>> {
-    let status = site.run(None, &["status"]).await?;
-    let mut typed = vec!["quorate status".to_owned()];
-    let mut next = next_command(&status);
-    let config = site.coordinator_config(SURVIVOR);
-    loop {
-        let line = next.with_context(|| format!("no next command follows {typed:?}"))?;
-        let mut words: Vec<&str> = line.split(' ').skip(1).collect();
-        let verb = words.get(1).copied().unwrap_or_default();
-        let host = matches!(verb, "collect" | "apply").then_some(SURVIVOR);
-        // On an installed host, and on the second operator's machine, these are the defaults.
-        words.extend(host.iter().flat_map(|_| ["--config", &config]));
-        if verb == "sign" {
-            words.extend(["--context", "ben"]);
-        }
-        typed.push(line.clone());
-        ensure!(typed.len() <= COMMANDS_MAX, "the commands do not end: {typed:?}");
-        let output = site.confirm(host, &words).await?;
-        if verb == "verify" {
-            return Ok(typed);
-        }
-        next = next_command(&output);
-    }
-}
-
-/// Returns the last `quorate recover` command that was printed.
-fn next_command(output: &Output) -> Option<String> {
-    let said = [&output.stderr[..], &output.stdout].concat();
-    let said = String::from_utf8_lossy(&said);
-    let rest = &said[said.rfind("quorate recover ")?..];
-    rest.split(['`', '\n']).next().map(str::to_owned)
-}
-
-/// Gives both lost members a new host at the old address, with a new agent and coordinator.
-pub(super) async fn replace_hosts(site: &Site) -> Result<()> {
-    let folder = |at: usize| site.host(at).display().to_string();
-    for at in LOST {
-        site.replace_disk(at)?;
-        site.topology.set_connected(at, true)?;
-        let address = format!("{}:{COORDINATOR_PORT}", site.topology.host(at));
-        let request = ["join", "request", &folder(at), "--network", NETWORK];
-        let roles = ["--coordinator", &address, "--agent", MEMBERS[at]];
-        site.succeed(Some(at), &[&request[..], &roles].concat()).await?;
-    }
-    let requests = LOST.map(|at| format!("{}/join.request", folder(at)));
-    let keys = ["--key", "prod/operators/ana/key.pem", "--key", "prod/operators/ben/key.pem"];
-    let approve = ["join", "approve", &requests[0], &requests[1], "--replace", "agent/n2,agent/n3"];
-    site.confirm(None, &[&approve[..], &keys].concat()).await?;
-    for at in LOST {
-        let grant = format!("{}/join.grant", folder(at));
-        site.succeed(Some(at), &["join", "accept", &folder(at), &grant]).await?;
-        site.start_coordinator_beside(at)?;
-        site.start_agent(at)?;
-    }
-    // A new coordinator is a learner until it has caught up.
+/// Waits until three coordinators vote. A new one is a learner until it has caught up.
+pub(super) async fn until_three_voters(site: &Site) -> Result<()> {
     while voters(site).await? < MEMBERS.len() {
         sleep(POLL).await;
     }

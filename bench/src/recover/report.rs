@@ -14,14 +14,20 @@ pub struct Figures {
     pub separate_hosts: bool,
     /// The time for which the healthy deployment ran before the loss.
     pub age_seconds: f64,
+    /// The time until the receiver had the page. The operators of a restore do not wait for one.
+    pub page_seconds: Option<f64>,
     /// The time until etcd acknowledged a write again.
     pub first_write_seconds: f64,
     /// The time until all three members were voters again.
     pub full_size_seconds: f64,
     /// The time at which the coordinators' leader was killed.
     pub leader_killed_seconds: Option<f64>,
-    /// The operators' commands before the first write, `status` included.
+    /// The operators' commands before the first write, as they were printed.
     pub commands: Vec<String>,
+    /// All their commands, including those that start the new hosts' daemons.
+    pub full_size_commands: Vec<String>,
+    /// The types of the notifications that asked for a person, from the first start to the full size.
+    pub asking_notifications: Vec<String>,
     /// Writes that etcd acknowledged, before and after the loss.
     pub keys_written: usize,
     /// Those of them that a member of the final cluster lacks.
@@ -53,6 +59,10 @@ pub struct Run {
 pub struct Report {
     /// False if the timers were shortened for debugging.
     pub counts: bool,
+    /// Seconds to the page, on dedicated and on shared hosts.
+    pub page_seconds: Option<f64>,
+    /// Notifications that asked for a person in a recovery that began with a page.
+    pub asking_notifications: Option<usize>,
     /// Seconds to the first write, with attestations and two of three operators.
     pub attested_seconds: Option<f64>,
     /// Commands that this took.
@@ -65,6 +75,8 @@ pub struct Report {
     pub colocated_commands: Option<usize>,
     /// Seconds until both clusters have three members again.
     pub colocated_full_size_seconds: Option<f64>,
+    /// Commands from the page until then.
+    pub colocated_full_size_commands: Option<usize>,
     /// Seconds until three members vote again, in the other scenarios.
     pub full_size_seconds: Option<f64>,
     /// Seconds until three members vote again and hold every backed-up key, after all were lost.
@@ -103,6 +115,7 @@ impl Report {
             let runs = runs.iter().filter(move |run| run.scenario == scenario);
             runs.filter_map(|run| run.figures.as_ref())
         };
+        let paged = || all().filter(|one| one.page_seconds.is_some());
         let first_write =
             |scenario| of(scenario).map(|one| one.first_write_seconds).reduce(f64::max);
         let commands = |scenario| of(scenario).map(|one| one.commands.len()).max();
@@ -115,12 +128,17 @@ impl Report {
         let failed = failed + large_restore.large_restore_errors.len();
         Self {
             counts: !options.debug_short_timers,
+            page_seconds: all().filter_map(|one| one.page_seconds).reduce(f64::max),
+            asking_notifications: paged().map(|one| one.asking_notifications.len()).max(),
             attested_seconds: first_write(Scenario::Attested),
             attested_commands: commands(Scenario::Attested),
             stopped_seconds: first_write(Scenario::Stopped),
             colocated_seconds: first_write(Scenario::Colocated),
             colocated_commands: commands(Scenario::Colocated),
             colocated_full_size_seconds: full_size(&[Scenario::Colocated]),
+            colocated_full_size_commands: of(Scenario::Colocated)
+                .map(|one| one.full_size_commands.len())
+                .max(),
             full_size_seconds: full_size(&[Scenario::Attested, Scenario::Stopped]),
             keys_lost: all().map(|one| one.keys_lost).reduce(|sum, lost| sum + lost),
             restore_seconds: full_size(&[Scenario::Restored]),
@@ -139,11 +157,14 @@ impl Report {
     fn bars(&self) -> impl Iterator<Item = (&'static str, Option<f64>, f64)> {
         let count = |count: Option<usize>| count.map(|count| count as f64);
         let etcd = [
+            ("page_seconds", self.page_seconds, 20.0),
+            ("asking_notifications", count(self.asking_notifications), 4.0),
             ("attested_seconds", self.attested_seconds, 180.0),
             ("attested_commands", count(self.attested_commands), 3.0),
             ("stopped_seconds", self.stopped_seconds, 30.0),
             ("colocated_seconds", self.colocated_seconds, 300.0),
             ("colocated_commands", count(self.colocated_commands), 6.0),
+            ("colocated_full_size_commands", count(self.colocated_full_size_commands), 12.0),
             ("full_size_seconds", self.full_size_seconds, 360.0),
             ("restore_seconds", self.restore_seconds, 300.0),
             ("keys_lost", count(self.keys_lost), 0.0),
@@ -171,7 +192,7 @@ impl Report {
         writeln!(out, "{} of {} runs succeeded", self.succeeded, self.succeeded + self.failed)?;
         for (name, value, limit) in self.bars() {
             let value = value.map_or_else(|| "not measured".to_owned(), |value| value.to_string());
-            writeln!(out, "{name:20} {value:>12}  (limit {limit})")?;
+            writeln!(out, "{name:34} {value:>12}  (limit {limit})")?;
         }
         for run in &self.runs {
             if let Some(error) = &run.error {

@@ -1,9 +1,11 @@
-//! The steps of the scenario in which all three members' hosts are lost, and a backup in S3 is left.
+//! The first steps of the scenario in which all three members' hosts are lost, and a backup in S3 is left.
+//!
+//! No command leads to a restore, so these steps follow the manual.
 
 use anyhow::{Context as _, Result};
 use quorate_harness::s3::{BUCKET, S3};
 
-use super::operator::Operators;
+use super::operator::Step;
 use super::site::Site;
 
 /// Returns the flags with which `init` schedules backups to `s3`.
@@ -20,8 +22,8 @@ pub(super) async fn back_up(site: &Site) -> Result<()> {
     site.succeed(Some(0), &["data", "backup", "--config", &site.agent_config(0)]).await.map(drop)
 }
 
-/// Gives n1 a new host, and has two operators restore the newest backup on it.
-pub(super) async fn declare(site: &Site, operators: &Operators<'_>) -> Result<()> {
+/// Gives n1 a new host, and proposes to restore the newest backup on it. Returns the step that leads on.
+pub(super) async fn propose(site: &Site) -> Result<Step> {
     site.install_host(0).await?;
     let config = site.agent_config(0);
     let enrol = ["agent", "enrol", "n1", "--new-journal", &config, "--reason", "new host"];
@@ -36,5 +38,5 @@ pub(super) async fn declare(site: &Site, operators: &Operators<'_>) -> Result<()
     words.extend(["--dead=n2=attest:powered-off", "--dead=n3=attest:powered-off"]);
     words.extend(["--reason=all hosts lost", "--approve"]);
     site.confirm(None, &words).await?;
-    operators.follow("vote", None, "--context ben").await
+    Ok(Step::typed("quorate declare-dead kv"))
 }

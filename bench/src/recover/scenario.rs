@@ -1,15 +1,16 @@
-//! One run: a healthy deployment, the loss of two members, the declaration and the rollback.
+//! One run: a healthy deployment, the loss of two members, the page, the declaration and the rollback.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result, bail};
+use anyhow::{Context as _, Result, bail, ensure};
 use futures::future::try_join_all;
 use quorate_harness::s3::S3;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::operator::Operators;
+use super::operator::{DONE, NEW_HOSTS, Operators, Step};
+use super::receiver::{PAGE, RESOLVED};
 use super::report::{Figures, Run};
 use super::site::{LOST, Layout, MEMBERS, Site};
 use super::writes::{self, Writers};
@@ -65,11 +66,12 @@ impl Plan {
         }
     }
 
-    /// Returns the operators who vote after the proposer.
-    fn voters(&self) -> &'static [&'static str] {
+    /// Returns whether the lost members come back on their own hosts, instead of new ones.
+    fn keeps_hosts(&self) -> bool {
         match self.scenario {
-            Scenario::Attested | Scenario::Colocated | Scenario::Restored => &["--context ben"],
-            Scenario::Stopped => &["--context ben", "--context chen"],
+            Scenario::Attested | Scenario::Restored => self.old_members_return,
+            Scenario::Stopped => true,
+            Scenario::Colocated => false,
         }
     }
 }
@@ -129,28 +131,29 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         writers.pause().await;
         restored::back_up(&site).await?;
     }
+    ensure!(site.receiver.first(PAGE)?.is_none(), "a page was sent before the loss");
     let loss = Instant::now();
     lose(plan, &site)?;
     let lost = Instant::now();
     for at in s3.iter().map(|_| 0).chain(LOST) {
         writers.add(&site.etcd, at, 0);
     }
-    let operators = Operators::new(&site)?;
+    let operators = Operators::new(&site, plan.scenario == Scenario::Stopped);
     let recovery = async {
-        let first = if is_colocated {
-            tokio::try_join!(writers.first_after(lost), colocated::recover(&site))?
-        } else {
-            let written =
-                async { anyhow::Ok((writers.first_after(lost).await?, operators.typed())) };
-            tokio::try_join!(written, declare(plan, &site, &operators))?.0
-        };
-        Ok((first, grow_back(plan, &site, &operators).await?))
+        let written = async { anyhow::Ok((writers.first_after(lost).await?, operators.typed())) };
+        let (first, (paged, next)) = tokio::try_join!(written, declare(plan, &site, &operators))?;
+        let full_size = Box::pin(grow_back(plan, &site, &operators, next)).await?;
+        anyhow::Ok((paged, first, full_size))
     };
-    let faulty = async { tokio::try_join!(recovery, kill_leader(plan, &site, &operators, loss)) };
+    let faulty = async { tokio::try_join!(recovery, kill_leader(plan, &site, loss)) };
     let Ok(recovered) = timeout(RECOVERY_TIMEOUT, Box::pin(faulty)).await else {
-        bail!("not recovered in {RECOVERY_TIMEOUT:?}; status says: {}", operators.advice());
+        bail!("not recovered in {RECOVERY_TIMEOUT:?}: {}", operators.progress());
     };
-    let (((first_write, commands), full_size), leader_killed) = recovered?;
+    let ((paged, (first_write, commands), full_size), leader_killed) = recovered?;
+    if paged.is_some() {
+        site.receiver.wait_for(RESOLVED).await?;
+    }
+    let asking_notifications = site.receiver.asking()?;
     let written = writers.stop().await;
     let members = try_join_all((0..MEMBERS.len()).map(|at| site.etcd.keys(at))).await?;
     let old_hosts_return = is_colocated && plan.old_members_return;
@@ -165,10 +168,13 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     Ok(Figures {
         separate_hosts: matches!(site.topology, Topology::Namespaces(_)),
         age_seconds: seconds(loss - healthy),
+        page_seconds: paged.map(|time| seconds(time - loss)),
         first_write_seconds: seconds(first_write - loss),
         full_size_seconds: seconds(full_size - loss),
         leader_killed_seconds: leader_killed.map(|time| seconds(time - loss)),
         commands,
+        full_size_commands: operators.typed(),
+        asking_notifications,
         keys_written: written.len(),
         keys_lost,
         revisions_reused,
@@ -225,93 +231,79 @@ fn lose(plan: &Plan, site: &Site) -> Result<()> {
     Ok(())
 }
 
-async fn kill_leader(
-    plan: &Plan,
-    site: &Site,
-    operators: &Operators<'_>,
-    loss: Instant,
-) -> Result<Option<Instant>> {
+async fn kill_leader(plan: &Plan, site: &Site, loss: Instant) -> Result<Option<Instant>> {
     let Some(delay) = plan.kill_leader_after else { return Ok(None) };
     sleep_until(loss + delay).await;
-    site.kill_coordinator(&operators.leader().await?)?;
+    site.kill_coordinator(&site.leader().await?)?;
     Ok(Some(Instant::now()))
 }
 
-/// Proposes and approves the declaration, and waits until it is effective.
-async fn declare(plan: &Plan, site: &Site, operators: &Operators<'_>) -> Result<()> {
-    let declaration = match plan.scenario {
-        Scenario::Restored => return restored::declare(site, operators).await,
-        Scenario::Attested | Scenario::Colocated => {
-            let declaration = operators.suggested("declare", None, "").await?;
-            // The attestation says that the hosts are off. One that is only cut off still runs.
-            LOST.into_iter().for_each(|at| site.power_off(at));
-            declaration
-        }
-        Scenario::Stopped => {
-            try_join_all(LOST.map(|at| operators.follow("hold", Some(at), ""))).await?;
-            operators.suggested("declare", None, "n2=stop --dead n3=stop").await?
-        }
-    };
-    operators.paste(&declaration).await?;
-    approve(plan, operators, None).await
-}
-
-async fn approve(plan: &Plan, operators: &Operators<'_>, member: Option<usize>) -> Result<()> {
-    let votes = plan.voters().iter().map(|voter| operators.follow("vote", member, voter));
-    try_join_all(votes).await.map(drop)
-}
-
-/// Brings both members back; returns the time at which all three were voters.
-async fn grow_back(plan: &Plan, site: &Site, operators: &Operators<'_>) -> Result<Instant> {
-    if plan.scenario == Scenario::Colocated {
-        colocated::replace_hosts(site).await?;
-    } else {
-        // Both hosts are prepared together: two old members that return together could form a quorum.
-        try_join_all(LOST.map(|at| prepare_host(plan, site, operators, at))).await?;
-    }
-    let rejoin = async |at| {
-        operators.follow("rejoin", Some(at), "").await?;
-        approve(plan, operators, Some(at)).await
-    };
-    let full_size = async { Ok(until_full_size(site).await) };
-    let (full_size, _) = tokio::try_join!(full_size, try_join_all(LOST.map(rejoin)))?;
-    operators.until_healthy().await?;
-    Ok(full_size)
-}
-
-/// Gives member `at` a host with a running agent and no data.
-async fn prepare_host(
+/// Follows the page until the cluster serves. Returns the page's time, and the steps that are printed last.
+async fn declare(
     plan: &Plan,
     site: &Site,
     operators: &Operators<'_>,
-    at: usize,
-) -> Result<()> {
+) -> Result<(Option<Instant>, Vec<Step>)> {
+    let (paged, first) = if plan.scenario == Scenario::Restored {
+        (None, Box::pin(restored::propose(site)).await?)
+    } else {
+        let (time, command) = site.receiver.wait_for(PAGE).await?;
+        site.note(&format!("PAGE: {command}"))?;
+        (Some(time), Step::typed(&command))
+    };
+    if plan.drops_packets {
+        // The operators attest that the hosts are off. One that is only cut off still runs.
+        LOST.into_iter().for_each(|at| site.power_off(at));
+    }
+    Ok((paged, Box::pin(operators.follow(vec![first], NEW_HOSTS)).await?))
+}
+
+/// Brings both members back by the steps `next`. Returns the time at which all three were voters, and
+/// on shared hosts their coordinators too.
+async fn grow_back(
+    plan: &Plan,
+    site: &Site,
+    operators: &Operators<'_>,
+    mut next: Vec<Step>,
+) -> Result<Instant> {
+    // Both hosts are prepared together: two old members that return together could form a quorum.
+    try_join_all(LOST.map(|at| prepare_host(plan, site, at))).await?;
+    if plan.keeps_hosts() {
+        next = next.into_iter().filter_map(Step::without_new_hosts).collect();
+    }
+    let full_size = async {
+        until_full_size(site).await;
+        if plan.scenario == Scenario::Colocated {
+            colocated::until_three_voters(site).await?;
+        }
+        anyhow::Ok(Instant::now())
+    };
+    Ok(tokio::try_join!(full_size, Box::pin(operators.follow(next, DONE)))?.0)
+}
+
+/// Gives member `at` a new host with an empty disk, or its old one with a running agent and no data.
+async fn prepare_host(plan: &Plan, site: &Site, at: usize) -> Result<()> {
     if plan.drops_packets {
         site.topology.set_connected(at, true)?;
     }
-    if matches!(plan.scenario, Scenario::Attested | Scenario::Restored) {
-        if !plan.old_members_return {
-            site.install_host(at).await?;
-            operators.follow("enrol", Some(at), "").await?;
-        }
+    if !plan.keeps_hosts() {
+        return site.replace_disk(at);
+    }
+    if plan.scenario != Scenario::Stopped {
         site.start_agent(at)?;
     }
     if plan.old_members_return {
         site.expect_closed_gate(at).await?;
         sleep(RETURN_SPAN).await;
     }
-    if plan.old_members_return || plan.scenario == Scenario::Stopped {
-        site.move_data_aside(at)?;
-    }
-    Ok(())
+    site.move_data_aside(at)
 }
 
-/// Waits until every member answers and knows three voters; returns that time.
-async fn until_full_size(site: &Site) -> Instant {
+/// Waits until every member answers and knows three voters.
+async fn until_full_size(site: &Site) {
     for at in 0..MEMBERS.len() {
         while site.etcd.voters(at).await.ok() != Some(MEMBERS.len()) {
             sleep(POLL).await;
         }
     }
-    Instant::now()
 }

@@ -1,4 +1,4 @@
-//! Three members and three coordinators on six hosts or on three, set up by `quorate init` alone.
+//! Three members and three coordinators on six hosts or on three, set up by `quorate init` and one sink.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -6,6 +6,7 @@ use std::io::Write as _;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Output;
+use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_harness::launcher::{Launcher, hide_variables, stdout_of};
@@ -16,11 +17,13 @@ use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::etcd_access::{EtcdAccess, USER};
+use super::receiver::Receiver;
 use crate::topology::Topology;
 use crate::world::NETWORK;
 
-/// The members; the first one survives. Their hosts come before the coordinators'.
+/// The members. Their hosts come before the coordinators'.
 pub(super) const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+pub(super) const SURVIVOR: usize = 0;
 pub(super) const LOST: [usize; 2] = [1, 2];
 /// The client port of a coordinator in a network namespace.
 pub(super) const COORDINATOR_PORT: u16 = 7700;
@@ -54,6 +57,7 @@ pub(super) struct Site {
     layout: Layout,
     pub(super) topology: Topology,
     pub(super) etcd: EtcdAccess,
+    pub(super) receiver: Receiver,
 }
 
 impl Site {
@@ -75,9 +79,10 @@ impl Site {
         };
         let members = members.iter().enumerate().map(|(at, port)| (topology.host(at), *port));
         let etcd = EtcdAccess::create(&root.join("pki"), members.collect())?;
+        let receiver = Receiver::create(root)?;
         let launcher = Launcher { environment, ..Launcher::inside(binary, root, "prod") };
         let (processes, root, created) = (RefCell::default(), root.to_owned(), Instant::now());
-        let site = Self { processes, root, launcher, created, layout, topology, etcd };
+        let site = Self { processes, root, launcher, created, layout, topology, etcd, receiver };
         let etcd = &site.etcd;
         let members: Vec<String> =
             (0..).zip(MEMBERS).map(|(at, name)| format!("{name}={}", etcd.address(at))).collect();
@@ -101,6 +106,9 @@ impl Site {
         ];
         let flags = flags.iter().chain(more_flags).flat_map(|(flag, value)| [*flag, value]);
         site.succeed(None, &["init", "prod"].into_iter().chain(flags).collect::<Vec<_>>()).await?;
+        for id in ["1", "2", "3"] {
+            site.receiver.subscribe(&site.launcher.config("coordinator", id))?;
+        }
         Ok(site)
     }
 
@@ -134,6 +142,11 @@ impl Site {
         let path = self.root.join("transcript.log");
         let mut file = std::fs::File::options().create(true).append(true).open(path)?;
         Ok(writeln!(file, "[{:6.1}] {}", self.created.elapsed().as_secs_f64(), text.trim_end())?)
+    }
+
+    /// Returns whether the directory in which commands run has this file.
+    pub(super) fn has_file(&self, name: &str) -> bool {
+        self.root.join(name).exists()
     }
 
     /// Builds a `quorate` command for a host, or for the operators' machine.
@@ -191,6 +204,28 @@ impl Site {
     /// Starts the coordinator on the host of member `at`.
     pub(super) fn start_coordinator_beside(&self, at: usize) -> Result<()> {
         self.spawn(at, "coordinator", MEMBERS[at], self.coordinator_config(at).as_ref())
+    }
+
+    /// Starts a daemon on the new host of member `at`. A coordinator first gets the others' sink, as the
+    /// output of its join asks.
+    pub(super) fn start_new_daemon(&self, at: usize, role: &str, config: &str) -> Result<()> {
+        if role == "coordinator" {
+            self.receiver.subscribe(Path::new(config))?;
+        }
+        self.spawn(at, role, MEMBERS[at], Path::new(config))
+    }
+
+    /// Waits until the coordinators name a leader; returns its id.
+    pub(super) async fn leader(&self) -> Result<String> {
+        loop {
+            let output = self.run(None, &["status", "-o", "json"]).await?;
+            let status: serde_json::Value =
+                serde_json::from_slice(&output.stdout).unwrap_or_default();
+            if let Some(id) = status["leaderId"].as_str().filter(|id| *id != "0") {
+                return Ok(id.to_owned());
+            }
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
     }
 
     pub(super) fn kill_coordinator(&self, id: &str) -> Result<()> {
