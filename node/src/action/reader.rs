@@ -28,6 +28,12 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         Err(super::NO_DISK_READING.to_owned())
     }
 
+    /// Returns whether the member has ever been started on its data, where [`Self::read_disk`] cannot
+    /// tell: new data has a position too, or the disk gives none.
+    async fn was_started(&self) -> Option<bool> {
+        None
+    }
+
     /// Reads the role, history and position with which the member would start on the data in `folder`.
     /// It changes nothing there.
     async fn read_copy(&self, _folder: &Path, _deadline: Duration) -> Result<Reading, String> {

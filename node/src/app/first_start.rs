@@ -1,34 +1,41 @@
 //! Whether the own member has ever run on this host.
 //!
 //! A new agent leaves a marker in its data directory, and removes it at the member's first sign of
-//! life. Without a marker the member has run, so an agent of an earlier release needs no migration.
+//! life, past or present. Without a marker the member has run, so an agent of an earlier release needs
+//! no migration.
 
 use std::io;
 use std::path::PathBuf;
+use std::time::Duration;
 
+use quorate_attest::reading::{ReadingNote, Source};
 use quorate_proto::blocking;
+use quorate_proto::resolve::timeout;
 
+use crate::action::DISK_UNREADABLE;
+use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::gate::GateState;
 use crate::host::{durable, supervisor};
 use crate::journal::Journal;
 use crate::probe::Reading;
-use crate::toolkit::agent_state::AgentState;
 
 const MARKER: &str = "member.unstarted";
+/// The longest delay of a probe by a look at the member's files.
+const LOOK_MAX: Duration = Duration::from_secs(1);
 
 /// The wait for the member's first sign of life.
 #[derive(Clone)]
 pub(super) struct FirstStart {
     marker: PathBuf,
     pid_file: Option<PathBuf>,
-    agent: AgentState,
+    adapters: Adapters,
 }
 
 impl FirstStart {
-    /// Finds out whether the member has yet to run, and tells `agent`. Call it before the agent
+    /// Finds out whether the member has yet to run, and tells `adapters`. Call it before the agent
     /// follows the log.
-    pub(super) fn begin(config: &Config, journal: &Journal, agent: &AgentState) -> Self {
+    pub(super) fn begin(config: &Config, journal: &Journal, adapters: &Adapters) -> Self {
         let marker = config.data_dir.join(MARKER);
         let pid_file = config.member_process.as_ref().map(|process| process.pid_file.clone());
         // Only a probe can end the wait.
@@ -40,17 +47,17 @@ impl FirstStart {
         {
             tracing::warn!(%error, "cannot record that the member has yet to start");
         }
-        agent.set_unstarted(is_probed && marker.exists());
-        Self { marker, pid_file, agent: agent.clone() }
+        adapters.agent().set_unstarted(is_probed && marker.exists());
+        Self { marker, pid_file, adapters: adapters.clone() }
     }
 
-    /// Ends the wait if the member answers, or if it was started and its process is gone.
+    /// Ends the wait if the member answers, if its process is gone, or if its disk shows an earlier run.
     pub(super) async fn observe(&self, reading: Reading) {
-        if !self.agent.is_unstarted() {
+        if !self.adapters.agent().is_unstarted() {
             return;
         }
         let has_ended = self.pid_file.as_deref().and_then(supervisor::is_running) == Some(false);
-        if reading != Reading::Up && !has_ended {
+        if reading != Reading::Up && !has_ended && !self.has_left_data().await {
             return;
         }
         let marker = self.marker.clone();
@@ -61,6 +68,52 @@ impl FirstStart {
         if let Ok(Err(error)) = blocking::run(remove).await {
             tracing::warn!(%error, path = %self.marker.display(), "the member has run; remove this file");
         }
-        self.agent.set_unstarted(false);
+        self.adapters.agent().set_unstarted(false);
+    }
+
+    /// Returns whether the member ran before this agent was installed, or lost its data directory.
+    async fn has_left_data(&self) -> bool {
+        let Some(reader) = self.adapters.reader() else { return false };
+        if let Ok(Some(was_started)) = timeout(LOOK_MAX, reader.was_started()).await {
+            return was_started;
+        }
+        let own = self.adapters.agent().readings().and_then(|readings| readings.own());
+        own.as_ref().is_some_and(shows_data)
+    }
+}
+
+/// Returns whether a stopped member's disk has data. One that cannot be read may have some.
+fn shows_data(note: &ReadingNote) -> bool {
+    let problem = note.reading.problem.as_deref();
+    note.source == Source::Disk && note.reading.position > Some(0)
+        || problem.is_some_and(|why| why.starts_with(DISK_UNREADABLE))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::reading::Reading;
+    use quorate_attest::start::DISK_PENDING;
+    use quorate_world::{CLUSTER, World, note_signer};
+
+    use super::*;
+
+    #[test]
+    fn only_a_disk_that_has_data_or_cannot_be_read_shows_an_earlier_run() {
+        let (world, signer) = (World::new(), note_signer("agent", "n1"));
+        let unreadable = format!("{DISK_UNREADABLE}: its data may be half copied");
+        for (source, position, problem, has_run) in [
+            (Source::Disk, Some(41), None, true),
+            (Source::Memory, None, Some(unreadable.as_str()), true),
+            (Source::Disk, Some(0), None, false),
+            (Source::Memory, None, Some(DISK_PENDING), false),
+            // It is in its first start, and does not answer the probe yet.
+            (Source::Running, Some(1), None, false),
+        ] {
+            let (origin, agent) = (world.history.origin().clone(), signer.vkey().name().clone());
+            let names = (origin, CLUSTER.parse().unwrap(), agent);
+            let mut note = ReadingNote::new(names, world.now, Reading::at(position));
+            (note.source, note.reading.problem) = (source, problem.map(str::to_owned));
+            assert_eq!(shows_data(&note), has_run, "{note:?}");
+        }
     }
 }

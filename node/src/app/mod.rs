@@ -185,7 +185,7 @@ impl Agent {
         let identity = parts::host_identity(&config, &signer, &charter.statement);
         let (client, known) = (coordinators.client(), (&newest, &trust.view()));
         let offline = OfflineTasks::new(&config, &tls, client, known, identity.clone())?;
-        let first = FirstStart::begin(&config, &journal, adapters.agent());
+        let first = FirstStart::begin(&config, &journal, &adapters);
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());

@@ -202,6 +202,10 @@ impl MemberReader for Data {
     async fn read_disk(&self, deadline: Duration) -> Result<Reading, String> {
         self.system.read_disk(&self.directory.path, deadline).await
     }
+
+    async fn was_started(&self) -> Option<bool> {
+        self.system.was_started().await
+    }
 }
 
 fn measure(value: Option<impl ToString>) -> Measure {

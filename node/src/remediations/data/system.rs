@@ -98,6 +98,11 @@ impl System {
         Ok(reading)
     }
 
+    /// Returns whether the member has ever been started on its data, if its system can tell.
+    pub(super) async fn was_started(&self) -> Option<bool> {
+        self.guarded.reader()?.was_started().await
+    }
+
     /// Reads a copy of the data, in the system's own unit.
     pub(super) async fn read_copy(&self, folder: &Path, deadline: Duration) -> Option<Reading> {
         self.guarded.reader()?.read_copy(folder, deadline).await.ok()

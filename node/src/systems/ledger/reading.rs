@@ -70,6 +70,12 @@ impl MemberReader for LedgerAdapter {
         }
         Err(format!("{NO_DISK_READING}: only a start of the Ledger gives its heights"))
     }
+
+    async fn was_started(&self) -> Option<bool> {
+        // Only an empty directory gives a reading.
+        self.directory.as_ref()?;
+        Some(self.read_disk(Duration::ZERO).await.is_err())
+    }
 }
 
 impl LedgerAdapter {

@@ -74,6 +74,12 @@ pub(super) async fn require_data(data_dir: &Path) -> Result<(), String> {
     Ok(())
 }
 
+/// Returns whether a server has run on a data directory; `None` if that cannot be listed. Every start
+/// writes `postmaster.opts`, which `initdb` does not create and a base backup leaves out.
+pub(super) async fn was_started(data_dir: &Path) -> Option<bool> {
+    Some(at(data_dir, names).await.ok()?.iter().any(|name| name == "postmaster.opts"))
+}
+
 /// Reads the role, history and position with which a data directory or a base backup would start.
 pub(super) async fn read(data_dir: &Path) -> Result<Reading, String> {
     let entries = at(data_dir, names).await?;
@@ -123,6 +129,10 @@ impl MemberReader for DirectoryReader {
         read(&self.data_dir).await
     }
 
+    async fn was_started(&self) -> Option<bool> {
+        was_started(&self.data_dir).await
+    }
+
     async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
         read(folder).await
     }
@@ -131,6 +141,16 @@ impl MemberReader for DirectoryReader {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test]
+    async fn a_new_data_directory_is_told_from_one_on_which_a_server_has_run() {
+        let folder = tempfile::tempdir().unwrap();
+        assert_eq!(was_started(&folder.path().join("missing")).await, Some(false));
+        for (file, has_run) in [("PG_VERSION", false), ("postmaster.opts", true)] {
+            fs::write(folder.path().join(file), "").unwrap();
+            assert_eq!(was_started(folder.path()).await, Some(has_run));
+        }
+    }
 
     #[tokio::test]
     async fn a_missing_or_empty_data_directory_is_refused_with_the_way_to_fill_it() {

@@ -74,6 +74,10 @@ impl MemberReader for Postgres {
         disk::read(&self.data_dir).await
     }
 
+    async fn was_started(&self) -> Option<bool> {
+        disk::was_started(&self.data_dir).await
+    }
+
     async fn read_copy(&self, folder: &Path, _deadline: Duration) -> Result<Reading, String> {
         disk::read(folder).await
     }
