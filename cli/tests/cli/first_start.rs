@@ -64,13 +64,17 @@ fn agents_that_start_before_their_members_are_quiet_until_one_that_has_run_fails
     }
     assert_quiet(&site);
 
-    // n2 fails while no agent runs, and leaves no pid file: only the agent's memory tells that it ran.
+    // n2 fails while no agent runs, and leaves no pid file. Its agent gets the marker of a new one, so
+    // only the coordinators know that it ran.
     site.end_agents();
     let pid_file = site.prod().join("agent-n2/data/member.pid");
     let pid = quorate_harness::process::read_pid(&pid_file).expect("its process id");
     let killed = std::process::Command::new("kill").args(["-KILL", &pid.to_string()]).status();
     assert!(killed.expect("kill runs").success());
-    fs::remove_file(pid_file).expect("removed");
+    fs::remove_file(&pid_file).expect("removed");
+    let marker = pid_file.with_file_name("member.unstarted");
+    assert!(!marker.exists(), "its agent has not recorded the first start");
+    fs::write(marker, "").expect("written");
     start_agents(&mut site, &MEMBERS);
     site.wait("n2 is restarted", |site| {
         let waits = Value::from(list(site, "proposal")).to_string();

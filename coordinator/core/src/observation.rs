@@ -261,18 +261,17 @@ impl Observations {
         self.alive.get(&(cluster.clone(), member.clone())).copied()
     }
 
-    /// Returns the members that have never run on their hosts: their own agent says so, or it has not
-    /// reported and nobody has seen them up. A recovered log does not know whom its agents saw before.
+    /// Returns the members that have never run: nobody has seen them up, and their own agent says so or
+    /// has not reported. A recovered log does not know whom its agents saw before.
     #[must_use]
     pub fn unstarted(&self, charter: &Charter, cluster: &ClusterId) -> BTreeSet<MemberId> {
         let knows_all = charter.origin.incarnation == Incarnation::MIN;
         let lines = charter.agents(cluster).filter(|line| match self.latest(line.key.name()) {
             Some(own) => about(own, UNSTARTED_FACT, &line.member).next().is_some(),
-            None => {
-                knows_all && !self.up_until.contains_key(&(cluster.clone(), line.member.clone()))
-            }
+            None => knows_all,
         });
-        lines.map(|line| line.member.clone()).collect()
+        let members = lines.map(|line| &line.member);
+        members.filter(|member| self.up_until(cluster, member).is_none()).cloned().collect()
     }
 
     /// Returns the newest observation of an agent, fresh or not.

@@ -7,7 +7,9 @@ use quorate_attest::{
     agent_statement::{Fact, Observe},
     charter::AgentLine,
     id::{ClusterId, KeyName},
+    log_time::LogTime,
     signed::Signed,
+    start::UNSTARTED_FACT,
 };
 use quorate_core::{Machine, Seen};
 use quorate_proto::{
@@ -64,7 +66,9 @@ impl Context {
                 let Some(signed) = newest.get(line.key.name()) else { continue };
                 let seen = &signed.statement;
                 let fresh = now.since(seen.observed) <= charter.freshness(&seen.cluster);
-                let wanted = seen.fact.iter().filter(|said| is_wanted(said, line, &about));
+                let up_until = machine.state().observations().up_until(&line.cluster, &line.member);
+                let wanted =
+                    seen.fact.iter().filter(|said| is_wanted(said, line, &about, up_until));
                 let one = ListFactsResponse {
                     facts: wanted.map(|said| fact(seen, said, fresh)).collect(),
                     notes: about.is_empty().then(|| signed.to_bytes()).into_iter().collect(),
@@ -102,8 +106,17 @@ fn newest<'a>(
     newest
 }
 
-/// Applies `ListFactsRequest.about` to a fact of `agent`.
-fn is_wanted(fact: &Fact, agent: &AgentLine, about: &BTreeSet<&str>) -> bool {
+/// Applies `ListFactsRequest.about` to a fact of `agent`, whose member was last up at `up_until`.
+fn is_wanted(
+    fact: &Fact,
+    agent: &AgentLine,
+    about: &BTreeSet<&str>,
+    up_until: Option<LogTime>,
+) -> bool {
+    // An agent that has lost its data directory does not know that its member has run.
+    if !about.is_empty() && up_until.is_some() && fact.key.as_str() == UNSTARTED_FACT {
+        return false;
+    }
     let member = fact.value.as_str();
     let says_up = fact.key.as_str() == "member"
         && fact.extra.as_ref().is_some_and(|state| state.as_str() == Seen::Up.as_str());

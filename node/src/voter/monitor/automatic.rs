@@ -8,7 +8,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::{Digest, IncidentId, KeyName, MemberId, Nonce, Word};
 use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::number::DecisionNumber;
+use quorate_attest::number::{DecisionNumber, Incarnation};
 use quorate_attest::proposal::{Param, Proposal, Target};
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
@@ -118,10 +118,12 @@ impl Monitor {
             if self.is_joining(state, history, (&suspicion.member, suspicion.since), now) {
                 continue;
             }
-            // Under rules version 1, an agent that runs may have nothing to report.
+            // Under rules version 1, an agent that runs may have nothing to report. A recovered log
+            // has lost the reports of earlier agents.
             let charter = history.charter();
+            let has_all = charter.is_v2() && charter.origin.incarnation == Incarnation::MIN;
             let own = charter.agents(&self.cluster).find(|line| line.member == suspicion.member);
-            let own = own.map(|line| line.key.name()).filter(|_| charter.is_v2());
+            let own = own.map(|line| line.key.name()).filter(|_| has_all);
             if state.unstarted.explains(&suspicion, own, (now, self.settings.freshness)) {
                 continue;
             }
