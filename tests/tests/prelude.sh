@@ -131,30 +131,23 @@ deploy() {
     eventually voters 1 2 3
 }
 
-# Starts the coordinators and these agents. Automation is paused, so that a slow first start opens no incident.
-start_paused() {
-    start_coordinators
-    eventually quorate automation pause --for 1h --reason 'first start'
-    start_agents "$@"
-}
-
 # Starts the coordinators, and the agents and members with these numbers.
 start_all() {
-    start_paused "$@"
+    start_coordinators
+    start_agents "$@"
     start_members "$@"
     eventually healthy $#
-    eventually quorate automation resume --reason started
 }
 
 # Starts the coordinators, three agents and their etcd members, which then hold the key `first`.
 start_etcd() {
     local n
-    start_paused 1 2 3
+    start_daemons
+    eventually voters 1 2 3
     for n in 1 2 3; do start_member "$n"; done
     eventually etcd_at 1 put first value
     for n in 1 2 3; do eventually etcd_at "$n" get first; done
     sleep 3
-    eventually quorate automation resume --reason started
 }
 
 # Kills one of PIDS. An agent's member keeps running.

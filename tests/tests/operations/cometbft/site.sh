@@ -21,13 +21,12 @@ guard() {
     local n
     init --adapter cometbft --cometbft-home 'chain/{member}' --hosts 192.0.2.254 --full-nodes n5 \
         --members "$(for n in 1 2 3 4 5; do echo "n$n=192.0.2.$n:26657"; done | paste -sd ,)"
-    start_paused
+    start_coordinators
     for n in 1 2 3 4 5; do start_behind "$(config "$n")" ip netns exec "n$n"; done
     start_members 1 2 3 4 5
     eventually is_above 1 0
     eventually participating 5
     eventually holds '.proposals // [] | length == 0' proposal list
-    eventually quorate automation resume --reason started
 }
 
 # shellcheck source=/dev/null # The scenarios are checked on their own.
