@@ -218,7 +218,11 @@ impl ServerInputs<'_> {
             replica.handle.clone(),
             signer.clone(),
             presence.clone(),
-            crate::tasks::restrictions::Restrictions::start(replica.handle.clone(), stop.clone()),
+            crate::tasks::restrictions::Restrictions::start(
+                replica.handle.clone(),
+                &config.data_dir,
+                stop.clone(),
+            ),
         );
         let context = Context {
             handle: replica.handle.clone(),

@@ -4,7 +4,7 @@
 //! decision of a cluster, and one in every `NEARBY` leaves; others are found by scanning from
 //! there. The same pass counts outcomes and evidence for metrics.
 
-mod saved;
+pub(crate) mod saved;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -19,8 +19,8 @@ use quorate_store::{LeavesError, LeavesView};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use self::saved::IndexFile;
-use crate::{replica::handle::Handle, signer::HEADS_FOLDER};
+use self::saved::{IndexFile, LogIndex};
+use crate::replica::handle::Handle;
 
 /// One position in so many decisions of a cluster is remembered.
 const STRIDE: u64 = 64;
@@ -53,6 +53,23 @@ struct Index {
     counts: Counts,
 }
 
+impl LogIndex for Index {
+    const FILE: &'static str = "catalog.index";
+    const HEADER: &'static [u8] = b"quorate-catalog/v1\n";
+
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn is_behind(&self) -> bool {
+        self.is_behind
+    }
+
+    fn resumed(&mut self, now_ms: u64) {
+        self.paused_ms.values_mut().for_each(|learnt_ms| *learnt_ms = now_ms);
+    }
+}
+
 /// Counts of leaves, from the start of the log.
 #[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Counts {
@@ -77,11 +94,10 @@ impl Catalog {
 
     /// Like [`Self::start`], but continues from the index in `data_dir` and keeps that current.
     pub(crate) fn resume(handle: Handle, data_dir: &Path, stop: CancellationToken) -> Self {
-        let file = IndexFile::open(data_dir.join(HEADS_FOLDER).join("catalog.index"));
-        Self::spawn(handle, Some(file), stop)
+        Self::spawn(handle, Some(IndexFile::open(data_dir)), stop)
     }
 
-    fn spawn(handle: Handle, mut file: Option<IndexFile>, stop: CancellationToken) -> Self {
+    fn spawn(handle: Handle, mut file: Option<IndexFile<Index>>, stop: CancellationToken) -> Self {
         let (tell, index) = watch::channel(Index::default());
         tokio::spawn(async move {
             let mut sizes = handle.leaves().watch();

@@ -1,10 +1,11 @@
 //! The halts and isolations that no later decision has ended, however old they are.
 //!
-//! The state machine forgets them, so one task follows the leaves from the first. The result binds
-//! nothing: the agents enforce the restrictions.
+//! The state machine forgets them, so one task follows the leaves, and saves its result for a restart.
+//! That binds nothing: the agents enforce the restrictions.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, path::Path, time::Duration};
 
+use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::{
     agent_statement::{Effect, Report},
     charter::{Charter, Settlement},
@@ -22,7 +23,13 @@ use quorate_store::LeavesView;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
-use crate::{replica::handle::Handle, storage::catalog};
+use crate::{
+    replica::handle::Handle,
+    storage::catalog::{
+        self,
+        saved::{IndexFile, LogIndex},
+    },
+};
 
 /// The kinds that begin or end a restriction.
 const KINDS: [Kind; 7] = [
@@ -41,7 +48,7 @@ const BYTES_PER_STEP: usize = 8 << 20;
 const CATCH_UP: Duration = Duration::from_secs(1);
 
 /// A halt, a quiesce, or the isolation of one member.
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Restriction {
     pub(crate) target: String,
     pub(crate) since: Option<LogTime>,
@@ -68,7 +75,8 @@ impl Restriction {
         self.kind() == Some(Kind::Quiesce)
     }
 
-    fn isolates(&self, target: &str) -> bool {
+    /// Returns whether it is the isolation of `target`.
+    pub(crate) fn isolates(&self, target: &str) -> bool {
         !self.is_mode() && self.target == target
     }
 
@@ -122,7 +130,7 @@ impl Restriction {
 }
 
 /// A cluster's newest action, if it is of one of [`KINDS`].
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
 struct Action {
     id: ProposalId,
     proposal: Proposal,
@@ -202,7 +210,7 @@ impl Action {
     }
 }
 
-#[derive(Debug, Clone, Default)]
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 struct Cluster {
     newest: u64,
     action: Option<Action>,
@@ -251,12 +259,26 @@ impl Cluster {
     }
 }
 
-#[derive(Debug, Clone, Default)]
+/// The restrictions after `size` leaves. Its fields, and those of its parts, are stored in their order.
+#[derive(Debug, Clone, Default, BorshSerialize, BorshDeserialize)]
 struct State {
     size: u64,
     /// Whether more leaves wait than are read in one go.
     is_behind: bool,
     clusters: BTreeMap<String, Cluster>,
+}
+
+impl LogIndex for State {
+    const FILE: &'static str = "restrictions.index";
+    const HEADER: &'static [u8] = b"quorate-restrictions/v1\n";
+
+    fn size(&self) -> u64 {
+        self.size
+    }
+
+    fn is_behind(&self) -> bool {
+        self.is_behind
+    }
 }
 
 impl State {
@@ -328,12 +350,15 @@ pub(crate) struct Restrictions {
 }
 
 impl Restrictions {
-    /// Follows the leaves of `handle` until `stop`.
-    pub(crate) fn start(handle: Handle, stop: CancellationToken) -> Self {
+    /// Follows the leaves of `handle` until `stop`, from the state that is saved in `data_dir`.
+    pub(crate) fn start(handle: Handle, data_dir: &Path, stop: CancellationToken) -> Self {
+        let mut file = IndexFile::<State>::open(data_dir);
         let (tell, state) = watch::channel(State::default());
         tokio::spawn(stop.run_until_cancelled_owned(async move {
             let mut sizes = handle.leaves().watch();
             loop {
+                file.resume(&handle, &tell);
+                file.save(&handle, &tell).await;
                 if follow(&handle, &tell).await.is_none() && sizes.changed().await.is_err() {
                     return;
                 }
@@ -368,4 +393,29 @@ async fn follow(handle: &Handle, tell: &watch::Sender<State>) -> Option<()> {
     let next = blocking::run(move || state.advance(&view)).await.ok()??;
     tell.send_replace(next);
     Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::storage::catalog::saved::{decode, encode};
+
+    const FROZEN: &[u8] =
+        include_bytes!("../../../tests/fixtures/saved-state-1/restrictions.index");
+
+    #[test]
+    fn the_frozen_file_is_read_and_written_the_same() {
+        let (head, state) = decode::<State>(FROZEN).unwrap();
+        assert_eq!(encode(head, &state).unwrap(), FROZEN);
+        assert_eq!(state.clusters["east"].action.as_ref().unwrap().number, 9);
+        let restrictions = Restrictions { state: watch::channel(state).1 };
+        let listed = restrictions.of(&"east".parse().unwrap(), LogTime::MIN);
+        assert_eq!(
+            Vec::from_iter(listed.iter().map(Restriction::summary)),
+            [
+                "service:x is halted (writes) by decision 3, on neo-1",
+                "member:n2 is isolated by the settlement of a restore",
+            ]
+        );
+    }
 }

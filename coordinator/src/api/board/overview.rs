@@ -186,7 +186,7 @@ fn notices(frame: &Frame, has_draft_cards: bool) -> Vec<Notice> {
 
 /// A halt, an isolation or a ban in force.
 struct RestrictionCard {
-    /// `ban`, `halted` or `isolated`.
+    /// `ban`, `halted`, `isolated` or `unknown`.
     kind: String,
     summary: String,
     facts: Facts,
@@ -209,7 +209,16 @@ impl RestrictionCard {
         let other = |it: &pb::ActiveRestriction| {
             card(&it.state, &it.summary, &it.command, Facts::default())
         };
-        read.restrictions.iter().map(other).chain(read.bans.iter().map(ban)).collect()
+        let unknown = read.restrictions_unknown.then(|| {
+            let why = "halts and isolations are unknown until this coordinator has read its log";
+            card("unknown", why, "", Facts::default())
+        });
+        read.restrictions
+            .iter()
+            .map(other)
+            .chain(unknown)
+            .chain(read.bans.iter().map(ban))
+            .collect()
     }
 }
 

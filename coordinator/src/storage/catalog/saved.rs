@@ -1,10 +1,11 @@
-//! The catalog in a file, so that a restart finds decisions without reading the whole log first.
+//! An index of the log in a file, so that a restart need not read the whole log again.
 //!
-//! The file is a cache that gives no authority: it only says where to read. It is ignored unless its
-//! checksum holds and the stored tree has its root.
+//! The file is a cache that gives no authority. It is ignored unless its checksum holds and the stored
+//! tree has its root.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
+use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::{
     id::Digest,
     merkle::{Head, root_at},
@@ -17,33 +18,50 @@ use quorate_proto::{
 use quorate_store::LeavesView;
 use tokio::sync::watch;
 
-use super::Index;
-use crate::replica::handle::Handle;
+use crate::{replica::handle::Handle, signer::HEADS_FOLDER};
 
-/// The first line of the file.
-const HEADER: &[u8] = b"quorate-catalog/v1\n";
 /// The largest file that is read.
 const BYTES_MAX: u64 = 256 << 20;
 /// The file is written after this many new leaves.
 const SAVE_LEAVES: u64 = 4_096;
 
-pub(super) struct IndexFile {
+/// The result of a pass over the log's first leaves.
+pub(crate) trait LogIndex:
+    Clone + BorshSerialize + BorshDeserialize + Send + Sync + 'static
+{
+    /// The name of its file.
+    const FILE: &'static str;
+    /// The first line of that file.
+    const HEADER: &'static [u8];
+
+    /// Returns the number of leaves that it covers.
+    fn size(&self) -> u64;
+
+    /// Returns whether more leaves wait than are read in one go.
+    fn is_behind(&self) -> bool;
+
+    /// Adapts it to the process that has read it from the file.
+    fn resumed(&mut self, _now_ms: u64) {}
+}
+
+pub(crate) struct IndexFile<T> {
     path: PathBuf,
     /// The index found at the start, until the tree is that large.
-    found: Option<(Head, Index)>,
+    found: Option<(Head, T)>,
     /// The number of leaves in the file.
     size: u64,
 }
 
-impl IndexFile {
+impl<T: LogIndex> IndexFile<T> {
     /// Reads the file, if there is a usable one.
-    pub(super) fn open(path: PathBuf) -> Self {
+    pub(crate) fn open(data_dir: &Path) -> Self {
+        let path = data_dir.join(HEADS_FOLDER).join(T::FILE);
         let bytes = file::read_optional(&path, BYTES_MAX).transpose();
         let found = bytes.and_then(|bytes| {
-            let found = bytes.ok().and_then(|bytes| decode(&bytes));
+            let found = bytes.ok().and_then(|bytes| decode::<T>(&bytes));
             if found.is_none() {
                 let path = path.display();
-                tracing::warn!(%path, "the saved catalog is unreadable; indexing the whole log");
+                tracing::warn!(%path, "the saved index is unreadable; indexing the whole log");
             }
             found
         });
@@ -51,34 +69,33 @@ impl IndexFile {
     }
 
     /// Skips to the index found at the start, once the tree shows that it is of this log.
-    pub(super) fn resume(&mut self, handle: &Handle, tell: &watch::Sender<Index>) {
+    pub(crate) fn resume(&mut self, handle: &Handle, tell: &watch::Sender<T>) {
         let size = handle.leaves().size();
         let Some((head, mut index)) = self.found.take_if(|(head, _)| head.size <= size) else {
             return;
         };
-        let own = handle.leaves().view().ok().and_then(|view| head_at(&view, index.size));
-        if own == Some(head) && index.size > tell.borrow().size {
-            let now_ms = handle.clock().now_ms();
-            index.paused_ms.values_mut().for_each(|learnt_ms| *learnt_ms = now_ms);
-            self.size = index.size;
+        let own = handle.leaves().view().ok().and_then(|view| head_at(&view, index.size()));
+        if own == Some(head) && index.size() > tell.borrow().size() {
+            index.resumed(handle.clock().now_ms());
+            self.size = index.size();
             tell.send_replace(index);
         }
     }
 
     /// Writes the index if it has caught up and enough of it is new.
-    pub(super) async fn save(&mut self, handle: &Handle, tell: &watch::Sender<Index>) {
-        let is_due = |index: &Index| !index.is_behind && index.size >= self.size + SAVE_LEAVES;
+    pub(crate) async fn save(&mut self, handle: &Handle, tell: &watch::Sender<T>) {
+        let is_due = |index: &T| !index.is_behind() && index.size() >= self.size + SAVE_LEAVES;
         if !is_due(&tell.borrow()) {
             return;
         }
-        let index = tell.borrow().clone();
-        let head = handle.leaves().view().ok().and_then(|view| head_at(&view, index.size));
+        let index = T::clone(&tell.borrow());
+        let head = handle.leaves().view().ok().and_then(|view| head_at(&view, index.size()));
         let (Some(head), path) = (head, self.path.clone()) else { return };
-        self.size = index.size;
+        self.size = index.size();
         let write = move || file::replace(&path, &encode(head, &index)?, Replace::DURABLE);
         if let Ok(Err(error)) = blocking::run(write).await {
             let path = self.path.display();
-            tracing::warn!(%path, %error, "cannot save the catalog; a restart takes longer");
+            tracing::warn!(%path, %error, "cannot save the index; a restart takes longer");
         }
     }
 }
@@ -88,25 +105,25 @@ fn head_at(view: &LeavesView, size: u64) -> Option<Head> {
     Some(Head { size, root: root_at(view, size).ok()? })
 }
 
-fn encode(head: Head, index: &Index) -> std::io::Result<Vec<u8>> {
+pub(crate) fn encode<T: LogIndex>(head: Head, index: &T) -> std::io::Result<Vec<u8>> {
     let body = borsh::to_vec(&(head, index))?;
-    Ok([HEADER, Digest::of(&body).as_bytes(), &body].concat())
+    Ok([T::HEADER, Digest::of(&body).as_bytes(), &body].concat())
 }
 
-fn decode(bytes: &[u8]) -> Option<(Head, Index)> {
-    let (digest, body) = bytes.strip_prefix(HEADER)?.split_first_chunk::<32>()?;
+pub(crate) fn decode<T: LogIndex>(bytes: &[u8]) -> Option<(Head, T)> {
+    let (digest, body) = bytes.strip_prefix(T::HEADER)?.split_first_chunk::<32>()?;
     (Digest::of(body).as_bytes() == digest).then(|| borsh::from_slice(body).ok())?
 }
 
 #[cfg(test)]
 mod tests {
-    use super::*;
+    use super::{super::Index, *};
 
     const FROZEN: &[u8] = include_bytes!("../../../../tests/fixtures/saved-state-1/catalog.index");
 
     #[test]
     fn the_frozen_file_is_read_and_written_the_same() {
-        let (head, index) = decode(FROZEN).unwrap();
+        let (head, index) = decode::<Index>(FROZEN).unwrap();
         assert_eq!((head.size.get(), index.size, index.known["east"][&65]), (5_000, 5_000, 129));
         assert_eq!(index.late[&("east".to_owned(), 1)], [4_999]);
         assert_eq!(encode(head, &index).unwrap(), FROZEN);
@@ -117,7 +134,10 @@ mod tests {
         for at in 0..FROZEN.len() {
             let mut changed = FROZEN.to_vec();
             changed[at] ^= 1;
-            assert!(decode(&changed).is_none() && decode(&FROZEN[..at]).is_none(), "byte {at}");
+            assert!(
+                decode::<Index>(&changed).is_none() && decode::<Index>(&FROZEN[..at]).is_none(),
+                "byte {at}"
+            );
         }
     }
 }
