@@ -47,10 +47,10 @@ fn shortfall(
     let is_down =
         verdict.state() == ServiceState::NotServing && verdict.cause != Cause::TwoWriters.as_str();
     if is_down {
-        return Some(paper.tone(Tone::Bad, "but ✖ cannot serve"));
+        return Some(paper.tone(Tone::Bad, "(not serving)"));
     }
     let is_idle = MemberReading::of(member, read).participating == Some(false);
-    is_idle.then(|| paper.tone(Tone::Warn, "but ● takes no part"))
+    is_idle.then(|| paper.tone(Tone::Warn, "(not participating)"))
 }
 
 /// Returns a member's current health. A released coordinator sends only the state that the rules see.

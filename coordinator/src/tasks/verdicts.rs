@@ -7,10 +7,13 @@ use quorate_attest::{
     charter::AgentLine,
     id::{ClusterId, KeyName, MemberId},
     log_time::LogTime,
-    reading::{ClusterReport, HaltReport, MemberReport, Seat, ServiceState, Verdict},
+    number::LeafIndex,
+    reading::{
+        CANDIDATE_FACT, ClusterReport, HaltReport, MemberReport, Seat, ServiceState, Verdict,
+    },
     remediation::Kind,
     signed::Signed,
-    start::{DECLARE_WORD, HAS_RUN_WORD, RECOVERY_FACT, StartKind},
+    start::{DECLARE_WORD, HAS_RUN_WORD, RECOVERY_FACT, StartKind, UNSTARTED_FACT},
 };
 use quorate_core::{Ledger, Machine, Seen, seen};
 use quorate_proto::{
@@ -83,6 +86,7 @@ pub(crate) fn show(verdict: &Verdict) -> pb::ClusterVerdict {
         summary: verdict.summary.clone(),
         command: verdict.command.clone().unwrap_or_default(),
         missing: verdict.missing.iter().map(ToString::to_string).collect(),
+        unstarted: verdict.unstarted.iter().map(ToString::to_string).collect(),
     }
 }
 
@@ -136,17 +140,20 @@ impl Sources<'_> {
         report.declares = words.contains(&DECLARE_WORD) || survivor.is_some();
         report.needs_first_start = words.contains(&StartKind::First.as_str());
         report.needs_cold_start = words.contains(&StartKind::Cold.as_str());
-        // A recovery of the coordinators forgets which members have answered.
-        let is_recovered = history.origin().incarnation.get() > 1;
         report.has_run = history.has_run(cluster)
             || words.contains(&HAS_RUN_WORD)
-            || !report.needs_first_start && (is_recovered || survivor.is_some());
+            || !report.needs_first_start && (self.is_recovered() || survivor.is_some());
         let declaration = slot.filter(|slot| slot.kind == Kind::DeclareDead);
         let start = history.start_under_way(cluster).map(|start| start.kind);
         report.declaring = declaration.map(|slot| (slot.token.number.get(), start));
         report.awaits_survivor = survivor.is_some_and(|survivor| !survivor.runs);
         report.halt = self.halt(cluster, restrictions);
         report
+    }
+
+    /// Returns whether the coordinators were recovered, which forgets what members have answered.
+    fn is_recovered(&self) -> bool {
+        self.ledger.history().origin().incarnation.get() > 1
     }
 
     /// Returns a halt or quiesce that is in force, or else one that is being executed.
@@ -191,10 +198,15 @@ impl Sources<'_> {
             } else if enforcers.contains(name) {
                 one.seat = Seat::Enforcer;
             }
-            let is_isolated = |it: &Restriction| {
-                !it.is_mode() && it.target.strip_prefix("member:") == Some(name.as_str())
+            let target = format!("member:{name}");
+            one.is_cut_off =
+                out.contains(name) || restrictions.iter().any(|it| it.isolates(&target));
+            let says = |key: &str, value: &str| {
+                let mut facts = current.get(name).into_iter().flat_map(|observe| &observe.fact);
+                facts.any(|fact| fact.key.as_str() == key && fact.value.as_str() == value)
             };
-            one.is_cut_off = out.contains(name) || restrictions.iter().any(is_isolated);
+            // Only a validator's own agent knows whether it can be restarted.
+            one.is_candidate = says(CANDIDATE_FACT, &target);
             // Its own agent knows best, and an enforcer's agent speaks only for its own member.
             let own = current.get(name).and_then(|observe| seen(observe, name));
             one.answers = match own {
@@ -210,6 +222,11 @@ impl Sources<'_> {
             (one.has_answered, one.failing_since) = (up_until.is_some(), up_until);
             if let Some(line) = agents.iter().find(|line| line.member == *name) {
                 self.add_agent(&mut one, line, up_until);
+                // The agent of a new host says the same, but its member has to rejoin.
+                one.is_unstarted = says(UNSTARTED_FACT, name.as_str())
+                    && !one.has_answered
+                    && !self.is_recovered()
+                    && ledger.history().joined_at(line.key.name()) == LeafIndex::MIN;
             }
             one
         };

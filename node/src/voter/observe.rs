@@ -26,9 +26,7 @@ pub const RELEASED_FACT: &str = "released";
 pub const FENCED_FACT: &str = "fenced";
 /// The key of the fact `place <host> <directory>`: where this agent's member would be readmitted.
 pub const PLACE_FACT: &str = "place";
-/// The key of the fact `candidate <target> <rank>`: a view change there may end the stall. 0 is best.
-pub const CANDIDATE_FACT: &str = "candidate";
-/// The key of the fact `stall <key> <value>`: a parameter of that view change.
+/// The key of the fact `stall <key> <value>`: a parameter of the view change that may end a stall.
 pub const STALL_FACT: &str = "stall";
 /// An upper bound for an observation's header and its facts `version` and `omitted`.
 const HEADER_BYTES: usize = 700;

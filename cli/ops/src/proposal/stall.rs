@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 
 use quorate_attest::charter::Charter;
-use quorate_node::voter::observe::{CANDIDATE_FACT, STALL_FACT};
+use quorate_attest::reading::CANDIDATE_FACT;
+use quorate_node::voter::observe::STALL_FACT;
 use quorate_proto::pb::v1::{Fact, Proposal};
 
 /// The parameter that binds a view change to one stall.

@@ -682,7 +682,7 @@ impl<'a> Situation<'a> {
         if let Some(open) = open.filter(|_| has_agent(member)) {
             return self.votes(open, Some(member));
         }
-        if let Some(step) = self.follow_start(member) {
+        if let Some(step) = self.follow_start(member).or_else(|| self.first_start(member)) {
             return vec![step];
         }
         let name = &member.member;

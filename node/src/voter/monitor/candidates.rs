@@ -9,13 +9,14 @@ use quorate_attest::agent_statement::Fact;
 use quorate_attest::history::History;
 use quorate_attest::id::Word;
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::CANDIDATE_FACT;
 use quorate_attest::remediation::Kind;
 use tokio::sync::mpsc;
 
 use super::automatic::ProposalIntent;
 use super::found::{AllFound, TrackedFinding};
 use super::{CallResult, Monitor, MonitorState};
-use crate::voter::observe::{CANDIDATE_FACT, STALL_FACT};
+use crate::voter::observe::STALL_FACT;
 
 const KIND: Kind = Kind::ForceViewChange;
 /// The time that a candidate's agent has to propose before the next one may. It is just under two

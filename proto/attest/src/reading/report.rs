@@ -29,6 +29,10 @@ pub struct MemberReport {
     pub seat: Seat,
     /// Whether it may be banned or isolated, and so sees no progress whatever the others do.
     pub is_cut_off: bool,
+    /// Whether its own agent expects a view change on it to end a stall.
+    pub is_candidate: bool,
+    /// Whether it belongs to the cluster's first members and has never run, so that it needs no rejoin.
+    pub is_unstarted: bool,
     /// Whether its agent checks in.
     pub has_agent: Option<bool>,
     /// Whether it answers the probes of live agents.
@@ -63,6 +67,8 @@ impl MemberReport {
             name,
             seat: Seat::Voter,
             is_cut_off: false,
+            is_candidate: false,
+            is_unstarted: false,
             has_agent: None,
             answers: None,
             has_answered: false,
@@ -212,6 +218,13 @@ impl ClusterReport {
         self.declares || !notes().any(tells) || notes().any(follower_serves)
     }
 
+    /// Returns whether most voters are ahead of `member`, which then knows nothing of their progress.
+    pub(super) fn has_left_behind(&self, member: &MemberReport) -> bool {
+        let position = |one: &MemberReport| one.running_note(self.now)?.reading.position;
+        let Some(own) = position(member) else { return false };
+        2 * self.voters().filter(|one| position(one) > Some(own)).count() > self.voters().count()
+    }
+
     /// Returns whether anything shows that it has run. Some systems count their founding as position 1,
     /// before they have a quorum.
     pub(super) fn has_started(&self) -> bool {
@@ -220,6 +233,11 @@ impl ClusterReport {
             return self.has_run || holds(1);
         }
         let answered = self.voters().filter(|one| one.has_answered).count();
-        self.has_run || holds(2) || answered >= self.needed()
+        // A primary has a position before its standbys are set up.
+        let awaits_standbys = !self.needs_quorum()
+            && self.voters().any(|one| one.role() == Some(Role::Writer))
+            && self.voters().any(|one| one.is_unstarted)
+            && self.voters_that(Condition::Gone).all(|one| one.is_unstarted);
+        self.has_run || holds(2) && !awaits_standbys || answered >= self.needed()
     }
 }

@@ -3,7 +3,7 @@
 //! It authorises nothing. `status`, `doctor`, the board, the metrics and notifications all show it.
 
 use super::report::{ClusterReport, Condition, MemberReport, Seat};
-use super::{AlarmKind, ClusterAlarm, ClusterReadings, FRESH, ReadingNote, Role, Source};
+use super::{AlarmKind, ClusterReadings, FRESH, ReadingNote, Role, Source};
 use crate::charter::QuorumKind;
 use crate::id::MemberId;
 use crate::log_time::{LogTime, Span};
@@ -17,8 +17,6 @@ const ELECTION: Span = Span::from_secs(10);
 const HANDOVER: Span = Span::from_secs(3);
 /// The most names in one list of a summary.
 const NAMES_MAX: usize = 8;
-/// The words before the validators that a view change would restart, in an agent's account of a stall.
-const VIEW_CHANGE_CURES: [&str; 2] = ["A view change restarts ", "View changes restart "];
 
 /// Whether a cluster does its work.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -102,6 +100,8 @@ pub struct Verdict {
     pub command: Option<String>,
     /// The members that do not do their part.
     pub missing: Vec<MemberId>,
+    /// Those of them that await their first start.
+    pub unstarted: Vec<MemberId>,
 }
 
 /// A cluster's failure to serve, before it is explained by a halt or a start that is due.
@@ -147,15 +147,6 @@ fn exceeded(members: &[&MemberReport], spare: usize) -> Option<LogTime> {
     times.get(spare).copied().flatten()
 }
 
-/// Returns whether an agent says that a view change would restart its own validator. One that sees an
-/// obstacle gives that instead.
-fn view_change_helps(stall: &ClusterAlarm) -> bool {
-    stall.reports.iter().any(|(member, text)| {
-        let cures = VIEW_CHANGE_CURES.iter().filter_map(|cure| Some(text.split_once(cure)?.1));
-        cures.flat_map(|rest| rest.split([' ', ','])).any(|word| word == member.as_str())
-    })
-}
-
 fn status() -> String {
     shell::quorate("status").into()
 }
@@ -178,8 +169,10 @@ impl ClusterReport {
         command: Option<String>,
     ) -> Verdict {
         let missing = self.missing().map(|one| one.name.clone()).collect();
+        let unstarted = self.missing().filter(|one| one.is_unstarted);
+        let unstarted = unstarted.map(|one| one.name.clone()).collect();
         let since = since.map(|since| since.min(self.now));
-        Verdict { state, cause: Some(cause), since, summary, command, missing }
+        Verdict { state, cause: Some(cause), since, summary, command, missing, unstarted }
     }
 
     fn missing(&self) -> impl Iterator<Item = &MemberReport> {
@@ -197,6 +190,7 @@ impl ClusterReport {
             let verbs = match one.condition(self.now) {
                 _ if one.seat == Seat::Dead => ["is declared dead", "are declared dead"],
                 _ if one.seat == Seat::Joining => ["is joining", "are joining"],
+                Condition::Gone if one.is_unstarted => ["has yet to start", "have yet to start"],
                 Condition::Gone if is_stopped => ["is stopped", "are stopped"],
                 Condition::Gone => ["does not answer", "do not answer"],
                 Condition::Idle => ["does not participate", "do not participate"],
@@ -299,7 +293,11 @@ impl ClusterReport {
     }
 
     fn stall(&self) -> Option<Outage> {
-        let alarms = self.readings(|one| one.seat != Seat::Dead && !one.is_cut_off).alarms();
+        let can_tell = |one: &MemberReport| {
+            let has_alarm = one.note.as_ref().is_some_and(|it| !it.reading.alarms.is_empty());
+            has_alarm && one.seat != Seat::Dead && !one.is_cut_off && !self.has_left_behind(one)
+        };
+        let alarms = self.readings(can_tell).alarms();
         let stall = alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::Stalled)?;
         let reporters = Vec::from_iter(stall.reports.keys().map(MemberId::as_str)).join(", ");
         let text = stall.text().trim_end_matches('.');
@@ -307,7 +305,7 @@ impl ClusterReport {
             cause: Cause::Stalled,
             since: Some(stall.since),
             summary: format!("it is stalled: {text}; reported by {reporters}"),
-            command: if view_change_helps(&stall) {
+            command: if self.voters().any(|one| one.is_candidate) {
                 shell::quorate("view-change").option("--cluster", &self.cluster).into()
             } else {
                 status()
@@ -477,6 +475,7 @@ impl ClusterReport {
             summary: parts.join("; "),
             command: None,
             missing: Vec::new(),
+            unstarted: Vec::new(),
         }
     }
 }

@@ -25,7 +25,7 @@ fn member(index: usize, letters: &str, now: u64) -> MemberReport {
     (one.has_agent, one.has_answered) = (Some(is_heard), state != "0");
     one.answers = (state != "?").then_some(!is_stopped && state != "x");
     one.failing_since = (state != "+").then(|| at(LOSS));
-    one.role_since = Some(at(0));
+    (one.role_since, one.is_unstarted) = (Some(at(0)), state == "0");
     if role == "p" {
         return one;
     }
@@ -146,14 +146,35 @@ fn a_chain_is_out_by_its_alarm_and_a_view_change_is_named_only_if_a_candidate_ex
     let all = "c+ c+ c+ c+";
     assert_eq!(outline(&chain(all, &[])), "serving -");
     assert_eq!(outline(&chain("c+ c+ cx cx", &[])), "degraded member-missing");
-    let cure = "late. A view change restarts one of n3, n4 if its consensus has stopped";
-    let curable = chain(all, &[(0, cure), (2, cure)]);
-    assert_eq!(outline(&curable), "not-serving stalled");
-    assert_eq!(command(&curable), "quorate view-change --cluster kv");
-    assert_eq!(command(&chain(all, &[(0, cure), (2, "late. n3 is not restarted: off")])), STATUS);
+    let mut stalled = chain(all, &[(0, "late"), (2, "late")]);
+    assert_eq!(outline(&stalled), "not-serving stalled");
+    assert_eq!(command(&stalled), STATUS);
+    stalled.members[2].is_candidate = true;
+    assert_eq!(command(&stalled), "quorate view-change --cluster kv");
     let mut banned = chain(all, &[(3, "late")]);
     banned.members[3].is_cut_off = true;
     assert_eq!(outline(&banned), "serving -");
+}
+
+#[test]
+fn a_validator_that_most_others_have_left_behind_reports_no_stall_of_the_chain() {
+    for (ahead, expected) in [(3, "serving -"), (1, "not-serving stalled")] {
+        let mut report = chain("c+ c+ c+ c+", &[(3, "late")]);
+        for one in &mut report.members[..ahead] {
+            one.note.as_mut().unwrap().reading.position = Some(8);
+        }
+        assert_eq!(outline(&report), expected);
+    }
+}
+
+#[test]
+fn a_member_that_never_ran_is_named_so_and_hides_no_loss() {
+    let late = declaring("w+ f+ f0", 60).verdict();
+    assert_eq!(late.summary, "it runs with 2 of 3 members: n3 has yet to start");
+    assert_eq!(late.unstarted, late.missing);
+    assert_eq!(outline(&declaring("fi fx f0", 60)), "not-serving quorum-lost");
+    assert_eq!(outline(&cluster("wr s0 s0", 60)), "not-serving not-started");
+    assert_eq!(outline(&cluster("wx s0 s0", 60)), "not-serving primary-lost");
 }
 
 #[test]

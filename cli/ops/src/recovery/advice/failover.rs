@@ -79,6 +79,9 @@ impl<'a> Replicas<'a> {
     }
 
     fn advise(&self) -> Option<Recovery> {
+        if self.situation.awaits_members() && !self.members().any(is_up) {
+            return Some(self.situation.not_started());
+        }
         let missing = self.members().filter(|one| is_failing(one) || self.is_isolated(one));
         let missing: Vec<&MemberStatus> = missing.collect();
         let mut idle = self.situation.idle_members();
@@ -124,7 +127,8 @@ impl<'a> Replicas<'a> {
             let why = format!("If the host of {name} can come back, start it, and there:");
             return vec![run_agent(Some(member), &why)];
         }
-        self.situation.start_again(member)
+        let first = self.situation.first_start(member);
+        first.map_or_else(|| self.situation.start_again(member), |step| vec![step])
     }
 
     /// Returns the steps for a standby that answers, but does not follow `primary`.

@@ -4,13 +4,17 @@ use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Cause, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{HAS_RUN_WORD, START_PARAM, StartKind};
-use quorate_proto::pb::v1::{AgentState, ClusterStatus, DecisionState, MemberStatus, Proposal};
+use quorate_proto::pb::v1::{
+    AgentState, ClusterStatus, DecisionState, Fact, MemberStatus, Proposal,
+};
 
 use super::{Situation, has_agent, is_tombstoned, is_up, names, run_agent, start};
 use crate::recovery::{Action, Recovery, Step, has_word};
 
 /// The time after a start in which a member that runs is taken to be joining.
 const JOIN_SECONDS: u64 = 300;
+/// The key of the fact by which an agent says that its member is starting.
+const STARTING_FACT: &str = "starting";
 const NOT_STARTED: &str = "has not been started yet";
 
 /// Returns whether `proposal` is a first or cold start.
@@ -84,6 +88,19 @@ impl Situation<'_> {
 
     pub(super) fn not_started(&self) -> Recovery {
         self.recovery(false, NOT_STARTED, start_members(self.cluster))
+    }
+
+    /// Returns the only step for a member that has never run, and so has no data to repair or replace.
+    pub(super) fn first_start(&self, member: &MemberStatus) -> Option<Step> {
+        let name = &member.member;
+        self.verdict.filter(|verdict| verdict.unstarted.contains(name))?;
+        let is_starting = |fact: &Fact| fact.key == STARTING_FACT && fact.agent == member.agent;
+        Some(if self.facts.iter().any(is_starting) {
+            self.look_again(member, &format!("{name} is starting for the first time. Look again:"))
+        } else {
+            let why = format!("{name} has never answered. Unless it is starting, run on its host:");
+            start(member, &why)
+        })
     }
 
     /// Returns the advice if a start is due, unless a declaration or start waits for votes or is decided.

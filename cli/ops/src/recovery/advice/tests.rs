@@ -408,6 +408,21 @@ fn the_advice_follows_the_verdict_where_the_probes_alone_would_mislead() {
 }
 
 #[test]
+fn a_member_that_is_slow_at_its_first_start_gets_neither_a_restart_nor_a_rejoin() {
+    let late = cluster(&[(Up, true, 9), (Up, true, 9), (Down, true, 0)]);
+    assert_eq!(outline(&situation(&late)).1, "StartMember n3, Restart n3, Rejoin n3");
+    let verdict = ClusterVerdict {
+        cause: "member-missing".to_owned(),
+        unstarted: vec!["n3".to_owned()],
+        ..Default::default()
+    };
+    let first = |facts| Situation { verdict: Some(&verdict), facts, ..situation(&late) };
+    assert_eq!(outline(&first(Vec::new())).1, "StartMember n3");
+    let starting = Fact { key: "starting".to_owned(), values: vec!["n3".to_owned()], ..stop("n3") };
+    assert_eq!(outline(&first(vec![starting])).1, "Wait n3");
+}
+
+#[test]
 fn an_election_leads_neither_to_a_declaration_nor_to_a_rejoin() {
     let down = cluster(&[(Up, true, 9), (Down, true, 9), (Up, true, 9)]);
     let electing = taking_part(&down, [false; 3], &[]);
