@@ -25,7 +25,7 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     shell,
 };
-use quorate_core::notify::{Event, Outbox, Queued};
+use quorate_core::notify::{Event, Queued};
 use quorate_proto::{hosts::Wait, pb::v1::Alarm};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -75,13 +75,9 @@ pub(crate) struct Sources {
 
 impl Notifier {
     pub(crate) fn new(handle: Handle, settings: Settings, data_dir: &Path) -> Self {
-        let saved = pages::read(data_dir).unwrap_or_else(|error| {
-            tracing::warn!(%error, "cannot read the file `pages`; resolve its open pages by hand");
-            Outbox::default()
-        });
         Self {
             outboxes: Outboxes::new(handle.clone()),
-            own: Outboxes::own(handle.clone(), saved),
+            own: Outboxes::own(handle.clone(), pages::load(data_dir)),
             handle,
             settings: Arc::new(settings),
             services: Arc::default(),
