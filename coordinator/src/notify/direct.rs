@@ -139,18 +139,13 @@ mod tests {
     use quorate_core::notify::{DeliveryState, OutboxChange};
 
     use super::*;
-    use crate::notify::page::fixture::{Scene, at};
+    use crate::notify::page::fixture::{Scene, at, push};
 
     /// A coordinator's own outbox, and the replicated one.
     #[derive(Default)]
     struct Boxes {
         own: Outbox,
         shared: Outbox,
-    }
-
-    fn push(outbox: &mut Outbox, queued: Queued) {
-        let change = OutboxChange::Enqueue { next: outbox.next(), cursor: 0, events: vec![queued] };
-        assert_eq!(outbox.apply(change, at(0)), Ok(true));
     }
 
     fn deliver_newest(outbox: &mut Outbox) {
@@ -168,7 +163,7 @@ mod tests {
             let boxes = (&self.own, &self.shared);
             let queued = step(&scene.pager(500), boxes, contact, &["pager".to_owned()])?;
             let kind = (!queued.sinks.is_empty()).then(|| queued.event.kind.clone());
-            push(&mut self.own, queued);
+            push(&mut self.own, queued, 0);
             kind
         }
 
@@ -177,6 +172,7 @@ mod tests {
             push(
                 &mut self.shared,
                 Queued { event, sinks: vec!["pager".to_owned()], is_open: true },
+                0,
             );
         }
     }

@@ -76,6 +76,10 @@ impl Task {
             recovery_time: self.notifier.settings.recovery_time,
             now,
         };
+        // A page that was sent without a quorum goes on before the other events of its outage.
+        if scene.services.is_empty() && !scene.own.open().is_empty() {
+            return None;
+        }
         let (view, from) =
             (self.notifier.handle.leaves().view().ok()?, self.looked.max(outbox.cursor()));
         let mut reported = std::mem::take(&mut self.reported);

@@ -6,6 +6,7 @@ use quorate_attest::{
     id::{ClusterId, Origin},
     ladder::Severity,
     log_time::{LogTime, Span},
+    reading::ServiceState,
 };
 use quorate_core::notify::{Event, Outbox};
 
@@ -64,8 +65,15 @@ impl Pager<'_> {
     /// Builds the last event, with `outcome` like the `news` of an update.
     pub(super) fn closing(&self, last: &Event, outcome: &str) -> Event {
         let lasted = Span::from_secs(self.service.changed.since(last.since).get() / 1_000).words();
-        let verdict = &self.service.facts.verdict;
-        let summary = format!("{verdict}. The outage has ended after {lasted}.{outcome}");
+        let Facts { verdict, state, command, .. } = &self.service.facts;
+        let end = if state == ServiceState::NotServing.as_str() {
+            format!("That is deliberate, so this page ends after {lasted}.")
+        } else if state == ServiceState::Degraded.as_str() {
+            format!("The outage has ended after {lasted}. Next, run `{command}`.")
+        } else {
+            format!("The outage has ended after {lasted}.")
+        };
+        let summary = format!("{verdict}. {end}{outcome}");
         let event = self.event(event::RECOVERY_CLOSED, Some(last), "");
         Event { summary: clip(&summary, TEXT_BYTES_MAX), ..event }
     }
@@ -113,6 +121,8 @@ impl Pager<'_> {
 /// A scripted cluster `kv`, for the tests of this module's users as well.
 #[cfg(test)]
 pub(super) mod fixture {
+    use quorate_core::notify::{OutboxChange, Queued};
+
     use super::*;
 
     pub(in crate::notify) struct Scene {
@@ -123,6 +133,17 @@ pub(super) mod fixture {
 
     pub(in crate::notify) fn at(seconds: u64) -> LogTime {
         LogTime::new(1_767_225_600_000 + seconds * 1_000).unwrap()
+    }
+
+    pub(in crate::notify) fn push(outbox: &mut Outbox, queued: Queued, second: u64) {
+        let change = OutboxChange::Enqueue { next: outbox.next(), cursor: 0, events: vec![queued] };
+        assert_eq!(outbox.apply(change, at(second)), Ok(true));
+    }
+
+    /// Enqueues `event` for no sink. Its topic stays open unless the event ends it.
+    pub(in crate::notify) fn announce(outbox: &mut Outbox, event: Event, second: u64) {
+        let is_open = !event::is_end(&event);
+        push(outbox, Queued { event, sinks: Vec::new(), is_open }, second);
     }
 
     impl Scene {
@@ -171,6 +192,20 @@ mod tests {
         let survivor = Pager { sender: Some("coordinator 2"), ..scene.pager(14) };
         assert_eq!(survivor.current(None).unwrap().id, page.id);
         assert_ne!(Scene::new(Condition::Down, 90).pager(99).current(None).unwrap().id, page.id);
+    }
+
+    #[test]
+    fn the_end_says_what_is_left_to_do_and_calls_no_halt_a_recovery() {
+        let page = Scene::new(Condition::Down, 0).pager(10).current(None).unwrap();
+        let end = |state: ServiceState| {
+            let mut scene = Scene::new(Condition::Up, 60);
+            scene.service.facts.state = state.to_string();
+            scene.pager(63).closing(&page, "").summary
+        };
+        let (whole, halted) = (end(ServiceState::Serving), end(ServiceState::NotServing));
+        assert!(whole.contains("The outage has ended") && !whole.contains("Next"), "{whole}");
+        assert!(halted.contains("deliberate") && !halted.contains("has ended"), "{halted}");
+        assert!(end(ServiceState::Degraded).ends_with("Next, run `quorate declare-dead kv`."));
     }
 
     #[test]

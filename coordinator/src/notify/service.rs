@@ -96,6 +96,10 @@ pub(super) struct Service {
 }
 
 impl Service {
+    pub(super) fn has_cause(&self, cause: Cause) -> bool {
+        self.facts.cause == cause.as_str()
+    }
+
     /// Returns whether it calls for a page.
     pub(super) fn is_out(&self) -> bool {
         self.is_settled && matches!(self.condition, Condition::Down | Condition::Silent)

@@ -5,7 +5,7 @@ mod http;
 mod pagerduty;
 mod payload;
 
-use std::time::Duration;
+use std::{borrow::Cow, time::Duration};
 
 use quorate_attest::{id::Origin, log_time::LogTime};
 use quorate_core::notify::Event;
@@ -13,7 +13,7 @@ use zeroize::Zeroizing;
 
 pub(super) use self::{exec::Program, http::Endpoint};
 use super::{
-    event::{clip, topic_kind},
+    event::{ASKS_PERSON, OUTAGE, asks_by_itself, clip, topic_kind, with},
     signature::Signer,
 };
 
@@ -112,6 +112,14 @@ impl Sink {
         }
     }
 
+    /// Returns the event as this sink gets it. Without the page, an outage's symptoms ask for a person.
+    fn as_seen<'a>(&self, event: &'a Event) -> Cow<'a, Event> {
+        if self.has_pages() || !event.details.contains_key(OUTAGE) {
+            return Cow::Borrowed(event);
+        }
+        Cow::Owned(with(event.clone(), [(ASKS_PERSON, asks_by_itself(event).to_string())]))
+    }
+
     /// Makes one attempt.
     pub(crate) async fn send(
         &self,
@@ -120,7 +128,8 @@ impl Sink {
         now: LogTime,
         timeout: Duration,
     ) -> Result<(), SendError> {
-        let sent = tokio::time::timeout(timeout, Box::pin(self.attempt(origin, event, now))).await;
+        let event = self.as_seen(event);
+        let sent = tokio::time::timeout(timeout, Box::pin(self.attempt(origin, &event, now))).await;
         sent.map_err(|_| SendError::for_now(&format!("no answer within {} s", timeout.as_secs())))?
     }
 
@@ -168,5 +177,28 @@ impl Sink {
         };
         let refused = SendError { retry, ..SendError::for_now(&format!("HTTP {}", answer.status)) };
         Err(refused.answered(&answer.body))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::notify::{
+        event::{self, detail},
+        page::fixture::Scene,
+        service::Condition,
+    };
+
+    #[test]
+    fn a_stall_asks_for_a_person_at_a_sink_that_does_not_get_its_page() {
+        let mut stall = Scene::new(Condition::Down, 0).pager(10).current(None).unwrap();
+        stall.kind = event::ALARM_RAISED.to_owned();
+        let stall = with(stall, [(ASKS_PERSON, "false".to_owned())]);
+        for (topic, asks) in [("recovery", "false"), ("alarm", "true")] {
+            let program = Program::new(&["/bin/sh".to_owned()], std::path::Path::new("/"));
+            let service = Service::Exec(program.unwrap());
+            let sink = Sink { name: "script".to_owned(), topics: vec![topic.to_owned()], service };
+            assert_eq!(detail(&sink.as_seen(&stall), ASKS_PERSON), asks);
+        }
     }
 }

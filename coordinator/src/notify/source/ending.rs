@@ -5,19 +5,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_attest::{
     agent_statement::Effect,
     id::{ClusterId, KeyName, ProposalId},
-    leaf::{Leaf, LeafKind},
+    leaf::{Decision, Leaf, LeafKind},
     log_time::LogTime,
-    number::DecisionNumber,
-    proposal::Proposal,
     remediation::Kind,
 };
+use quorate_core::notify::Outbox;
 use quorate_proto::cost::{Cost, LOSS_LABEL};
 use quorate_store::LeavesView;
 
-use super::{
-    Inputs,
-    votes::{self, LOSS},
-};
+use super::votes::{self, LOSS};
 
 /// How many leaves are searched.
 const LOOK_BACK: u64 = 1_024;
@@ -29,11 +25,16 @@ pub(super) struct Ending {
 }
 
 impl Ending {
-    /// Finds the end of a proposal; `None` if it is too far back, or was lost in a recovery.
-    pub(super) fn of(scene: &Inputs, leaves: &LeavesView, id: ProposalId) -> Option<Self> {
-        let (mut effects, mut abandoned) = (BTreeMap::<KeyName, Effect>::new(), BTreeSet::new());
+    /// Finds the end of a proposal in the [`newest`] leaves; `None` if it is too far back, or was lost in a recovery.
+    pub(super) fn of(
+        outbox: &Outbox,
+        leaves: impl Iterator<Item = Leaf>,
+        id: ProposalId,
+    ) -> Option<Self> {
+        let (mut effects, mut abandoned) =
+            (BTreeMap::<KeyName, Effect>::new(), BTreeSet::<String>::new());
         let mut is_abandoned = false;
-        for leaf in newest(leaves) {
+        for leaf in leaves {
             if let Leaf::Outcome(outcome) = &leaf
                 && outcome.report.statement.proposal == id
             {
@@ -58,7 +59,7 @@ impl Ending {
                         abandoned.contains(&format!("{} decision:{number}", proposal.cluster));
                     if decision.continues.is_none() {
                         let outcome = if is_abandoned { "abandoned" } else { worst(&effects) };
-                        return Some(Self::decided(scene, proposal, number, outcome));
+                        return Some(Self::decided(outbox, decision, outcome));
                     }
                 } else if proposal.kind == Kind::Abandon {
                     abandoned.insert(format!("{} {}", proposal.cluster, proposal.target));
@@ -70,29 +71,30 @@ impl Ending {
 
     /// Finds the decision that ended an outage: its last declaration, or else its last decision.
     pub(super) fn of_outage(
-        scene: &Inputs,
-        leaves: &LeavesView,
+        outbox: &Outbox,
+        leaves: impl Iterator<Item = Leaf> + Clone,
         cluster: &ClusterId,
         since: LogTime,
     ) -> Option<Self> {
-        let decisions = newest(leaves).filter_map(|leaf| {
+        let decisions = leaves.clone().filter_map(|leaf| {
             let Leaf::Decision(decision) = leaf else { return None };
             Some(decision)
         });
         let during = decisions.take_while(|decision| decision.time >= since);
         let own = during.filter(|it| it.cluster == *cluster && it.proposal.kind != Kind::Abandon);
         let decision = own.min_by_key(|it| it.proposal.kind != Kind::DeclareDead)?;
-        let Self { words, details } = Self::of(scene, leaves, decision.proposal.id())?;
+        let Self { words, details } = Self::of(outbox, leaves, decision.proposal.id())?;
         let (kind, target) = (decision.proposal.kind, &decision.proposal.target);
         Some(Self { words: format!("{kind} {target}, {words}"), details })
     }
 
-    fn decided(scene: &Inputs, proposal: &Proposal, number: DecisionNumber, outcome: &str) -> Self {
+    fn decided(outbox: &Outbox, decision: &Decision, outcome: &str) -> Self {
+        let Decision { proposal, number, time, .. } = decision;
         // The state drops the preflights when the decision ends; an earlier event has their loss.
         let topic = votes::topic_name(proposal.id());
-        let earlier = scene.outbox.entries().rev().filter(|(_, entry)| entry.event.topic == topic);
+        let earlier = outbox.entries().rev().filter(|(_, entry)| entry.event.topic == topic);
         let mut losses = earlier.filter_map(|(_, entry)| entry.event.details.get(LOSS));
-        let cost = Cost::of(proposal, &[], scene.now.get());
+        let cost = Cost::of(proposal, &[], time.get());
         let mut facts = cost.map(|cost| cost.lines()).unwrap_or_default();
         facts.retain(|(label, _)| *label != LOSS_LABEL);
         facts.extend(losses.next().map(|loss| (LOSS, loss.clone())));
@@ -121,11 +123,120 @@ fn worst(effects: &BTreeMap<KeyName, Effect>) -> &'static str {
 }
 
 /// Returns the newest leaves except charters, the newest first.
-fn newest(leaves: &LeavesView) -> impl Iterator<Item = Leaf> {
+pub(super) fn newest(leaves: &LeavesView) -> impl Iterator<Item = Leaf> + Clone {
     let size = leaves.size().get();
     (size.saturating_sub(LOOK_BACK)..size).rev().filter_map(move |index| {
         let bytes = leaves.get(index).ok()??;
         let is_charter = LeafKind::of_entry(&bytes) == Some(LeafKind::Charter);
         if is_charter { None } else { Leaf::parse(&bytes).ok() }
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::{
+        agent_statement::{Answer, Report},
+        id::Digest,
+        leaf::Outcome,
+        signed::Signed,
+    };
+
+    use super::*;
+    use crate::notify::{
+        event::with,
+        page::fixture::{Scene, announce},
+        service::Condition,
+    };
+
+    const DECISION: &[u8] =
+        include_bytes!("../../../../proto/attest/tests/vectors/examples/decision.leaf");
+    const VOID: &[u8] = include_bytes!("../../../../proto/attest/tests/vectors/examples/void.leaf");
+
+    /// Builds a decision with two executors.
+    fn decision(number: &str, kind: Kind, target: &str) -> Decision {
+        let Ok(Leaf::Decision(mut decision)) = Leaf::parse(DECISION) else { panic!("a decision") };
+        decision.number = number.parse().unwrap();
+        decision.proposal.kind = kind;
+        decision.proposal.target = target.parse().unwrap();
+        decision
+    }
+
+    fn outcome(decision: &Decision, executor: usize, effect: Effect) -> Leaf {
+        let Decision { origin, epoch, time, cluster, number, proposal, .. } = decision.clone();
+        let agent = proposal.executor[executor].clone();
+        let statement = Report {
+            origin: origin.clone(),
+            epoch,
+            cluster: cluster.clone(),
+            number,
+            proposal: proposal.id(),
+            agent: agent.clone(),
+            answer: Answer::Applied,
+            effect,
+            witness: Digest::of(b""),
+            evidence: Vec::new(),
+            started: Some(time),
+            finished: time,
+        };
+        let report = Signed { statement, lines: Vec::new() };
+        Leaf::Outcome(Outcome { origin, epoch, time, cluster, number, agent, report })
+    }
+
+    #[test]
+    fn the_outcome_is_the_worst_of_the_newest_reports_and_harm_stays() {
+        let decided = decision("1", Kind::Restart, "member:neo-1");
+        let words = |reports: &[(usize, Effect)]| {
+            let reports = reports.iter().map(|(by, effect)| outcome(&decided, *by, *effect));
+            let leaves = reports.rev().chain([Leaf::Decision(decided.clone())]);
+            Ending::of(&Outbox::default(), leaves, decided.proposal.id()).unwrap().words
+        };
+        for (reports, expected) in [
+            ([(0, Effect::Effective), (1, Effect::Effective)], "effective"),
+            ([(0, Effect::Ineffective), (1, Effect::Effective)], "ineffective"),
+            ([(0, Effect::Inconclusive), (0, Effect::Effective)], "effective"),
+            ([(0, Effect::Harmful), (0, Effect::Effective)], "harmful"),
+            ([(0, Effect::Effective), (1, Effect::None)], "failed"),
+        ] {
+            assert_eq!(words(&reports), format!("decision neo-testnet/1: {expected}"));
+        }
+    }
+
+    #[test]
+    fn a_veto_and_an_abandon_are_named_and_an_unknown_end_is_not_guessed() {
+        let Ok(Leaf::Void(void)) = Leaf::parse(VOID) else { panic!("a void") };
+        let (vetoed, stuck) = (void.proposal.id(), decision("1", Kind::Restart, "member:neo-1"));
+        let (abandoned, abandon) =
+            (stuck.proposal.id(), decision("2", Kind::Abandon, "decision:1"));
+        let unknown = decision("3", Kind::Restart, "member:neo-2").proposal.id();
+        let leaves = [Leaf::Decision(abandon), Leaf::Void(void), Leaf::Decision(stuck)];
+        let words = |id: ProposalId| {
+            Ending::of(&Outbox::default(), leaves.iter().cloned(), id).map(|it| it.words)
+        };
+        assert_eq!(words(vetoed).unwrap(), "vetoed, and nothing was done");
+        assert_eq!(words(abandoned).unwrap(), "decision neo-testnet/1: abandoned");
+        assert_eq!(words(unknown), None);
+    }
+
+    #[test]
+    fn an_outage_ends_with_its_declaration_and_the_loss_that_was_announced() {
+        let declared = decision("1", Kind::DeclareDead, "cluster:neo-testnet");
+        let leaves = [
+            Leaf::Decision(decision("2", Kind::Restart, "member:neo-1")),
+            outcome(&declared, 0, Effect::Effective),
+            Leaf::Decision(declared.clone()),
+        ];
+        let mut request = Scene::new(Condition::Down, 0).pager(10).current(None).unwrap();
+        request.topic = votes::topic_name(declared.proposal.id());
+        let mut outbox = Outbox::default();
+        announce(&mut outbox, with(request, [(LOSS, "7".to_owned())]), 10);
+        let end = |cluster: &ClusterId, since: LogTime| {
+            Ending::of_outage(&outbox, leaves.iter().cloned(), cluster, since)
+        };
+        let Ending { words, details } = end(&declared.cluster, declared.time).unwrap();
+        let start = "declare-dead cluster:neo-testnet, decision neo-testnet/1: effective;";
+        assert!(words.starts_with(start) && words.ends_with("; loss 7"), "{words}");
+        assert!(details.contains(&("outcome".to_owned(), "effective".to_owned())), "{details:?}");
+        assert!(end(&declared.cluster, LogTime::MAX).is_none(), "it was decided before");
+        assert!(end(&"kv".parse().unwrap(), declared.time).is_none());
+    }
 }

@@ -136,7 +136,9 @@ fn closing(scene: &Inputs, ledger: &Ledger, leaves: &LeavesView, last: &Event) -
             let command = shell::quorate("proposal show").argument(detail("proposal"));
             let mut summary = format!("the proposal {kind} {target} has ended");
             let id = detail("proposal").parse().ok();
-            if let Some(ending) = id.and_then(|id| Ending::of(scene, leaves, id)) {
+            if let Some(ending) =
+                id.and_then(|id| Ending::of(&scene.outbox, ending::newest(leaves), id))
+            {
                 summary += &format!(": {}", ending.words);
                 outcome = ending.details;
             }

@@ -3,25 +3,32 @@
 use std::collections::BTreeMap;
 
 use quorate_attest::{
+    history::AttemptEnd,
     id::ClusterId,
-    log_time::Span,
+    log_time::{LogTime, Span},
     reading::{AlarmKind, Cause},
     remediation::{Class, Kind},
 };
 use quorate_core::{Ledger, notify::Event};
 use quorate_store::LeavesView;
 
-use super::{Inputs, ending::Ending, recovery};
+use super::{
+    Inputs,
+    ending::{self, Ending},
+    recovery,
+};
 use crate::notify::{
     event::{self, ASKS_PERSON, OUTAGE, TEXT_BYTES_MAX, clip, detail, topic_kind, with},
     page::{self, Pager},
-    service::Condition,
+    service::{Condition, Service},
 };
 
 /// The most bytes of the verdict before another event's summary.
 const VERDICT_BYTES_MAX: usize = 300;
 /// The longest wait for a stall's alarm to end before its page does.
 const ALARM_ENDS_WITHIN: Span = Span::from_secs(20);
+/// The longest wait for a decision to cure an outage before anybody is paged.
+const CURED_WITHIN: Span = Span::from_secs(30);
 
 /// The current event of a page, and the verdict with which its other events begin.
 pub(super) struct Page {
@@ -76,13 +83,34 @@ fn of_cluster(
             pager.update(event::OUTAGE_UPDATED, sent, " The coordinators have a quorum again.")
         }
         // One agent's word makes a stall, so the limit on its alarms holds for these pages too.
-        (None, None) if service.facts.cause == Cause::Stalled.as_str() && !has_stall => {
+        (None, None) if service.has_cause(Cause::Stalled) && !has_stall => return None,
+        (None, None)
+            if may_be_cured(service, scene.now) && is_being_cured(scene, ledger, &pager) =>
+        {
             return None;
         }
         (None, None) => pager.current(None)?,
     };
     let verdict = pager.facts(Some(&event)).verdict;
     Some(Page { event, verdict })
+}
+
+/// Returns whether a view change, a restart or a failover may still end the outage without anybody.
+fn may_be_cured(service: &Service, now: LogTime) -> bool {
+    let mut curable = [Cause::Stalled, Cause::PrimaryLost, Cause::NoWrites].into_iter();
+    now.since(service.changed) < CURED_WITHIN && curable.any(|cause| service.has_cause(cause))
+}
+
+/// Returns whether a decision is approved, runs, or has had an effect that the verdict has yet to show.
+fn is_being_cured(scene: &Inputs, ledger: &Ledger, pager: &Pager<'_>) -> bool {
+    let mut open = scene.machine.state().open().values();
+    let mut incidents = ledger.history().incidents();
+    ledger.running(pager.cluster).is_some()
+        || open.any(|it| it.proposal().cluster == *pager.cluster && it.approved().is_some())
+        || incidents.any(|(cluster, _, incident)| {
+            let worked = incident.last.ended.filter(|(_, end)| *end == AttemptEnd::Effective);
+            cluster == pager.cluster && worked.is_some_and(|(at, _)| at >= pager.service.changed)
+        })
 }
 
 /// Returns whether the page of a cluster that is back waits for other events, so that it ends last.
@@ -95,7 +123,8 @@ fn is_unfinished(scene: &Inputs, ledger: &Ledger, pager: &Pager<'_>) -> bool {
 }
 
 fn closing(scene: &Inputs, leaves: &LeavesView, pager: &Pager<'_>, last: &Event) -> Event {
-    let Some(ending) = Ending::of_outage(scene, leaves, pager.cluster, last.since) else {
+    let newest = ending::newest(leaves);
+    let Some(ending) = Ending::of_outage(&scene.outbox, newest, pager.cluster, last.since) else {
         return pager.closing(last, "");
     };
     with(pager.closing(last, &format!(" Outcome: {}.", ending.words)), ending.details)
@@ -112,7 +141,13 @@ pub(super) fn is_held(scene: &Inputs, pages: &Pages, event: &Event) -> bool {
         return matches!(topic_kind(event), "backup" | "drill");
     }
     let service = event.cluster.parse::<ClusterId>().ok().and_then(|it| scene.services.get(&it));
-    is_stall(event) && service.is_some_and(|service| service.condition == Condition::Down)
+    is_stall(event) && !service.is_some_and(stalls_without_page)
+}
+
+/// Returns whether a stall would cause no page. The verdict trails the alarms by up to a second, so
+/// one that says nothing of the stall yet does not count.
+fn stalls_without_page(service: &Service) -> bool {
+    service.has_cause(Cause::Halted) || service.has_cause(Cause::NotStarted)
 }
 
 /// Puts an event on its cluster's page, if it belongs there.
@@ -175,6 +210,33 @@ mod tests {
             assert_eq!(detail(&event, OUTAGE), page.topic);
             assert_eq!(detail(&event, ASKS_PERSON), asks, "{what:?}");
         }
+    }
+
+    fn with_cause(cause: Cause) -> Service {
+        let mut service = Scene::new(Condition::Down, 0).service;
+        service.facts.cause = cause.to_string();
+        service
+    }
+
+    #[test]
+    fn a_stall_may_wait_briefly_for_its_cure_but_a_lost_quorum_or_a_split_never() {
+        for (cause, second, waits) in [
+            (Cause::Stalled, 29, true),
+            (Cause::Stalled, 30, false),
+            (Cause::PrimaryLost, 5, true),
+            (Cause::QuorumLost, 5, false),
+            (Cause::TwoWriters, 5, false),
+            (Cause::ColdStart, 5, false),
+        ] {
+            assert_eq!(may_be_cured(&with_cause(cause), at(second)), waits, "{cause}");
+        }
+    }
+
+    #[test]
+    fn a_stall_that_the_verdict_has_yet_to_show_waits_for_its_page() {
+        assert!(!stalls_without_page(&Scene::new(Condition::Up, 0).service));
+        assert!(!stalls_without_page(&with_cause(Cause::Stalled)));
+        assert!(stalls_without_page(&with_cause(Cause::Halted)));
     }
 
     #[test]

@@ -12,16 +12,21 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     shell,
 };
-use quorate_core::{Ledger, notify::Event};
+use quorate_core::{
+    Ledger,
+    notify::{Event, Outbox},
+};
 
 use super::Inputs;
 use crate::notify::{
-    event::{self, ASKS_PERSON, Topic, detail, with},
+    event::{self, ASKS_PERSON, OUTAGE, Topic, detail, with},
     page::{self, Pager, TIMER},
 };
 
 const TARGET: &str = "rto-target";
 const MAX: &str = "rto-max";
+/// The time that operators get for one step of a recovery before they are called again.
+const STEP_WITHIN: Span = Span::from_secs(300);
 
 /// A target that is not recovered.
 struct Outage {
@@ -45,35 +50,64 @@ pub(super) fn overdue(
     all.collect()
 }
 
-/// Returns the event for a timer that has run out since `last`, the newest event of a page.
+/// Returns the event that an overdue outage is due. `last` is the newest event of its page.
 pub(super) fn of_page(
     scene: &Inputs,
     ledger: &Ledger,
     pager: &Pager<'_>,
     last: &Event,
 ) -> Option<Event> {
-    if !pager.service.is_out() || detail(last, TIMER) == MAX {
+    if !pager.service.is_out() {
         return None;
     }
     let (cluster, lasted) = (pager.cluster, scene.now.since(last.since));
     let key = (cluster.clone(), format!("cluster:{cluster}"));
-    let (timer, allowed) = match outages(scene, ledger).get(&key).map(|outage| outage.rto) {
+    let timer = match outages(scene, ledger).get(&key).map(|outage| outage.rto) {
         Some(rto) if lasted > rto.max => (MAX, rto.max),
         Some(rto) => (TARGET, rto.target),
         None => (TARGET, scene.recovery_time),
     };
-    if lasted <= allowed || detail(last, TIMER) == timer {
+    let open = scene.machine.state().open().values().filter(|open| {
+        let proposal = open.proposal();
+        proposal.cluster == *cluster && ledger.charter().agent(&proposal.proposer).is_none()
+    });
+    let running = ledger.running(cluster).map(|_| scene.now);
+    let acted = open.map(|open| open.opened()).chain(running).max();
+    reminder(&scene.outbox, pager, last, timer, acted)
+}
+
+/// Returns the event for a timer that has run out. It asks for a person once for each timer, when the
+/// recovery has made no progress for a while. `acted` is the operators' last step that has no event.
+fn reminder(
+    outbox: &Outbox,
+    pager: &Pager<'_>,
+    last: &Event,
+    (timer, allowed): (&str, Span),
+    acted: Option<LogTime>,
+) -> Option<Event> {
+    if pager.now.since(last.since) <= allowed {
         return None;
     }
-    // Those who have just been paged, or have proposed something, are not called again at the target.
-    let mut open = scene.machine.state().open().values().map(|open| open.proposal());
-    let is_attended = scene.now.since(last.time) < Span::from_millis(allowed.get() / 2)
-        || ledger.running(cluster).is_some()
-        || open.any(|it| it.cluster == *cluster && ledger.charter().agent(&it.proposer).is_none());
-    let asks = timer == MAX || !is_attended;
-    let news = format!(" That is longer ago than its {timer} of {}.", allowed.words());
+    // The maximum stays passed when the proposal that stated it has ended.
+    let passed = if detail(last, TIMER) == MAX { MAX } else { timer };
+    let (mut progress, mut has_asked) = (acted, false);
+    for (_, entry) in outbox.entries().filter(|(_, it)| detail(&it.event, OUTAGE) == last.topic) {
+        let sent: &Event = &entry.event;
+        if sent.kind != event::RECOVERY_OVERDUE {
+            progress = progress.max(Some(entry.queued));
+        } else if sent.since == last.since && detail(sent, TIMER) == passed {
+            has_asked |= detail(sent, ASKS_PERSON) == "true";
+        }
+    }
+    let patience = if timer == MAX { STEP_WITHIN.min(allowed) } else { STEP_WITHIN };
+    let asks = !has_asked && progress.is_none_or(|at| pager.now.since(at) >= patience);
+    if !asks && detail(last, TIMER) == passed {
+        return None;
+    }
+    let idle = if asks { ", and the recovery makes no progress" } else { "" };
+    let news = format!(" That is longer ago than its {timer} of {}{idle}.", allowed.words());
     let event = pager.update(event::RECOVERY_OVERDUE, last, &news);
-    Some(with(event, [(TIMER, timer.to_owned()), (ASKS_PERSON, asks.to_string())]))
+    Some(with(event, [(TIMER, passed.to_owned()), (ASKS_PERSON, asks.to_string())]))
 }
 
 fn topic_name(cluster: &ClusterId, target: &str) -> String {
@@ -154,4 +188,46 @@ fn of_outage(
     let event =
         topic.event((event::RECOVERY_OVERDUE, &occasion), time, &summary, shell::quorate("status"));
     Some(with(event, [("target", target.to_owned()), (TIMER, timer.to_owned())]))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::notify::{
+        page::fixture::{Scene, announce, at},
+        service::Condition,
+    };
+
+    /// Follows an outage with the objectives of 3 and 10 minutes, in which operators act at the seconds
+    /// `steps`. Returns the second of each reminder, its timer, and whether it asks for a person.
+    fn reminders(steps: &[u64], until: u64) -> Vec<String> {
+        let (scene, mut outbox) = (Scene::new(Condition::Down, 0), Outbox::default());
+        announce(&mut outbox, scene.pager(10).current(None).unwrap(), 10);
+        let mut sent = Vec::new();
+        for second in 11..until {
+            let (timer, allowed) = if second > 600 { (MAX, 600) } else { (TARGET, 180) };
+            let timer = (timer, Span::from_secs(allowed));
+            let acted = steps.iter().copied().filter(|step| *step <= second).max().map(at);
+            let last = page::open_in(&outbox, &scene.cluster).unwrap();
+            if let Some(event) = reminder(&outbox, &scene.pager(second), last, timer, acted) {
+                let (timer, asks) = (detail(&event, TIMER), detail(&event, ASKS_PERSON));
+                sent.push(format!("{second} {timer} {asks}"));
+                announce(&mut outbox, event, second);
+            }
+        }
+        sent
+    }
+
+    #[test]
+    fn operators_who_take_minutes_for_each_step_are_not_called_again() {
+        assert_eq!(reminders(&[250, 500, 750], 900), ["181 rto-target false", "601 rto-max false"]);
+    }
+
+    #[test]
+    fn a_recovery_without_progress_calls_once_for_each_timer() {
+        let unattended = ["181 rto-target false", "310 rto-target true", "601 rto-max true"];
+        assert_eq!(reminders(&[], 2_000), unattended);
+        let abandoned = ["181 rto-target false", "601 rto-max false", "800 rto-max true"];
+        assert_eq!(reminders(&[250, 500], 2_000), abandoned);
+    }
 }

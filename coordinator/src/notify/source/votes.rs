@@ -1,5 +1,7 @@
 //! Proposals and drafts that wait for operators.
 
+use std::collections::BTreeSet;
+
 use quorate_attest::{
     id::ProposalId,
     ladder::{Rung, Severity},
@@ -9,7 +11,10 @@ use quorate_attest::{
     remediation::{Class, Kind},
     shell,
 };
-use quorate_core::{Ledger, OpenProposal, notify::Event};
+use quorate_core::{
+    Ledger, OpenProposal, ProposalStatus,
+    notify::{Event, Outbox},
+};
 use quorate_proto::{
     cost::{Cost, LOSS_LABEL},
     pb::v1 as pb,
@@ -28,7 +33,9 @@ const OBSERVERS_WITHIN: Span = Span::from_secs(10);
 /// The longest wait for the preflight that measures a vote's cost.
 const PREFLIGHT_WITHIN: Span = Span::from_secs(20);
 /// The time for operators who were called to one rejoin to approve the next.
-const NEXT_REJOIN_WITHIN: Span = Span::from_secs(60);
+const NEXT_REJOIN_WITHIN: Span = Span::from_secs(300);
+/// A further rejoin is requested this long before it expires, at the latest.
+const REJOIN_NOTICE: Span = Span::from_secs(180);
 /// Operators count as still at work for this long after an event of a rejoin.
 const AT_WORK_FOR: Span = Span::from_secs(900);
 
@@ -41,6 +48,12 @@ pub(super) fn proposals(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
         None => vote_needed(scene, ledger, open),
         Some(at) => veto_window(scene, ledger, open, at)
             .or_else(|| approved(scene, ledger, open.id(), open.proposal())),
+    });
+    // Of the rejoins that are due together, one stands for all.
+    let mut regrowing = BTreeSet::new();
+    let open = open.filter(|it| {
+        let is_new = scene.announced(&it.topic).is_none() && it.kind == event::VOTE_NEEDED;
+        !is_new || !is_rejoin(it) || regrowing.insert(it.cluster.clone())
     });
     let running = ledger.all_running();
     open.chain(
@@ -102,28 +115,30 @@ fn awaits_preflight(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> boo
         && cost(scene, id, proposal).is_some()
 }
 
-/// Returns whether `open` is a rejoin for whose cluster's regrowth operators are being called already.
-fn follows_rejoin(scene: &Inputs, open: &OpenProposal) -> bool {
-    let proposal = open.proposal();
-    if proposal.kind != Kind::Readmit {
-        return false;
-    }
-    let own = topic_name(open.id());
-    let is_other = |event: &Event| {
-        event::topic_kind(event) == "proposal"
-            && event.topic != own
-            && event.cluster == proposal.cluster.as_str()
-            && detail(event, "kind") == Kind::Readmit.as_str()
-    };
-    let has_older = scene.machine.state().open().values().any(|other| {
-        (other.proposal().kind, &other.proposal().cluster) == (Kind::Readmit, &proposal.cluster)
-            && (other.opened(), other.id()) < (open.opened(), open.id())
+fn is_rejoin(event: &Event) -> bool {
+    event::topic_kind(event) == "proposal" && detail(event, "kind") == Kind::Readmit.as_str()
+}
+
+/// Returns whether `request` is for a rejoin whose operators were called for another, and may still be
+/// at work.
+fn follows_rejoin(outbox: &Outbox, request: &Event, expires: LogTime) -> bool {
+    let is_other =
+        |it: &Event| is_rejoin(it) && it.topic != request.topic && it.cluster == request.cluster;
+    let (now, opened) = (request.time, request.since);
+    let mut entries = outbox.entries().rev().map(|(_, entry)| entry);
+    let called = entries.find(|entry| is_other(&entry.event)).map(|entry| entry.queued);
+    let is_expected = called.is_some_and(|called| {
+        now.since(called) < AT_WORK_FOR && now.since(called.max(opened)) < NEXT_REJOIN_WITHIN
     });
-    let mut recent =
-        scene.outbox.entries().filter(|(_, it)| scene.now.since(it.queued) < AT_WORK_FOR);
-    scene.outbox.open().values().any(|event| is_other(event))
-        || (scene.now.since(open.opened()) < NEXT_REJOIN_WITHIN
-            && (has_older || recent.any(|(_, entry)| is_other(&entry.event))))
+    is_rejoin(request)
+        && (outbox.open().values().any(|it| is_other(it))
+            || (is_expected && expires.since(now) > REJOIN_NOTICE))
+}
+
+/// Returns the short names of the operators who have not voted.
+fn undecided<'a>(ledger: &Ledger, standing: &'a ProposalStatus) -> Vec<&'a str> {
+    let operators = standing.may_vote.iter().filter(|it| ledger.charter().operator(it).is_some());
+    operators.filter_map(|it| it.as_str().rsplit('/').next()).collect()
 }
 
 fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<Event> {
@@ -137,14 +152,12 @@ fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<E
     }
     let standing = scene.machine.standing(scene.now, &id)?;
     let tally = standing.tally;
-    let operators = standing.may_vote.iter().filter(|it| ledger.charter().operator(it).is_some());
-    let missing: Vec<&str> = operators.filter_map(|it| it.as_str().rsplit('/').next()).collect();
+    let missing = undecided(ledger, &standing);
     let needs_operator = tally.operators_have < tally.operators_need;
     if missing.is_empty() || (!needs_operator && age < OBSERVERS_WITHIN) {
         return None;
     }
     if awaits_preflight(scene, ledger, open)
-        || follows_rejoin(scene, open)
         || moot::is_moot(scene, ledger, open, &standing.waiting_for)
     {
         return last.cloned();
@@ -160,7 +173,12 @@ fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<E
         ("operators", format!("{} of {}", tally.operators_have, tally.operators_need)),
         ("missing", missing.join(" ")),
     ];
-    Some(with(about(scene, event, id, proposal), details))
+    let request = with(about(scene, event, id, proposal), details);
+    if follows_rejoin(&scene.outbox, &request, proposal.expires) {
+        last.cloned()
+    } else {
+        Some(request)
+    }
 }
 
 fn veto_window(
@@ -185,12 +203,20 @@ fn veto_window(
         return None;
     }
     let (kind, target, ends) = (proposal.kind, &proposal.target, ends.utc());
-    let summary = format!("{kind} {target} is approved and goes ahead unless vetoed by {ends}");
+    let mut summary = format!("{kind} {target} is approved and goes ahead unless vetoed by {ends}");
+    // Those who have approved it need not look again.
+    let missing = undecided(ledger, &standing).join(" ");
+    if !missing.is_empty() {
+        summary += &format!(" (this concerns only those who have not voted: {missing})");
+    }
     let command =
         shell::quorate("proposal veto").argument(short(&id.0)).option("--reason", "I object");
     let event =
         topic(ledger, open).event((event::VETO_OPENED, &approved), approved, &summary, command);
-    Some(with(about(scene, event, id, proposal), [("vetoUntil", ends.to_string())]))
+    Some(with(
+        about(scene, event, id, proposal),
+        [("vetoUntil", ends.to_string()), ("missing", missing)],
+    ))
 }
 
 /// Tells those who were called that they are no longer needed.
@@ -248,4 +274,37 @@ pub(super) fn drafts(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
         events.push(with(event, details));
     }
     events
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::notify::{
+        page::fixture::{Scene, announce, at},
+        service::Condition,
+    };
+
+    /// Builds an event at the second `now` for the rejoin `number`, which was proposed at second 0.
+    fn rejoin(number: u8, kind: &str, now: u64) -> Event {
+        let page = Scene::new(Condition::Down, 0).pager(now).current(None).unwrap();
+        let event = Event { topic: format!("proposal/{number}"), kind: kind.to_owned(), ..page };
+        with(event, [("kind", Kind::Readmit.to_string())])
+    }
+
+    #[test]
+    fn a_further_rejoin_waits_for_those_who_were_called_but_does_not_expire_unannounced() {
+        let waits = |outbox: &Outbox, now: u64, expires: u64| {
+            follows_rejoin(outbox, &rejoin(2, event::VOTE_NEEDED, now), at(expires))
+        };
+        let mut outbox = Outbox::default();
+        assert!(!waits(&outbox, 1, 900));
+        announce(&mut outbox, rejoin(1, event::VOTE_NEEDED, 1), 1);
+        assert!(waits(&outbox, 399, 900));
+        announce(&mut outbox, rejoin(1, event::PROPOSAL_CLOSED, 400), 400);
+        assert!(waits(&outbox, 401, 900) && waits(&outbox, 699, 900));
+        assert!(!waits(&outbox, 700, 900));
+        assert!(!waits(&outbox, 420, 600));
+        let elsewhere = Event { cluster: "other".to_owned(), ..rejoin(2, event::VOTE_NEEDED, 401) };
+        assert!(!follows_rejoin(&outbox, &elsewhere, at(900)));
+    }
 }

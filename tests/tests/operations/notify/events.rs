@@ -121,7 +121,9 @@ async fn a_lost_quorum_pages_and_its_declaration_can_be_vetoed() {
     let needed = fake.event("quorate.vote.needed").await;
     assert_eq!(needed["data"]["details"]["survivor"], "n1", "{needed}");
     confirm("o2", command_of(&draft));
-    run(&deployment, "o3", command_of(&fake.event("quorate.veto.opened").await));
+    let window = fake.event("quorate.veto.opened").await;
+    assert_eq!(window["data"]["details"]["missing"], "o3", "{window}");
+    run(&deployment, "o3", command_of(&window));
     let closed = fake.event("quorate.proposal.closed").await;
     assert!(run(&deployment, "o1", command_of(&closed)).contains("vetoed"));
     assert_eq!(closed["data"]["details"]["outcome"], "vetoed");
