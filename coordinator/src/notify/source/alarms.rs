@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use quorate_attest::{
     id::{ClusterId, MemberId},
     log_time::{LogTime, Span},
-    reading::ClusterAlarm,
+    reading::{AlarmKind, ClusterAlarm},
     shell,
 };
 use quorate_core::{Ledger, notify::Event};
@@ -19,19 +19,23 @@ use crate::notify::{
 /// An episode ends after this time without a report. That outlasts a failed reading, and a new
 /// leader's wait for the agents.
 const ENDS_AFTER: Span = Span::from_secs(10);
+/// The time for the verdict to show a new stall. Its alarm must not overtake its page.
+const VERDICT_WITHIN: Span = Span::from_secs(3);
 /// The most episodes of one kind and severity that one agent alone opens within [`ALONE_PERIOD`].
 const ALONE_MAX: usize = 2;
 const ALONE_PERIOD: Span = Span::from_secs(3_600);
 
 const REPORTED_BY: &str = "reported-by";
 
-/// For each open topic, the last time at which this leader could not rule its alarm out.
+/// For each open topic, the last time at which this leader could not rule its alarm out. For a
+/// stall that is not announced yet, the time at which this leader first saw it.
 pub(crate) type LastReported = BTreeMap<String, LogTime>;
 
 /// Returns the event of each episode that lasts or begins.
 pub(super) fn raised(scene: &Inputs, ledger: &Ledger, reported: &mut LastReported) -> Vec<Event> {
     let current = alarms::current(ledger, &scene.presence, scene.now);
     let (mut events, mut repeated) = (Vec::new(), BTreeSet::new());
+    let mut new_stalls = BTreeSet::new();
     for (&cluster, all) in &current {
         for alarm in all {
             let topic = format!("alarm/{cluster}/{}/{}", alarm.kind, alarm.subject);
@@ -39,13 +43,20 @@ pub(super) fn raised(scene: &Inputs, ledger: &Ledger, reported: &mut LastReporte
                 repeated.insert(topic);
                 continue;
             }
+            if alarm.kind == AlarmKind::Stalled {
+                new_stalls.insert(topic.clone());
+                let seen = *reported.entry(topic.clone()).or_insert(scene.now);
+                if scene.now.distance(seen) < VERDICT_WITHIN {
+                    continue;
+                }
+            }
             let new = opening(scene, ledger, (cluster, topic), alarm);
             if alarm.reports.len() > 1 || is_within_limit(scene, &events, &new) {
                 events.push(new);
             }
         }
     }
-    reported.retain(|topic, _| scene.announced(topic).is_some());
+    reported.retain(|topic, _| scene.announced(topic).is_some() || new_stalls.contains(topic));
     for last in scene.outbox.open().values().filter(|it| it.kind == event::ALARM_RAISED) {
         // While no member of the cluster is read, nothing shows that the alarm has ended.
         let is_unknown = last.cluster.parse::<ClusterId>().is_ok_and(|cluster| {

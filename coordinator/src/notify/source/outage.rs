@@ -141,13 +141,7 @@ pub(super) fn is_held(scene: &Inputs, pages: &Pages, event: &Event) -> bool {
         return matches!(topic_kind(event), "backup" | "drill");
     }
     let service = event.cluster.parse::<ClusterId>().ok().and_then(|it| scene.services.get(&it));
-    is_stall(event) && !service.is_some_and(stalls_without_page)
-}
-
-/// Returns whether a stall would cause no page. The verdict trails the alarms by up to a second, so
-/// one that says nothing of the stall yet does not count.
-fn stalls_without_page(service: &Service) -> bool {
-    service.has_cause(Cause::Halted) || service.has_cause(Cause::NotStarted)
+    is_stall(event) && service.is_some_and(|service| service.condition == Condition::Down)
 }
 
 /// Puts an event on its cluster's page, if it belongs there.
@@ -230,13 +224,6 @@ mod tests {
         ] {
             assert_eq!(may_be_cured(&with_cause(cause), at(second)), waits, "{cause}");
         }
-    }
-
-    #[test]
-    fn a_stall_that_the_verdict_has_yet_to_show_waits_for_its_page() {
-        assert!(!stalls_without_page(&Scene::new(Condition::Up, 0).service));
-        assert!(!stalls_without_page(&with_cause(Cause::Stalled)));
-        assert!(stalls_without_page(&with_cause(Cause::Halted)));
     }
 
     #[test]
