@@ -278,14 +278,26 @@ mod tests {
     #[test]
     fn every_command_in_the_alert_runbook_parses() {
         let page = include_str!("../../../docs/reference/alerts.md");
-        let commands: Vec<&str> =
-            page.split('`').filter(|code| code.starts_with("quorate ")).collect();
-        assert!(commands.len() >= 30, "only {} commands", commands.len());
-        let refused = |command: &&str| {
+        let commands = |text: &str| -> Vec<String> {
+            let spans = text.split('`').skip(1).step_by(2).map(|code| code.replace('\n', " "));
+            spans.filter(|code| code.starts_with("quorate ")).collect()
+        };
+        let rules = include_str!("../../../deploy/monitoring/rules.yml");
+        let alerts: Vec<&str> =
+            rules.split("- alert: ").skip(1).filter_map(|rule| rule.lines().next()).collect();
+        assert!(!alerts.is_empty(), "rules.yml has no alert");
+        for alert in alerts {
+            let heading = format!("{alert}\n");
+            let entry = page.split("\n## ").find_map(|it| it.strip_prefix(heading.as_str()));
+            let (meaning, advice) = entry.and_then(|it| it.split_once(". ")).expect(alert);
+            assert!(!meaning.trim().is_empty(), "{alert} has no meaning");
+            assert!(!commands(advice).is_empty(), "{alert} has no command");
+        }
+        let refused = |command: &String| {
             let error = Cli::try_parse_from(words(command)).err()?;
             Some(format!("{command}: {error}"))
         };
-        assert_eq!(commands.iter().filter_map(refused).collect::<Vec<_>>(), [""; 0]);
+        assert_eq!(commands(page).iter().filter_map(refused).collect::<Vec<_>>(), [""; 0]);
     }
 
     #[test]
