@@ -141,6 +141,32 @@ fn an_installed_folder_has_its_state_where_the_unit_may_write_and_its_keys_elsew
     assert!(drop_in.contains("gate --config /etc/quorate/agent/agent.toml -- /usr/bin/etcd"));
 }
 
+#[test]
+fn a_joined_host_is_installed_by_one_command_that_goes_on_after_a_refusal() {
+    let place = tempfile::tempdir().expect("a directory");
+    let at = |name: &str| place.path().join(name);
+    let agent = "[adapter.systemd]\nunit = \"etcd.service\"\n[adapter.etcd]\n";
+    for (name, text) in [
+        ("host/agent/agent.toml", agent),
+        ("host/coordinator/coordinator.toml", ""),
+        ("root/var/lib/quorate/store", ""),
+    ] {
+        std::fs::create_dir_all(at(name).parent().expect("a folder")).expect("a folder");
+        std::fs::write(at(name), text).expect("a file");
+    }
+    let install = || {
+        let mut command = Command::new(deploy().join("systemd/install"));
+        command.env("DESTDIR", at("root")).arg("host").arg(at("host"));
+        command.output().expect("the script runs")
+    };
+    assert_eq!(install().status.code(), Some(2), "a store in use is never overwritten");
+    std::fs::remove_file(at("root/var/lib/quorate/store")).expect("the store");
+    let second = install();
+    assert!(second.status.success(), "{second:?}");
+    assert!(at("root/etc/systemd/system/etcd.service.d/quorate-gate.conf").is_file());
+    assert!(at("root/etc/quorate/coordinator/coordinator.toml").is_file());
+}
+
 /// Installs an agent beside an `etcd.service` with these files below `systemd/system`. Returns the
 /// gate's drop-in, or the refusal.
 fn install_beside(folder: &Path, files: &[(&str, &str)]) -> Result<String, String> {
