@@ -3,8 +3,10 @@
 //! [`Quorum::ask`] tells whether the coordinators can decide. If so, [`Due::read`] turns the
 //! [advice](crate::recovery) into the next acts; otherwise [`crate::recover`] comes first.
 
+mod amendment;
 mod due;
 mod quorum;
 
+pub use self::amendment::changes_only_hosts;
 pub use self::due::{Choice, Due};
 pub use self::quorum::Quorum;

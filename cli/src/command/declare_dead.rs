@@ -58,7 +58,10 @@ If the lost hosts can come back soon, start them instead: nothing is lost.
 Each run does what is due on this machine, and prints who runs what next and which file to copy. It
 is safe to interrupt and to repeat. If the coordinators have lost their quorum too, it recovers them
 first. Once the cluster serves, it joins new hosts and rejoins their members. Its files are in the
-current directory, and hold no secret.")]
+current directory, and hold no secret.
+
+--confirm, --powered-off and --suspend answer only what is due when a run begins, and the rejoins of
+the members that are dead then. For anything that comes up while it waits, it asks again.")]
 pub(crate) struct Args {
     /// The guarded cluster; optional if there is only one
     cluster: Option<ClusterId>,
@@ -191,6 +194,10 @@ struct Memory {
     targets: BTreeSet<String>,
     /// The proposals that each key has approved.
     votes: BTreeSet<(String, PathBuf)>,
+    /// Whether this run has waited for an outcome.
+    has_followed: bool,
+    /// The targets of the rejoins that `--confirm` covers even after a wait.
+    rejoins: BTreeSet<String>,
     /// Whether a declaration has taken effect. The rejoins are then left to another run.
     has_recovered: bool,
     /// The operator who drafted an amendment that this run signed, and who also proposes the rejoins.

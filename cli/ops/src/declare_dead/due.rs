@@ -56,8 +56,8 @@ pub struct Due {
     pub choice: Option<Choice>,
     /// The advice, without the step that `choice` replaces.
     pub steps: Vec<Step>,
-    /// Whether a member is declared dead.
-    pub has_dead: bool,
+    /// The members that are declared dead.
+    pub dead: Vec<String>,
     /// The dead members whose rejoin can be proposed.
     pub returned: Vec<String>,
     /// The dead members whose new hosts have joined, but run no agent yet.
@@ -157,7 +157,7 @@ impl Due {
             is_unsure: members
                 .iter()
                 .any(|it| !it.agent.is_empty() && it.agent_state() == AgentState::Unspecified),
-            has_dead: members.iter().any(is_dead),
+            dead: members.iter().filter(|it| is_dead(it)).map(|it| it.member.clone()).collect(),
             ..Self::default()
         };
         if !sight.is_blocked() {
@@ -216,7 +216,9 @@ impl Sight {
     fn under_way(&self, serves: bool) -> Vec<Proposal> {
         let is_running = |it: &Proposal| it.state() == ProposalState::Decided;
         let of = |kind: Kind| self.proposals.iter().filter(move |it| it.kind == kind.as_str());
-        if let Some(declaration) = of(Kind::DeclareDead).find(|it| !serves || is_running(it)) {
+        // An interrupted `system start` leaves a proposal that only that command can complete.
+        let needs_votes = !serves && self.steps(Action::Start).next().is_none();
+        if let Some(declaration) = of(Kind::DeclareDead).find(|it| needs_votes || is_running(it)) {
             return vec![declaration.clone()];
         }
         let dead = || self.cluster.members.iter().filter(|it| is_dead(it));

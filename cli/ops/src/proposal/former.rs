@@ -1,9 +1,21 @@
 //! Extends a proposal's attestation about a member to that member's former hosts.
 
-use quorate_attest::proposal::{FORMER_PARAM, Param};
+use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::proposal::{FORMER_PARAM, Param, Proposal};
 
 use crate::failure::Failure;
 use crate::proposal::Draft;
+
+/// Lists what an approval of `proposal` attests to be off: members, each with its former hosts, and
+/// the former hosts of the other members.
+pub fn attested(proposal: &Proposal) -> Vec<String> {
+    let members = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Attest(_)));
+    let members: Vec<String> = members.map(|(member, _)| member.to_string()).collect();
+    let is_covered =
+        |host: &str| members.iter().any(|it| host.split('/').next() == Some(it.as_str()));
+    let hosts = proposal.attested_hosts().filter(|host| !is_covered(host)).map(str::to_owned);
+    members.iter().cloned().chain(hosts).collect()
+}
 
 /// Names in `draft` the hosts that `refusal` misses, as far as it attests that their members are off.
 /// Returns whether it added any.

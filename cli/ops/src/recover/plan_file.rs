@@ -28,6 +28,7 @@ use super::survivors::Fate;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::proposal::ballot::{self, Ballot, is_same_key, join, to_text};
 use crate::proposal::bundle::{Bundle, POWERED_OFF};
+use crate::proposal::former;
 use crate::proposal::last_known::LastKnown;
 use crate::signing::Signer;
 
@@ -356,7 +357,8 @@ impl Plan {
             || dead.any(|it| it == (line.member.clone(), How::Attest(POWERED_OFF.to_owned())))
     }
 
-    /// Returns the hosts that the signers attest to be off, each by its member or as `coordinator/ID`.
+    /// Returns the hosts that the signers attest to be off: each by its member, as `coordinator/ID`,
+    /// or as a member's former host.
     pub fn powered_off(&self) -> Vec<String> {
         let agents = self.previous.agent.iter().filter(|line| self.is_powered_off(line.key.name()));
         let removed = self.previous.node_ids().filter(|id| {
@@ -364,8 +366,11 @@ impl Plan {
                 && self.previous.agents_on_host(*id).is_empty()
         });
         let members = agents.map(|line| line.member.to_string());
-        let hosts: BTreeSet<String> =
+        let mut hosts: BTreeSet<String> =
             members.chain(removed.map(|id| format!("coordinator/{id}"))).collect();
+        // A member on a surviving host is stopped, not off.
+        let attested = self.declarations.iter().flat_map(|it| former::attested(it.proposal()));
+        hosts.extend(attested.filter(|it| it.contains('/')));
         hosts.into_iter().collect()
     }
 

@@ -1,25 +1,41 @@
-//! The operator's word that hosts are powered off, which Quorate cannot know and never assumes.
+//! The operator's word: that hosts are powered off, which Quorate cannot know and never assumes, and
+//! how far the flags that give it reach.
 
 use quorate_ops::failure::{Failure, FailureKind, LocalReason};
 
 use super::Guide;
+use super::report::answers_for;
 use crate::args::Confirmation;
 use crate::command::parse::typed_words;
 use crate::command::proposal::guide::command_with;
 use crate::confirm::{ask, can_ask};
 
 impl Guide<'_> {
+    /// Returns whether time has passed since the flags were typed, so that they no longer answer.
+    pub(super) fn has_waited(&self) -> bool {
+        self.reporter.has_reported() || self.memory.has_followed
+    }
+
     fn has_attested(&self, hosts: &[String]) -> bool {
-        hosts.iter().all(|host| self.args.powered_off.contains(host))
+        hosts.iter().all(|host| !self.has_waited() && self.args.powered_off.contains(host))
+    }
+
+    /// Returns the confirmation for a proposal on `target` that attests `hosts`.
+    pub(super) fn consent(&self, target: &str, hosts: &[String]) -> Result<Confirmation, Failure> {
+        if hosts.is_empty() && self.memory.rejoins.contains(target) {
+            return Ok(self.args.confirmation.clone());
+        }
+        self.attest(hosts)
     }
 
     /// Asks whether `hosts` are off, and returns the confirmation for the step that attests it.
     ///
-    /// Without the attestation and without a terminal there is none. That step then still shows its
-    /// cost before it refuses.
+    /// After a wait there is none, nor without the attestation and a terminal. That step then still
+    /// shows its cost before it asks or refuses.
     pub(super) fn attest(&self, hosts: &[String]) -> Result<Confirmation, Failure> {
+        let confirm = self.args.confirmation.confirm.clone().filter(|_| !self.has_waited());
         if self.has_attested(hosts) {
-            return Ok(self.args.confirmation.clone());
+            return Ok(Confirmation { confirm });
         }
         if !can_ask() {
             return Ok(Confirmation { confirm: None });
@@ -32,7 +48,7 @@ impl Guide<'_> {
         let typed = ask(&format!("If you have made sure of that, type their names ({names}): "))?;
         let typed: Vec<&str> = typed.split([',', ' ']).collect();
         if hosts.iter().all(|host| typed.contains(&host.as_str())) {
-            return Ok(self.args.confirmation.clone());
+            return Ok(Confirmation { confirm });
         }
         let message = format!("nothing is signed without your word that {names} are powered off");
         Err(Failure::local(LocalReason::NotConfirmed, message)
@@ -44,11 +60,15 @@ impl Guide<'_> {
         if failure.kind != FailureKind::NotConfirmed || !failure.metadata.contains_key("flags") {
             return failure;
         }
-        let answers = self.reporter.answers(hosts);
+        let name = failure.metadata.get("cluster").map_or(self.cluster.as_str(), String::as_str);
+        let answers = answers_for(Some(name), hosts);
         let flags = answers.join(" ");
         let mut message = failure.message.split("; add ").next().unwrap_or_default().to_owned();
         if !self.has_attested(hosts) && !can_ask() {
             message += &format!(", and your word that these hosts are off: {}", hosts.join(", "));
+        }
+        if self.has_waited() && self.args.confirmation.confirm.is_some() {
+            message += ", because it came up after this run began";
         }
         failure.message = format!("{message}; add {flags}");
         failure.with("flags", flags).help(command_with(without_answers(typed_words()), answers))

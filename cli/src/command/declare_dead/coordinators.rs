@@ -2,13 +2,15 @@
 
 use std::path::PathBuf;
 
+use quorate_attest::charter::Charter;
 use quorate_ops::declare_dead::Quorum;
-use quorate_ops::failure::Failure;
+use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::files::COORDINATOR_CONFIG;
 use quorate_ops::proposal::fetch;
 use quorate_ops::recover::{Exchange, Plan};
+use quorate_proto::error_code::ErrorCode;
 
-use super::report::{Next, Place, Turn};
+use super::report::{Next, Place, Turn, answers_for};
 use super::survivor::{START_THEM, follows};
 use super::{Guide, here};
 use crate::command::recover::{self, PlanSigningArgs};
@@ -20,10 +22,19 @@ use crate::output::time::now_ms;
 use crate::view::last;
 use crate::view::recover::PlanView;
 
+/// Returns whether the log of `charter` has gone beyond the point at which `plan` could take effect.
+fn is_overtaken(plan: &Plan, charter: &Charter) -> bool {
+    let planned = &plan.charter().origin;
+    planned.network == charter.origin.network && planned.incarnation <= charter.origin.incarnation
+}
+
 impl Guide<'_> {
     /// Takes one turn before the coordinators are known to have a quorum and no plan is left to submit.
     pub(super) async fn without_quorum(&mut self) -> Result<Turn, Failure> {
-        let Some(mut files) = self.read_files()? else { return self.reporter.pause().await };
+        let mut files = match Exchange::read(here()) {
+            Ok(files) => files,
+            Err(failure) => return self.reporter.await_file(failure).await,
+        };
         let has_begun = files.plan.is_some() || !files.collections.is_empty();
         let quorum = Quorum::ask(self.session, has_begun).await?;
         let Some(refusal) = &quorum.refusal else {
@@ -32,8 +43,10 @@ impl Guide<'_> {
                 self.env.printer.explain(format!("warning: {}", alarm.message));
             }
             // The plan may have arrived, and been applied, while the coordinators were asked.
-            let Some(files) = self.read_files()? else { return self.reporter.pause().await };
-            return Box::pin(self.submit_plan(files)).await;
+            return match Exchange::read(here()) {
+                Ok(files) => Box::pin(self.submit_plan(files)).await,
+                Err(failure) => self.reporter.await_file(failure).await,
+            };
         };
         let plan = files.plan.as_ref();
         let is_applied = plan.is_some_and(|plan| quorum.answers.iter().any(|it| follows(it, plan)));
@@ -48,6 +61,10 @@ impl Guide<'_> {
         if !may_plan {
             return self.ask_to_collect(refusal, &quorum);
         }
+        if let Err(failure) = files.check_copies() {
+            return self.reporter.await_file(failure).await;
+        }
+        files.check_belonging()?;
         let mut plan = match files.plan.take() {
             Some(plan) => plan,
             None => self.draft(&mut files)?,
@@ -64,19 +81,19 @@ impl Guide<'_> {
         self.pass_on(&plan).await
     }
 
-    /// Reads the files, unless the awaited plan is damaged, as it is while it is being copied.
-    fn read_files(&mut self) -> Result<Option<Exchange>, Failure> {
-        match Exchange::read(here()) {
-            Err(failure) if self.reporter.has_reported() => {
-                self.reporter.note(format!("waiting: {}", failure.message));
-                Ok(None)
-            }
-            files => files.map(Some),
-        }
+    fn advance_host(&mut self, plan: Option<&Plan>, quorum: &Quorum) -> Result<bool, Failure> {
+        let Some(host) = &mut self.host else { return Ok(false) };
+        host.advance(plan, &quorum.answers, &mut self.reporter, self.env)
     }
 
-    fn advance_host(&mut self, plan: Option<&Plan>, quorum: &Quorum) -> Result<bool, Failure> {
-        self.host.as_mut().map_or(Ok(false), |host| host.advance(plan, &quorum.answers, self.env))
+    /// Returns the name that confirms `plan`. A cluster's name does not stand for another cluster.
+    fn name_for(&self, plan: &Plan) -> String {
+        let declared = plan.declarations().iter().map(|it| it.proposal());
+        let mut proposals = declared.chain(plan.abandons().iter().map(|it| it.proposal()));
+        if proposals.all(|it| it.cluster == self.cluster) {
+            return self.cluster.to_string();
+        }
+        plan.charter().origin.network.to_string()
     }
 
     fn on_survivors(&self, why: &str) -> Next {
@@ -117,11 +134,11 @@ impl Guide<'_> {
 
     fn draft(&mut self, files: &mut Exchange) -> Result<Plan, Failure> {
         let (key, _) = self.keys()?.swap_remove(0);
-        files.retire_outdated()?;
         let declaration = DeclarationArgs::with(self.args.accept_loss, self.args.params.clone());
         let (path, settlement) = (here().join(Exchange::PLAN), SettlementArgs::default());
-        let (files, parts) = ((&files.collections[..], &*path), (&settlement, &declaration));
-        let plan = recover::draft(files, &self.args.reason, parts, &self.signing(key), self.env)?;
+        let (paths, parts) = ((&files.collections[..], &*path), (&settlement, &declaration));
+        let plan = recover::draft(paths, &self.args.reason, parts, &self.signing(key), self.env)?;
+        files.retire_outdated()?;
         self.memory.has_planned = true;
         Ok(plan)
     }
@@ -153,7 +170,13 @@ impl Guide<'_> {
                 self.env.printer.print(&view)?;
                 self.env.printer.explain(START_THEM);
                 let confirmation = self.attest(&hosts)?;
-                let question = recover::question(plan, &view, self.cluster.to_string());
+                let mut question = recover::question(plan, &view, self.name_for(plan));
+                if question.cluster != self.cluster.as_str() {
+                    question.impact.push(format!(
+                        "It also concerns other clusters, so the name that confirms it is {}.",
+                        question.cluster
+                    ));
+                }
                 if confirmation.confirm.is_some() || !can_ask() {
                     question.impact.iter().for_each(|line| self.env.printer.explain(line));
                 }
@@ -194,7 +217,7 @@ impl Guide<'_> {
             let signers = plan.signers();
             let operators = plan.charter().operator.iter().map(|line| line.key.name());
             let names = operators.filter(|it| !signers.contains(*it)).map(|it| it.as_str());
-            let answers = self.reporter.answers(&plan.powered_off());
+            let answers = answers_for(Some(self.name_for(plan).as_str()), &plan.powered_off());
             let steps = self.by_each(&Vec::from_iter(names), missing, "This shows it, and signs:");
             let steps = steps.into_iter().map(|it| it.with_files([Exchange::PLAN]));
             let summary = format!(
@@ -213,7 +236,11 @@ impl Guide<'_> {
                 steps
                     .push(self.by_planner(plan, &why).with_files([Exchange::PLAN]).optional(waits));
             }
-            (("apply", format!("{} is signed.", Exchange::PLAN)), steps)
+            let summary = format!(
+                "{} is signed. If it is left from an earlier recovery, move it away and run this again.",
+                Exchange::PLAN
+            );
+            (("apply", summary), steps)
         };
         if self.opens(plan) {
             return self.reporter.hand_over(heading, next, Exit::Ok).await;
@@ -226,13 +253,22 @@ impl Guide<'_> {
         let charter = if files.plan.is_some() { Some(self.session.charter().await?) } else { None };
         let Some(plan) = files.plan.as_ref().filter(|it| Some(it.charter()) == charter.as_ref())
         else {
+            let pair = files.plan.as_ref().zip(charter.as_ref());
+            if pair.is_some_and(|(plan, charter)| is_overtaken(plan, charter)) {
+                files.retire(here())?;
+            }
             self.memory.has_quorum = true;
             return Ok(Turn::Again);
         };
         let mut is_unopened = false;
         for proposal in plan.declarations().iter().map(|it| it.proposal()) {
-            is_unopened |= proposal.expires.get() > now_ms()
-                && fetch(self.session, &proposal.id().to_string()).await.is_err();
+            match fetch(self.session, &proposal.id().to_string()).await {
+                Ok(_) => {}
+                Err(failure) if failure.reason == ErrorCode::UnknownProposal.reason() => {
+                    is_unopened |= proposal.expires.get() > now_ms();
+                }
+                Err(failure) => return Err(failure),
+            }
         }
         let instead =
             format!("To propose a new declaration instead, move {} away.", Exchange::PLAN);
@@ -258,8 +294,14 @@ impl Guide<'_> {
         let is_valid = plan.declarations().iter().all(|it| it.proposal().expires.get() > now_ms());
         if self.opens(plan) && is_valid {
             let submitted = recover_declaration::submit(plan, self.session, limit, self.env);
+            let opened = Box::pin(submitted).await.map_err(|mut failure| {
+                if failure.reason == LocalReason::RecoveryRefused.word() {
+                    failure.message = format!("{}. {instead}", failure.message);
+                }
+                failure
+            })?;
             // One that an earlier run opened is followed only while it is under way.
-            let opened = Box::pin(submitted).await?.into_iter().filter(|_| is_unopened);
+            let opened = opened.into_iter().filter(|_| is_unopened);
             for proposal in opened.map(|it| it.proposal()) {
                 self.memory.awaited.insert(proposal.target.to_string(), proposal.id().to_string());
             }

@@ -1,11 +1,10 @@
 //! The operators' steps while the coordinators have a quorum: proposing, voting and following.
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::shell;
 use quorate_ops::declare_dead::{Choice, Due};
 use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::proposal::fetch;
+use quorate_ops::proposal::{fetch, former};
 use quorate_ops::recovery::Action;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Proposal, ProposalState, Tally, ValidatorRole};
@@ -55,6 +54,9 @@ impl Guide<'_> {
         let charter = self.session.charter().await?;
         let context = self.env.global.connection.context.as_deref();
         let due = Box::pin(Due::read(self.session, &charter, &self.cluster, context)).await?;
+        if due.serves && !self.has_waited() {
+            self.memory.rejoins = due.dead.iter().map(|it| format!("member:{it}")).collect();
+        }
         for proposal in &due.proposals {
             self.memory.awaited.insert(proposal.target.clone(), proposal.id.clone());
             if Box::pin(self.vote(proposal)).await? {
@@ -125,7 +127,7 @@ impl Guide<'_> {
         words.push(format!("--cluster={}", self.cluster));
         let mut create = guide::creation(words)?;
         (create.approve, create.key) = (true, Some(self.keys()?.swap_remove(0).0));
-        create.submit = submission(self.attest(hosts)?, Some(due.answering));
+        create.submit = submission(self.consent(&target, hosts)?, Some(due.answering));
         let opened = Box::pin(proposal::run(proposal::Verb::Create(Box::new(create)), self.env));
         opened.await.map_err(|failure| self.completed(failure, hosts))?;
         self.memory.targets.insert(target);
@@ -134,11 +136,9 @@ impl Guide<'_> {
         Ok(Turn::Again)
     }
 
-    /// Returns the members that an approval of the proposal `id` attests to be off.
+    /// Returns the hosts that an approval of the proposal `id` attests to be off.
     async fn attested_by(&self, id: &str) -> Result<Vec<String>, Failure> {
-        let (text, _) = fetch(self.session, id).await?;
-        let attested = Declaration::hows(&text).filter(|(_, how)| matches!(how, How::Attest(_)));
-        Ok(attested.map(|(member, _)| member.to_string()).collect())
+        Ok(former::attested(&fetch(self.session, id).await?.0))
     }
 
     /// Approves with one key whose vote is missing, as `vote approve` does. Returns whether there was one.
@@ -158,7 +158,7 @@ impl Guide<'_> {
             .printer
             .explain(format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
         let hosts = self.attested_by(id).await?;
-        let submit = submission(self.attest(&hosts)?, None);
+        let submit = submission(self.consent(target, &hosts)?, None);
         let cast = vote::CastArgs::on(id.clone(), Some(key.clone()), submit);
         match Box::pin(vote::run(vote::Verb::Approve(cast), self.env)).await {
             // The other votes were enough, or it has ended; following it says which.
@@ -183,14 +183,18 @@ impl Guide<'_> {
         let steps = self.by_each(&names, needed, &why).into_iter();
         let next = steps.map(|it| it.answered(answers.clone()).optional(is_waiting)).collect();
         let Proposal { id, kind, target, .. } = proposal;
-        let summary =
-            format!("Proposal {} ({kind} {target}) needs {needed} more vote(s).", short(id));
+        let veto = shell::quorate("proposal veto").argument(short(id)).option("--reason", "WHY");
+        let summary = format!(
+            "Proposal {} ({kind} {target}) needs {needed} more vote(s). `{veto}` ends it instead.",
+            short(id)
+        );
         self.reporter.hand_over(("vote", summary), next, Exit::Ok).await
     }
 
     /// Follows the awaited proposal for `target` to its outcome. A failure ends the run.
     async fn follow(&mut self, target: String) -> Result<Turn, Failure> {
         let Some(id) = self.memory.awaited.get(&target).cloned() else { return Ok(Turn::Again) };
+        self.memory.has_followed = true;
         let exit = Box::pin(wait_for(self.session, &id, self.args.limit(), self.env)).await?;
         if exit != Exit::Ok {
             let show = shell::quorate("proposal show").argument(short(&id));
@@ -202,7 +206,10 @@ impl Guide<'_> {
             return self.reporter.end(("failed", summary), vec![next], exit);
         }
         self.memory.awaited.remove(&target);
-        self.memory.has_recovered |= target.starts_with("cluster:");
+        if target.starts_with("cluster:") {
+            self.memory.has_recovered = true;
+            self.memory.rejoins.clear();
+        }
         self.memory.targets.insert(target);
         self.memory.settling = None;
         self.reporter.restart();
@@ -215,8 +222,11 @@ impl Guide<'_> {
             return self.ask_for_hosts(charter, due);
         }
         let has_acted = !self.memory.targets.is_empty();
-        let is_whole = due.serves && !due.has_dead;
-        if (!is_whole || (has_acted && !due.steps.is_empty())) && self.is_settling() {
+        let is_whole = due.serves && due.dead.is_empty();
+        let needs_hold = due.steps.iter().any(|it| it.action == Action::Hold);
+        let is_plain = needs_hold && !has_acted && !due.is_unsure;
+        let may_lag = if is_whole { has_acted && !due.steps.is_empty() } else { !is_plain };
+        if may_lag && self.is_settling() {
             self.reporter.note("waiting: the agents' newest reports".to_owned());
             return self.reporter.pause().await;
         }
@@ -227,7 +237,6 @@ impl Guide<'_> {
                 next.push(Next::new(Place::Operator, None, why, &shell::quorate("status")));
             }
             let heading = ("advice", format!("{}.", due.summary));
-            let needs_hold = due.steps.iter().any(|it| it.action == Action::Hold);
             if !needs_hold || !self.reporter.waits() {
                 next.push(self.by_caller("Then this goes on:"));
                 return self.reporter.end(heading, next, Exit::Precondition);

@@ -3,10 +3,10 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::shell;
-use quorate_attest::signed::Signed;
+use quorate_attest::signed::{Signatures, Signed};
 use quorate_node::systems;
-use quorate_ops::declare_dead::{Due, Quorum};
-use quorate_ops::failure::Failure;
+use quorate_ops::declare_dead::{Due, Quorum, changes_only_hosts};
+use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::join::{self, Draft, Grant, Query, Request, Standing};
 use quorate_ops::recovery::Action;
@@ -37,7 +37,22 @@ fn requests<'m>(members: &[&'m String]) -> Result<Vec<(&'m str, Request)>, Failu
     Ok(found)
 }
 
-/// Returns the names of the operators whose signatures `signed` carries. They are not verified.
+/// Returns the amendment of `old` in the current directory, which an operator must have signed.
+fn found_amendment(old: &Charter) -> Result<Option<Signed<Charter>>, Failure> {
+    let (path, again) = (here().join(AMENDMENT), "copy it again, or move it away");
+    let found = path.exists().then(|| charter::read(&path)).transpose();
+    let found = found.map_err(|failure| failure.help(again))?;
+    let Some(signed) = found.filter(|it| it.statement.previous == Some(old.id())) else {
+        return Ok(None);
+    };
+    if let Err(why) = signed.verify_strict(Signatures::Verify, |line| old.operator_of_line(line)) {
+        let message = format!("{AMENDMENT}: no operator has signed this text: {}", chain(&why));
+        return Err(Failure::unverified(message).help(again));
+    }
+    Ok(Some(signed))
+}
+
+/// Returns the names of the operators whose signatures `signed` carries.
 fn signers(signed: &Signed<Charter>, old: &Charter) -> Vec<String> {
     let keys = signed.lines.iter().filter_map(|line| old.operator_of_line(line));
     keys.map(|key| key.name().to_string()).collect()
@@ -82,9 +97,12 @@ impl Guide<'_> {
 
     /// Drafts, signs or submits the amendment for new hosts, if a request or a draft is here.
     async fn amend(&mut self, old: &Charter, absent: &[&String]) -> Result<Option<Turn>, Failure> {
-        let (path, mut requests) = (here().join(AMENDMENT), requests(absent)?);
-        let draft = path.exists().then(|| charter::read(&path)).transpose()?;
-        let draft = draft.filter(|it| it.statement.previous == Some(old.id()));
+        let (mut requests, draft) = match (requests(absent), found_amendment(old)) {
+            (Ok(requests), Ok(draft)) => (requests, draft),
+            (Err(failure), _) | (_, Err(failure)) => {
+                return self.reporter.await_file(failure).await.map(Some);
+            }
+        };
         requests.retain(|(_, request)| !request.is_listed_in(old));
         if requests.is_empty() && draft.is_none() {
             return Ok(None);
@@ -94,24 +112,38 @@ impl Guide<'_> {
         if standing.charter != *old {
             return Ok(Some(Turn::Again));
         }
-        requests.retain(|(member, request)| standing.can_replace(&self.cluster, member, request));
+        requests.retain(|(member, request)| {
+            let counts = standing.can_replace(&self.cluster, member, request);
+            if !counts {
+                self.reporter.note(format!(
+                    "{} is left out: its keys have joined before, or it is not for a new host of \
+                     {}/{member} alone",
+                    request_file(member),
+                    self.cluster
+                ));
+            }
+            counts
+        });
         let is_complete =
             |it: &Signed<Charter>| requests.iter().all(|(_, one)| one.is_listed_in(&it.statement));
         let mut signed = match draft.filter(is_complete) {
-            Some(draft) => draft,
+            Some(draft) if changes_only_hosts(old, &draft.statement, &self.cluster, absent) => {
+                draft
+            }
+            Some(_) => {
+                let message = format!("{AMENDMENT} changes more than the dead members' hosts");
+                return Err(Failure::usage(message).help(format!(
+                    "move it away, or review and sign it with `quorate charter sign {AMENDMENT}`"
+                )));
+            }
             None if requests.is_empty() => return Ok(None),
             None => Box::pin(self.draft_amendment(&standing, &requests, absent)).await?,
         };
-        if signed.statement.operator != old.operator {
-            return Err(Failure::usage(format!(
-                "{AMENDMENT} changes the operators, not only hosts"
-            ))
-            .help(format!(
-                "remove it, or review and sign it with `quorate charter sign {AMENDMENT}`"
-            )));
-        }
         let has_signed = self.sign_amendment(&mut signed, old, &requests)?;
         if join::check_successor(old, &signed).is_ok() {
+            if !has_signed {
+                self.confirm_amendment(&signed.statement, old, &requests)?;
+            }
             // The file does not get the last signature, so only one run submits it.
             let submission = Submission::confirmed(old);
             Box::pin(charter::send(&signed, &submission, None, self.env)).await?;
@@ -119,6 +151,7 @@ impl Guide<'_> {
             return Ok(Some(Turn::Again));
         }
         if has_signed {
+            let path = here().join(AMENDMENT);
             let written = file::replace(&path, &signed.to_bytes(), Replace::DURABLE);
             written.map_err(|why| Failure::file(&path, why))?;
         }
@@ -154,7 +187,7 @@ impl Guide<'_> {
         let left_out =
             absent.iter().filter(|it| named.iter().all(|(member, _)| *member != it.as_str()));
         let left_out =
-            left_out.map(|it| format!("{} is not here, so {it} is left out", request_file(it)));
+            left_out.map(|it| format!("no new {} is here, so {it} is left out", request_file(it)));
         for warning in draft.warnings.into_iter().chain(left_out) {
             self.env.printer.explain(format!("warning: {warning}"));
         }
@@ -162,6 +195,35 @@ impl Guide<'_> {
         // A trial: a failure after the amendment would leave coordinators that cannot start.
         self.grants(&signed).issue(&requests, &standing.coordinators, Some(self.session))?;
         Ok(signed)
+    }
+
+    /// Shows the requests and the changes from `old` to `new`, and asks.
+    fn confirm_amendment(
+        &self,
+        new: &Charter,
+        old: &Charter,
+        requests: &[(&str, Request)],
+    ) -> Result<(), Failure> {
+        let printer = &self.env.printer;
+        for (member, request) in requests {
+            let (roles, fingerprint) = (request.roles().join(", "), request.fingerprint());
+            printer
+                .explain(format!("{}: {roles}; fingerprint {fingerprint}", request_file(member)));
+        }
+        charter::explain(old, new, self.env);
+        let question = Question {
+            danger: Danger::Irreversible,
+            cluster: self.cluster.to_string(),
+            act: format!("adding the new hosts in epoch {}", new.epoch),
+            impact: vec![
+                "ends        all open proposals".to_owned(),
+                "check       that each new host has printed the fingerprint of its request"
+                    .to_owned(),
+            ],
+            answering: None,
+        };
+        let settled = question.settle(&self.attest(&[])?, None, printer);
+        settled.map(drop).map_err(|failure| self.completed(failure, &[]))
     }
 
     /// Shows the amendment to each key that it lacks, asks, and signs. Returns whether any key signed.
@@ -182,25 +244,8 @@ impl Guide<'_> {
             if join::check_successor(old, signed).is_ok() {
                 break;
             }
-            let printer = &self.env.printer;
-            printer.explain(format!("The amendment for {} to sign:", last(name.as_str())));
-            for (member, request) in requests {
-                let (roles, fingerprint) = (request.roles().join(", "), request.fingerprint());
-                printer.explain(format!(
-                    "{}: {roles}; fingerprint {fingerprint}",
-                    request_file(member)
-                ));
-            }
-            charter::explain(old, &signed.statement, self.env);
-            let question = Question {
-                danger: Danger::Irreversible,
-                cluster: self.cluster.to_string(),
-                act: format!("adding the new hosts in epoch {}", signed.statement.epoch),
-                impact: vec!["ends        all open proposals".to_owned()],
-                answering: None,
-            };
-            let settled = question.settle(&self.args.confirmation, None, printer);
-            settled.map_err(|failure| self.completed(failure, &[]))?;
+            self.env.printer.explain(format!("The amendment for {} to sign:", last(name.as_str())));
+            self.confirm_amendment(&signed.statement, old, requests)?;
             let own = Signer::open(&key)?.sign(signed.statement.clone());
             let lines = signed.lines.iter().chain(&own.lines).cloned().collect();
             *signed = Signed::new(own.statement, lines);
@@ -231,7 +276,11 @@ impl Guide<'_> {
     async fn start_hosts(&mut self, charter: &Charter, joined: &[String]) -> Result<Turn, Failure> {
         self.memory.has_newcomers = true;
         let waits = self.reporter.waits();
-        let mut requests = requests(&Vec::from_iter(joined))?;
+        let found = requests(&Vec::from_iter(joined));
+        let mut requests = match found {
+            Ok(requests) => requests,
+            Err(failure) => return self.reporter.await_file(failure).await,
+        };
         // The drafter's run is waiting to write the grants.
         let is_second = waits && self.memory.drafter.is_some();
         requests.retain(|(_, request)| request.is_listed_in(charter) && !is_second);
@@ -301,11 +350,10 @@ impl Guide<'_> {
         why.push("This brings the members back:");
         let files = due.lost.iter().map(|member| request_file(member));
         next.push(self.by_caller(&why.join("\n")).with_files(files));
-        let dead = due.lost.iter().chain(&due.joined).chain(&due.returned).map(String::as_str);
         let summary = format!(
             "Cluster {} serves. Still declared dead: {}.",
             self.cluster,
-            Vec::from_iter(dead).join(", ")
+            due.dead.join(", ")
         );
         self.reporter.end(("new-hosts", summary), next, Exit::Ok)
     }

@@ -15,6 +15,9 @@ use super::{Args, here};
 use crate::command::join::newcomer::{self, CARRY_OVER};
 use crate::exit::{CommandResult, Exit};
 
+/// The file that completes a new host's directory.
+const AGENT_FILE: &str = "agent/agent.toml";
+
 pub(super) fn request_file(member: &str) -> String {
     format!("{member}.request")
 }
@@ -37,8 +40,7 @@ pub(super) async fn run(
         match path.exists().then(|| Grant::read(&path)) {
             Some(Ok(grant)) if grant.answers(&request) => break grant,
             Some(Ok(_)) => reporter.note(format!("{} answers another request", path.display())),
-            // It may still be on its way.
-            Some(Err(failure)) if reporter.has_reported() => reporter.note(failure.message.clone()),
+            Some(Err(failure)) if reporter.waits() => reporter.note_damage(&failure),
             Some(Err(failure)) => return Err(failure),
             None => {}
         }
@@ -59,13 +61,25 @@ pub(super) async fn run(
             return Ok(exit);
         }
     };
+    let had_joined = directory.join(AGENT_FILE).exists();
     let accepted = join::accept(&directory, &grant)?;
-    let mut summary = vec![format!("This host has joined by the grant {}.", grant.fingerprint())];
+    let mut summary = vec![format!(
+        "This host has joined by the grant {}.\nA grant holds the commands that the daemons run, so \
+         start them only if the operator's run has printed the same fingerprint.",
+        grant.fingerprint()
+    )];
+    if had_joined {
+        summary.push(format!(
+            "{} was complete before this run. If {member} has lost its host since, add --into NEW_DIR.",
+            directory.display()
+        ));
+    }
     summary.extend(accepted.warnings.iter().map(|warning| format!("warning: {warning}")));
     if request.coordinator().is_some() {
         summary.push(format!("Before you start its coordinator: {CARRY_OVER}."));
     }
-    reporter.end(("accepted", summary.join("\n")), daemons(&accepted, member), Exit::Ok)?;
+    let next = daemons(&accepted, member, &directory);
+    reporter.end(("accepted", summary.join("\n")), next, Exit::Ok)?;
     Ok(Exit::Ok)
 }
 
@@ -108,8 +122,8 @@ fn request(
 }
 
 /// Returns the steps that start the accepted daemons.
-fn daemons(accepted: &Accepted, member: &str) -> Vec<Next> {
-    let mut steps = Vec::new();
+fn daemons(accepted: &Accepted, member: &str, directory: &Path) -> Vec<Next> {
+    let (mut steps, mut by_hand) = (Vec::new(), Vec::new());
     for joined in &accepted.roles {
         let folder = file::parent(&joined.config).display();
         if !joined.is_certified {
@@ -121,10 +135,22 @@ fn daemons(accepted: &Accepted, member: &str) -> Vec<Next> {
         let role = joined.identity.role();
         let line =
             shell::quorate(if role == Role::Coordinator { "coordinator run" } else { "agent run" });
-        let why =
-            format!("Start the {role}, or install {folder} as a service with `quorate-install`:");
         let line = line.option("--config", joined.config.display());
-        steps.push(Next::new(Place::NewHost, Some(member), &why, &line));
+        by_hand.push(Next::new(Place::NewHost, Some(member), &format!("Start the {role}:"), &line));
     }
+    // Only the installation puts the gate into a member's unit.
+    let agent = quorate_node::Config::document::<serde_json::Value>(&directory.join(AGENT_FILE));
+    let has_unit = agent.is_ok_and(|it| it.pointer("/adapter/systemd").is_some());
+    let why = if has_unit {
+        "With the member's package installed and configured, this installs and starts the services:"
+    } else {
+        steps.extend(by_hand);
+        "Or install and start them as services instead:"
+    };
+    let directory = directory.display().to_string();
+    let words = ["sudo", "quorate-install", "host", directory.as_str()].map(str::to_owned);
+    steps.push(
+        Next::of_words(Place::NewHost, Some(member), why, words.to_vec()).optional(!has_unit),
+    );
     steps
 }

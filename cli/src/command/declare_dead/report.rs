@@ -17,6 +17,14 @@ use crate::output::{Paper, Printer, View};
 
 /// The pause between two looks at the deployment or the directory.
 pub(super) const POLL: Duration = Duration::from_millis(500);
+/// The time for which a damaged file that no report has asked for may be a copy in progress.
+const COPIED_WITHIN: Duration = Duration::from_secs(30);
+
+/// Returns the flags that attest that `hosts` are off, and confirm with `name`.
+pub(super) fn answers_for(name: Option<&str>, hosts: &[String]) -> Vec<String> {
+    let attests = (!hosts.is_empty()).then(|| ["--powered-off".to_owned(), hosts.join(",")]);
+    attests.into_iter().flatten().chain(name.map(|it| format!("--confirm={it}"))).collect()
+}
 
 /// The result of one look at the deployment.
 pub(super) enum Turn {
@@ -61,7 +69,12 @@ impl Next {
         Self::of_words(on, name, why, line.arguments().into_iter().map(str::to_owned).collect())
     }
 
-    fn of_words(on: Place, name: Option<&str>, why: &str, arguments: Vec<String>) -> Self {
+    pub(super) fn of_words(
+        on: Place,
+        name: Option<&str>,
+        why: &str,
+        arguments: Vec<String>,
+    ) -> Self {
         let has = |placeholder: &&str| {
             arguments.iter().flat_map(|it| it.split(['=', ':'])).any(|word| word == *placeholder)
         };
@@ -88,7 +101,10 @@ impl Next {
         } else {
             (Place::Operator, None)
         };
-        let next = Self::of_words(on, name, &step.why, step.arguments.clone());
+        let mut arguments = step.arguments.clone();
+        // The step after a start is due only once that has ended.
+        arguments.extend((step.action == Action::Start).then(|| "--wait".to_owned()));
+        let next = Self::of_words(on, name, &step.why, arguments);
         next.optional(matches!(step.action, StartMember | RunAgent | Enrol | Join | Wait))
     }
 
@@ -109,7 +125,7 @@ impl Next {
         let place = match (self.on, self.name.as_deref()) {
             (Place::Operator, Some(name)) => format!("On {name}'s machine"),
             (Place::Operator, None) => "On an operator's machine".to_owned(),
-            (Place::Survivor, _) => "On each surviving coordinator's host".to_owned(),
+            (Place::Survivor, _) => "As root on each surviving coordinator's host".to_owned(),
             (Place::Host, Some(name)) => format!("On the host of {name}"),
             (Place::Host, None) => "On that host".to_owned(),
             (Place::NewHost, Some(name)) => format!("On the new host of {name}"),
@@ -185,9 +201,7 @@ impl<'a> Reporter<'a> {
 
     /// Returns the flags that answer an operator's prompts, who attests that `hosts` are off.
     pub(super) fn answers(&self, hosts: &[String]) -> Vec<String> {
-        let attests = (!hosts.is_empty()).then(|| ["--powered-off".to_owned(), hosts.join(",")]);
-        let confirms = self.cluster.as_ref().map(|name| format!("--confirm={name}"));
-        attests.into_iter().flatten().chain(confirms).collect()
+        answers_for(self.cluster.as_ref().map(|name| name.as_str()), hosts)
     }
 
     /// Introduces the line of a run that may still be waiting for its files.
@@ -242,6 +256,22 @@ impl<'a> Reporter<'a> {
             self.restart();
         }
         self.pause().await
+    }
+
+    /// Pauses for a file that may be half copied, or gives up with `failure`, its refusal.
+    pub(super) async fn await_file(&mut self, failure: Failure) -> Result<Turn, Failure> {
+        let limit = self.args.limit();
+        let limit = if self.has_reported() { limit } else { limit.min(COPIED_WITHIN) };
+        if !self.waits() || self.since.elapsed() >= limit {
+            return Err(failure);
+        }
+        self.note_damage(&failure);
+        tokio::time::sleep(POLL).await;
+        Ok(Turn::Again)
+    }
+
+    pub(super) fn note_damage(&mut self, failure: &Failure) {
+        self.note(format!("waiting for a complete copy: {}", failure.message));
     }
 
     /// Pauses before the next look, unless the wait has reached its limit.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::shell;
 use quorate_ops::declare_dead::Quorum;
 use quorate_ops::failure::{Failure, FailureKind, LocalReason};
-use quorate_ops::recover::{self, Collect, Exchange, Plan, SurvivingHost};
+use quorate_ops::recover::{self, Collect, Exchange, Log, Plan, SurvivingHost};
 use quorate_proto::pb::v1::GetStatusResponse;
 
 use super::report::{Next, Place, Reporter, Turn};
@@ -27,6 +27,11 @@ pub(super) fn follows(status: &GetStatusResponse, plan: &Plan) -> bool {
     status.origin == charter.origin.to_string() && status.epoch == charter.epoch.get()
 }
 
+/// Reads the plan, unless it is absent or half copied.
+fn read_plan(reporter: &mut Reporter<'_>) -> Option<Plan> {
+    Exchange::read_plan(here()).inspect_err(|failure| reporter.note_damage(failure)).ok().flatten()
+}
+
 /// This machine as a surviving coordinator's host.
 pub(super) struct Survivor<'a> {
     args: &'a Args,
@@ -46,12 +51,23 @@ impl<'a> Survivor<'a> {
         here().join(format!("coordinator-{}.collection", self.host.id()))
     }
 
+    /// Returns the file with the log that `plan` keeps, unless this host needs none.
+    fn kept_log(&self, plan: &Plan) -> Result<Option<PathBuf>, Failure> {
+        let source = Path::new(&plan.report().source).file_name().map(|it| here().join(it));
+        let is_needed = |path: &PathBuf| {
+            let may_be_longer = plan.charter().coordinators() > 1 || path.exists();
+            may_be_longer && *path != self.collection() && !self.host.has_applied(plan)
+        };
+        source.filter(is_needed).map(|path| Log::read(&path).map(|_| path)).transpose()
+    }
+
     /// Applies `plan` if it is for this host, or else collects once. Returns whether it did either.
     /// `answers` are the coordinators' own views.
     pub(super) fn advance(
         &mut self,
         plan: Option<&Plan>,
         answers: &[GetStatusResponse],
+        reporter: &mut Reporter<'_>,
         env: &Env,
     ) -> Result<bool, Failure> {
         if self.is_applied {
@@ -64,8 +80,13 @@ impl<'a> Survivor<'a> {
                 && answers.iter().all(|it| it.coordinator_id != self.host.id() || follows(it, plan))
         };
         if let Some(plan) = plan.filter(|plan| self.host.can_apply(plan) || is_repeated(plan)) {
-            let source = Path::new(&plan.report().source).file_name().map(|it| here().join(it));
-            let log = source.filter(|it| it.exists() && *it != self.collection());
+            let log = match self.kept_log(plan) {
+                Ok(log) => log,
+                Err(failure) => {
+                    reporter.note_damage(&failure);
+                    return Ok(false);
+                }
+            };
             env.printer.print(&recover::apply(plan, log.as_deref(), self.config)?)?;
             self.is_applied = true;
             return Ok(true);
@@ -73,7 +94,9 @@ impl<'a> Survivor<'a> {
         if self.is_collected {
             return Ok(false);
         }
-        if !self.host.is_suspended() {
+        // `--suspend` does not answer for a quorum that is lost while the run waits.
+        let is_answered = self.args.suspend && !reporter.has_reported();
+        if !self.host.is_suspended() && !is_answered {
             self.confirm(env)?;
         }
         let mut request = Collect::default();
@@ -84,9 +107,6 @@ impl<'a> Survivor<'a> {
     }
 
     fn confirm(&self, env: &Env) -> Result<(), Failure> {
-        if self.args.suspend {
-            return Ok(());
-        }
         env.printer.explain(START_THEM);
         let impact = "A suspended host cosigns nothing and starts no member, until the operators' \
                       plan is applied or you run `quorate recover abort`.";
@@ -103,9 +123,10 @@ impl<'a> Survivor<'a> {
                 return failure;
             }
             let message = format!("{}: this needs your word; add --suspend", question.act);
+            let words = typed_words().filter(|word| word != "--suspend").collect();
             Failure::local(LocalReason::NotConfirmed, message)
                 .with("flags", "--suspend")
-                .help(command_with(typed_words().collect(), ["--suspend".to_owned()]))
+                .help(command_with(words, ["--suspend".to_owned()]))
         })
     }
 
@@ -145,12 +166,13 @@ impl<'a> Survivor<'a> {
 
     /// Does this host's steps without an operator's key.
     pub(super) async fn run(mut self, reporter: &mut Reporter<'_>, env: &Env) -> CommandResult {
-        let plan = Exchange::read(here())?.plan;
+        let plan = read_plan(reporter);
         let mut answers = Vec::new();
         if !self.host.is_suspended() {
             answers = self.check_quorum(plan.as_ref(), reporter, env).await?;
         }
-        self.advance(plan.as_ref(), &answers, env)?;
+        let was_suspended = self.host.is_suspended();
+        self.advance(plan.as_ref(), &answers, reporter, env)?;
         // The hosts that the operators will attest, for a script's answers.
         let drafted = self
             .is_collected
@@ -163,8 +185,8 @@ impl<'a> Survivor<'a> {
                  To go back instead, run `quorate recover abort`.",
                 Exchange::PLAN
             );
-            let why =
-                "Power off the lost hosts. This plans the recovery, shows its cost, and signs:";
+            let why = "Power off the lost hosts, and copy the collection of every surviving host. This \
+                       plans the recovery, shows its cost, and signs:";
             let next = Next::new(Place::Operator, None, why, &reporter.line())
                 .with_files([self.collection().display().to_string()])
                 .answered(reporter.answers(&hosts));
@@ -173,17 +195,26 @@ impl<'a> Survivor<'a> {
             {
                 return Ok(exit);
             }
-            match Exchange::read(here()) {
-                Ok(files) => {
-                    let plan = files.plan.filter(|plan| self.host.can_apply(plan));
-                    self.advance(plan.as_ref(), &[], env)?;
+            match read_plan(reporter) {
+                Some(plan) if self.host.can_apply(&plan) => {
+                    self.advance(Some(&plan), &[], reporter, env)?;
                 }
-                // The plan may still be on its way.
-                Err(failure) => reporter.note(format!("waiting: {}", failure.message)),
+                Some(_) => reporter.note(format!(
+                    "waiting: this {} lacks a signature, or is not for this suspension",
+                    Exchange::PLAN
+                )),
+                None => {}
             }
         }
-        let summary =
+        let mut summary =
             format!("Coordinator {id} is recovered. Start it and its agent, unless they run.");
+        if !was_suspended && !self.is_collected {
+            summary += &format!(
+                "\nAn earlier run has applied {0}. If the quorum is lost again, move {0} away and \
+                 run this again.",
+                Exchange::PLAN
+            );
+        }
         let why = reporter.resumes("verifies the recovered log and goes on");
         let next = Next::new(Place::Operator, None, &why, &reporter.line())
             .with_files([Exchange::PLAN])

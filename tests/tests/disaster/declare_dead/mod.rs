@@ -8,6 +8,20 @@ fn no_host_is_suspended_and_no_plan_is_signed_without_an_explicit_word() {
 }
 
 #[test]
+#[ignore = "a minute"]
+fn a_half_copied_file_is_awaited_and_a_waiting_run_signs_nothing_anew() {
+    let scripts = ["disaster/declare_dead/refusals", "disaster/declare_dead/files"];
+    manual::run_script(&scripts, "", "10m");
+}
+
+/// The members are FAKES.
+#[test]
+#[ignore = "two minutes; needs python3 and jq"]
+fn a_full_stop_is_led_to_a_cold_start() {
+    manual::run_script(&["disaster/starts/site", "disaster/declare_dead/cold"], "", "10m");
+}
+
+#[test]
 #[ignore = "four minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
 fn dedicated_coordinators_recover_etcd_although_runs_are_interrupted_and_repeated() {
     manual::run_script(&["disaster/declare_dead/dedicated"], "", "15m");

@@ -111,6 +111,25 @@ fn a_cold_start_and_a_stuck_action_are_left_to_the_advice() {
 }
 
 #[test]
+fn nobody_votes_on_a_start_that_the_advice_wants_repeated() {
+    let proposals = vec![proposed("start", Kind::DeclareDead, "cluster:kv", ProposalState::Open)];
+    let due = Due::of(Sight { proposals, ..sight([DOWN, DOWN], true, &[(Action::Start, "n1")]) });
+    assert!(due.proposals.is_empty() && due.choice.is_none());
+    assert_eq!(due.steps[0].action, Action::Start);
+}
+
+#[test]
+fn a_dead_member_can_be_the_second_choice_of_survivor() {
+    let mut seen = sight([BACK, GONE], true, &[(Action::Declare, "n2")]);
+    seen.cluster.members[0] = member("n1", MemberState::Unreachable, AgentState::Silent);
+    let due = Due::of(seen);
+    assert!(!due.serves && due.returned.is_empty() && due.lost.is_empty());
+    let choice = due.choice.unwrap();
+    assert_eq!(choice.survivor, "n2");
+    assert_eq!(choice.attested, ["n1", "n3"]);
+}
+
+#[test]
 fn all_operators_vote_on_the_oldest_declaration_and_none_once_the_cluster_serves() {
     let open = |id| proposed(id, Kind::DeclareDead, "cluster:kv", ProposalState::Open);
     let restart = proposed("restart", Kind::Restart, "member:n2", ProposalState::Open);
