@@ -93,7 +93,8 @@ pub(super) fn events(
     conditions.extend(drills::missed(scene, ledger));
     conditions.extend(backups::failing(scene, ledger));
     let paged = || pages.values().map(|page| &page.event);
-    let current: BTreeSet<&String> = conditions.iter().chain(paged()).map(|it| &it.topic).collect();
+    let mut current: BTreeSet<&String> = paged().map(|it| &it.topic).collect();
+    current.extend(conditions.iter().map(|it| &it.topic));
     let over = scene.outbox.open().values().filter(|last| !current.contains(&last.topic));
     let closing: Vec<Event> = over.map(|last| closing(scene, ledger, leaves, last)).collect();
     let is_new = |now: &Event| scene.announced(&now.topic).is_none_or(|last| last.id != now.id);
