@@ -253,6 +253,40 @@ fn neo_gets_its_keys_and_p2p_addresses_from_the_validators_files_or_from_flags()
 }
 
 #[test]
+fn a_chains_file_that_is_damaged_or_differs_is_named_in_a_warning() {
+    let files = tempfile::tempdir().expect("a directory");
+    let root = text(files.path());
+    for (member, magic) in [("n1", 7), ("n2", 8)] {
+        let config = format!(
+            "ProtocolConfiguration: {{Magic: {magic}}}\nApplicationConfiguration:\n  \
+             Consensus: {{UnlockWallet: {{Path: lost.json}}}}"
+        );
+        fs::write(files.path().join(format!("{member}.yml")), config).expect("written");
+    }
+    let folder = files.path().join("n1/config");
+    fs::create_dir_all(&folder).expect("a directory");
+    fs::write(folder.join("config.toml"), "").expect("written");
+    fs::write(folder.join("priv_validator_key.json"), "\"SECRET\"").expect("written");
+    let run = |adapter: &str, flag: &str, path: &str| {
+        let (directory, path) =
+            (tempfile::tempdir().expect("a directory"), format!("{root}/{path}"));
+        let said = init(directory.path(), adapter, &["--members", "n1,n2,n3", flag, &path]).good();
+        Vec::from_iter(said.split_whitespace()).join(" ")
+    };
+    let said = run("neo", "--neo-config", "{member}.yml")
+        + &run("cometbft", "--cometbft-home", "{member}");
+    for expected in [
+        format!("n1 has no key: {root}/lost.json: "),
+        format!("n2.yml has Magic 8, but {root}/n1.yml has 7"),
+        format!("n1 has no key: {root}/n1/config/priv_validator_key.json: it is not JSON"),
+        "n1/config/config.toml has no address in p2p.laddr".to_owned(),
+    ] {
+        assert!(said.contains(&expected), "{expected} is missing in {said}");
+    }
+    assert!(!said.contains("SECRET"), "{said}");
+}
+
+#[test]
 fn cometbft_gets_its_keys_and_p2p_addresses_from_the_homes_and_full_nodes_become_enforcers() {
     let homes = tempfile::tempdir().expect("a directory");
     let (n1, n2) = (

@@ -91,8 +91,9 @@ pub enum AgentError {
     },
     /// The pinned charter has no such agent with this key. It may have one in a later epoch.
     #[error(
-        "the charter in {path} lists {name} of {cluster} beside {member} with another key; \
-         after a key rotation, replace that file with the output of `quorate charter show --note`"
+        "the charter in {path} does not list {name} with cluster = \"{cluster}\", member = \
+         \"{member}\" and this vote key; check those settings, or, after a key rotation, \
+         replace that file with the output of `quorate charter show --note`"
     )]
     OtherKey { path: PathBuf, name: KeyName, cluster: ClusterId, member: MemberId },
     /// A coordinator's address is invalid.

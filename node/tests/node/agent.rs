@@ -289,6 +289,9 @@ async fn an_agent_with_another_key_or_identity_does_not_start() {
     let wrong = Config { vote_key: other, ..config.clone() };
     let refused = Agent::start(wrong).err().expect("refused");
     assert!(matches!(refused, AgentError::OtherKey { .. }), "{refused}");
+    let wrong = Config { cluster: "other".parse().expect("a name"), ..config.clone() };
+    let refused = Agent::start(wrong).err().expect("refused");
+    assert!(refused.to_string().contains("with cluster = \"other\""), "{refused}");
     let wrong = Config { name: name("n2"), ..config };
     let refused = Agent::start(wrong).err().expect("refused");
     assert!(matches!(refused, AgentError::OtherIdentity { .. }), "{refused}");

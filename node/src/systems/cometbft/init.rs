@@ -125,9 +125,26 @@ fn describe(
              the one below the RPC port; add --p2p if it is not"
         ));
     }
+    let is_here = settings.is_some();
     let settings = settings.unwrap_or_default();
+    if is_here && p2p.is_none() && p2p_listener(&settings, is_own).is_none() {
+        member.warnings.push(format!(
+            "{} has no address in p2p.laddr, so the P2P port is taken to be the one below the RPC \
+             port; add --p2p if it is not",
+            Settings::path(folder).display()
+        ));
+    }
     let is_validator = !flags.is_full_node(&member.name);
-    let key = key.or_else(|| (is_own && is_validator).then(|| own_key(folder, &settings))?);
+    let key =
+        key.or_else(|| match (is_own && is_validator).then(|| own_key(folder, &settings))? {
+            Ok(key) => Some(key),
+            Err(why) => {
+                member
+                    .warnings
+                    .extend(is_here.then(|| format!("{} has no key: {why}", member.name)));
+                None
+            }
+        });
     if is_validator && key.is_none() {
         member.warnings.push(
             "the validators' keys are not all known, and a member without one has no known voting \
@@ -171,7 +188,7 @@ fn parse_key(text: &str) -> Result<String, String> {
 }
 
 /// Returns the public key in the node's key file, unless the node uses a remote signer.
-fn own_key(home: &Path, settings: &Settings) -> Option<String> {
+fn own_key(home: &Path, settings: &Settings) -> Result<String, String> {
     /// It has no field for the secret key.
     #[derive(Deserialize)]
     struct KeyFile {
@@ -182,11 +199,16 @@ fn own_key(home: &Path, settings: &Settings) -> Option<String> {
         value: String,
     }
     if settings.text("priv_validator_laddr").is_some() {
-        return None;
+        return Err("it uses a remote signer".to_owned());
     }
     let path = home.join(settings.text("priv_validator_key_file").unwrap_or(KEY_FILE));
-    let bytes = zeroize::Zeroizing::new(file::read(path, file::TEXT_BYTES_MAX).ok()?);
-    parse_key(&serde_json::from_slice::<KeyFile>(&bytes).ok()?.pub_key.value).ok()
+    let failed = |why: String| format!("{}: {why}", path.display());
+    let bytes = file::read(&path, file::TEXT_BYTES_MAX).map_err(|why| failed(why.to_string()))?;
+    let bytes = zeroize::Zeroizing::new(bytes);
+    // The parser's message could quote the secret key.
+    let parsed = serde_json::from_slice::<KeyFile>(&bytes)
+        .map_err(|_| failed("it is not JSON with a pub_key.value".to_owned()))?;
+    parse_key(&parsed.pub_key.value).map_err(failed)
 }
 
 fn listener(settings: &Settings, name: &str) -> Option<HostPort> {
@@ -194,11 +216,15 @@ fn listener(settings: &Settings, name: &str) -> Option<HostPort> {
     text.strip_prefix("tcp://").unwrap_or(text).parse().ok()
 }
 
+fn p2p_listener(settings: &Settings, is_own: bool) -> Option<HostPort> {
+    let external = listener(settings, "p2p.external_address").filter(|_| is_own);
+    external.or_else(|| listener(settings, "p2p.laddr"))
+}
+
 /// Returns the address at which peers reach a node. Its host is that of `rpc`, unless the settings are
 /// the member's own and name one.
 fn p2p_address(settings: &Settings, rpc: &HostPort, is_own: bool) -> HostPort {
-    let external = listener(settings, "p2p.external_address").filter(|_| is_own);
-    match external.or_else(|| listener(settings, "p2p.laddr")) {
+    match p2p_listener(settings, is_own) {
         Some(named) if is_own && !matches!(named.host.as_str(), "0.0.0.0" | "::") => named,
         Some(HostPort { port, .. }) => HostPort { port, ..rpc.clone() },
         None => HostPort { port: rpc.port.saturating_sub(1), ..rpc.clone() },

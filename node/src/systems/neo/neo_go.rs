@@ -35,6 +35,8 @@ pub struct NeoGoConfig {
     pub p2p_addresses: Vec<String>,
     /// `Consensus.UnlockWallet.Path`.
     pub wallet: Option<PathBuf>,
+    /// `Magic`, if it is a decimal number.
+    pub(super) magic: Option<u32>,
     /// `DBConfiguration`, unless the chain is kept in memory.
     database: Option<Database>,
     /// `P2P.MinPeers`: a starting node joins consensus only once it has as many peers.
@@ -60,7 +62,7 @@ impl NeoGoConfig {
     fn parse(text: &str) -> Result<Self, String> {
         let document = Document::parse(text)?;
         let one = |path: &[&str]| document.at(path).first().map(|text| (*text).to_owned());
-        one(&[PROTOCOL, "Magic"]).ok_or("it has no ProtocolConfiguration.Magic")?;
+        let magic = one(&[PROTOCOL, "Magic"]).ok_or("it has no ProtocolConfiguration.Magic")?;
         let duration = |key: &str| -> Result<Option<Duration>, String> {
             let Some(text) = one(&[PROTOCOL, key]) else { return Ok(None) };
             let parsed = humantime::parse_duration(&text);
@@ -80,6 +82,7 @@ impl NeoGoConfig {
             one(&[APPLICATION, table, key]).is_some_and(|it| it.eq_ignore_ascii_case(value))
         };
         Ok(Self {
+            magic: magic.parse().ok(),
             database,
             min_peers: usize::try_from(count("MinPeers").unwrap_or(0)).unwrap_or(MIN_PEERS_DEFAULT),
             max_peers: count("MaxPeers").and_then(|it| usize::try_from(it).ok()),

@@ -16,6 +16,9 @@ use crate::profile::{FlagError, Flags, HostPort, SystemMember, Validator, chain}
 #[derive(Debug, Default)]
 struct NodeFiles {
     key: Option<String>,
+    /// The reason why they give no key.
+    no_key: Option<String>,
+    magic: Option<u32>,
     /// Its first P2P listener, `[host]:port[:announced port]`.
     p2p: Option<String>,
     block_window: Option<Duration>,
@@ -36,6 +39,7 @@ pub(super) fn complete(flags: &Flags, members: &mut [SystemMember]) -> Result<()
     let keys = chain::by_member("--validator-keys", flags, members, parse_key)?;
     // One path for all members is this host's own file, and says nothing of the others' identities.
     let is_own = template.contains("{member}");
+    let mut first: Option<(u32, String)> = None;
     for ((member, p2p), key) in members.iter_mut().zip(p2p).zip(keys) {
         let path = flags.path("--neo-config", &member.name)?.unwrap_or_default();
         if !flags.has("--data-dir") {
@@ -54,6 +58,17 @@ pub(super) fn complete(flags: &Flags, members: &mut [SystemMember]) -> Result<()
                  and only operators can ban; add --validator-keys"
                     .to_owned(),
             );
+            let why = files.no_key.filter(|_| is_own);
+            member.warnings.extend(why.map(|why| format!("{} has no key: {why}", member.name)));
+        }
+        if let Some(magic) = files.magic {
+            let (other, of) = first.get_or_insert_with(|| (magic, path.clone()));
+            if *other != magic {
+                member.warnings.push(format!(
+                    "{path} has Magic {magic}, but {of} has {other}; nodes connect only if it is \
+                     the same, so correct one of them"
+                ));
+            }
         }
         if is_missing && p2p.is_none() {
             member.warnings.push(format!(
@@ -92,11 +107,18 @@ fn read(path: &str, directory: &Path) -> Result<NodeFiles, String> {
             lacks: config.data_dir.is_none().then_some("storage.data_dir"),
             key: config.key,
             p2p: config.p2p,
+            ..NodeFiles::default()
         });
     }
     let config = NeoGoConfig::read(Path::new(path))?;
+    let key = match config.wallet.as_ref().map(|wallet| directory.join(wallet)) {
+        Some(wallet) => wallet_key(&wallet).map_err(|why| format!("{}: {why}", wallet.display())),
+        None => Err(format!("{path} has no Consensus.UnlockWallet.Path")),
+    };
     Ok(NodeFiles {
-        key: config.wallet.as_ref().and_then(|wallet| wallet_key(&directory.join(wallet))),
+        no_key: key.as_ref().err().cloned(),
+        key: key.ok(),
+        magic: config.magic,
         p2p: config.p2p_addresses.first().cloned(),
         block_window: config.block_window(),
         lacks: (!config.logs_consensus()).then_some("LogLevel to info"),
@@ -114,9 +136,10 @@ fn parse_key(text: &str) -> Result<String, String> {
 
 /// Returns the public key of a NEP-6 wallet that has exactly one single-signature account. The
 /// encrypted secret keys are not used.
-fn wallet_key(path: &Path) -> Option<String> {
-    let wallet = file::read(path, file::TEXT_BYTES_MAX).ok()?;
-    let wallet: serde_json::Value = serde_json::from_slice(&wallet).ok()?;
+fn wallet_key(path: &Path) -> Result<String, String> {
+    let wallet = file::read(path, file::TEXT_BYTES_MAX).map_err(|why| why.to_string())?;
+    let wallet: serde_json::Value =
+        serde_json::from_slice(&wallet).map_err(|_| "it is not JSON")?;
     let key = |account: &serde_json::Value| {
         let script = BASE64.decode(account["contract"]["script"].as_str()?.as_bytes()).ok()?;
         // PUSHDATA1, 33, the key, then a system call that checks the signature.
@@ -124,8 +147,10 @@ fn wallet_key(path: &Path) -> Option<String> {
         (call.len() == 5).then(|| HEXLOWER.encode(key))
     };
     let mut keys: BTreeSet<String> =
-        wallet["accounts"].as_array()?.iter().filter_map(key).collect();
-    keys.pop_first().filter(|_| keys.is_empty())
+        wallet["accounts"].as_array().into_iter().flatten().filter_map(key).collect();
+    let count = keys.len();
+    let only = keys.pop_first().filter(|_| count == 1);
+    only.ok_or_else(|| format!("it has {count} single-signature accounts instead of one"))
 }
 
 /// Returns the P2P address of a configured listener. Its host is that of `rpc`, unless the file is the
