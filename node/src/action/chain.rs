@@ -10,6 +10,16 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
 
+/// A validator signs until it has missed this many blocks, and those of [`MISSED_TIME`].
+const MISSED_BLOCKS: u64 = 5;
+const MISSED_TIME: Duration = Duration::from_secs(5);
+
+/// Returns the blocks that a validator may miss in a row, if its votes show within `shown_within`.
+pub(crate) fn missed_max(block_time: Duration, shown_within: u64) -> u64 {
+    let in_time = MISSED_TIME.as_millis() / block_time.as_millis().max(1);
+    u64::try_from(in_time).unwrap_or(0).max(MISSED_BLOCKS).max(shown_within)
+}
+
 /// A chain as the agent's own node sees it. None of its methods has an effect.
 #[async_trait]
 pub trait Chain: Send + Sync + fmt::Debug {
@@ -57,6 +67,15 @@ impl ChainState {
     /// Returns whether this node has waited too long for a block. Others may have it.
     pub(crate) fn is_overdue(&self) -> bool {
         self.overdue_at.is_some_and(|limit| self.age >= limit)
+    }
+
+    /// Returns whether `validator` has voted lately. `shown_within` is [`Chain::votes_show_within`].
+    pub(crate) fn signs(&self, validator: &Validator, shown_within: u64) -> bool {
+        let missed_max = missed_max(self.block_time, shown_within);
+        // Where the node cannot tell, only a member has an agent that can.
+        validator.voted.map_or(validator.name.member().is_some(), |voted| {
+            self.height.saturating_sub(voted) <= missed_max
+        })
     }
 
     /// Returns the validator that is `member`.

@@ -93,6 +93,8 @@ impl Executor {
                 }
                 Box::pin(self.check_cluster(order, &*adapter, (&mut prepared, measured))).await?;
                 prepared.witness = prepared.witness.merged(&self.chain_before_ban(order).await);
+                let needed = Box::pin(self.chain_before_restart(order)).await;
+                prepared.witness = prepared.witness.merged(&needed);
                 Ok(prepared)
             }
             Err(_) => Err(waits("the adapter's measurement timed out")),
@@ -284,6 +286,8 @@ impl Executor {
         let verdict =
             Box::pin(self.judge_cluster((order, &prepared.witness), verdict, ended)).await;
         let window = self.deadlines.verify.saturating_sub(began.elapsed());
+        let verdict =
+            Box::pin(self.judge_restart((order, &prepared.witness), verdict, window)).await;
         Box::pin(self.judge_ban((order, &prepared.witness), verdict, window)).await
     }
 

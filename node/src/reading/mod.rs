@@ -14,7 +14,7 @@ use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
-pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain};
+pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain, is_needed};
 pub(crate) use self::declared::{BEFORE, declared_loss, ended};
 pub use self::declared::{is_superseded, loss_of_surviving};
 pub(crate) use self::forecast::{Discard, Forecast};

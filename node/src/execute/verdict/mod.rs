@@ -6,6 +6,7 @@
 mod ban;
 mod baseline;
 mod judge;
+mod restart;
 
 use std::time::Duration;
 

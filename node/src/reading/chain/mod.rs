@@ -2,6 +2,7 @@
 //! search for evidence share its answers.
 
 mod alarms;
+mod needed;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,6 +14,7 @@ use quorate_proto::resolve::timeout;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
+pub(crate) use self::needed::is_needed;
 use super::Readings;
 use crate::action::chain::{Chain, ChainState, Conflict};
 use crate::log::quorum::Asked;

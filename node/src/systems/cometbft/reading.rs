@@ -30,7 +30,10 @@ pub(super) enum Standing {
 impl MemberReader for CometAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let look = self.look(deadline * 2 / 3).await.map_err(|why| {
-            format!("its RPC fails ({why}); start the node, or check its rpc in [adapter.cometbft]")
+            format!(
+                "its RPC fails ({why}); if the node runs, check its rpc in [adapter.cometbft], and \
+                 otherwise start it"
+            )
         })?;
         let (status, standing) = match look {
             Look::CatchingUp(status) => (status, Standing::Out(CATCHING_UP.to_owned())),

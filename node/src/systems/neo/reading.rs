@@ -1,4 +1,4 @@
-//! The node's readings: the network's magic, the height, and whether it keeps up with the chain.
+//! The node's readings: the network's magic, the height, and whether it keeps up and signs.
 //!
 //! No RPC shows whether a transaction would be included now, so `serving` stays unknown.
 
@@ -9,19 +9,25 @@ use quorate_attest::reading::{Reading, Role};
 use quorate_proto::{blocking, resolve};
 
 use super::NeoAdapter;
-use super::nodes::{LAG_MAX, lag};
+use super::message::Key;
+use super::nodes::{LAG_MAX, Tip, lag};
+use super::traffic::Traffic;
+use crate::action::chain::missed_max;
 use crate::action::{MemberReader, NO_DISK_READING};
 
 /// The time that the other nodes get to give their heights.
 const OTHERS: Duration = Duration::from_secs(1);
+pub(super) const NO_BLOCK: &str = "its JSON-RPC gives no newest block";
+const NOT_ELECTED: &str = "its key in [evidence] is not in the validator set; have it elected, or \
+                           put its new key there on every agent";
+const NOT_SIGNING: &str = "it follows the chain, but has not been seen voting for two turns as the \
+                           primary; check its consensus service, its wallet and its log";
 
 #[async_trait]
 impl MemberReader for NeoAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let tip = resolve::timeout(deadline / 2, self.own.tip()).await;
-        let tip = tip.ok().flatten().ok_or(
-            "its JSON-RPC gives no newest block; start the node, or check its rpc in [adapter.neo] nodes",
-        )?;
+        let Some(tip) = tip.ok().flatten() else { return Err(self.explain_silence().await) };
         let mut reading = Reading::at(Some(tip.height));
         reading.role = Some(Role::NotApplicable);
         reading.history = tip.network.and_then(|magic| magic.to_string().parse().ok());
@@ -37,11 +43,92 @@ impl MemberReader for NeoAdapter {
             reading.problem =
                 (!keeps_up).then(|| format!("it is {lag} blocks behind the others; {next}"));
         }
+        if reading.participating == Some(true)
+            && let Some(why) = self.missing_vote(&tip)
+        {
+            (reading.participating, reading.problem) = (Some(false), Some(why.to_owned()));
+        }
         Ok(reading)
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
         let files = self.files.clone().ok_or(NO_DISK_READING)?;
         blocking::run(move || files.read_database()).await.map_err(|why| why.to_string())?
+    }
+}
+
+impl NeoAdapter {
+    async fn explain_silence(&self) -> String {
+        const CHECK: &str = "check its rpc in [adapter.neo] nodes";
+        if self.process.supervisor().find().is_none() {
+            return format!("{NO_BLOCK}; start the node, or {CHECK}");
+        }
+        let config = self.go_config().await;
+        let late = if config.rpc_starts_late {
+            format!(
+                ". With StartWhenSynchronized, a new process opens its RPC only with {} peers \
+                 (MinPeers) and their blocks",
+                config.min_peers
+            )
+        } else {
+            String::new()
+        };
+        format!("its process runs, but {NO_BLOCK}; read its log, and {CHECK}{late}")
+    }
+
+    /// Explains why the own validator has no part in a chain that goes on.
+    fn missing_vote(&self, tip: &Tip) -> Option<&'static str> {
+        let (key, _) = self.members.iter().find(|(_, it)| it.as_str() == self.own.member)?;
+        let why = self.listener.read(|traffic| absence(traffic, key, tip))?;
+        // In a stall, every node at the height must count for the alarm and for a view change's floor.
+        let goes_on = tip.age < self.threshold(tip.block_time).ok()? / 4 * 3;
+        (self.own.validator && goes_on).then_some(why)
+    }
+}
+
+/// Judges `key` by the votes that the floors use. It gets one turn more, because an honest validator
+/// can lose one.
+fn absence(traffic: &Traffic, key: &Key, tip: &Tip) -> Option<&'static str> {
+    let (keys, height) = (traffic.keys(), traffic.height());
+    if keys.is_empty() || height.saturating_add(u64::from(LAG_MAX)) < tip.height {
+        return None;
+    }
+    if !keys.contains(key) {
+        return Some(NOT_ELECTED);
+    }
+    let missed = height.saturating_sub(traffic.voted(key));
+    (missed > missed_max(tip.block_time, 2 * keys.len() as u64)).then_some(NOT_SIGNING)
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+
+    const KEYS: [Key; 4] = [[0; 33], [1; 33], [2; 33], [3; 33]];
+
+    /// Judges `key` at `top`, by the headers up to `read`. The last validator misses its turns after 19.
+    fn judged(key: &Key, (read, top): (u64, u64)) -> Option<&'static str> {
+        let mut traffic = Traffic::default();
+        for height in 1..=read {
+            for block in traffic.follow(7, KEYS.to_vec(), height) {
+                let turn = usize::try_from(block % 4).unwrap();
+                let primary = if block > 19 { turn.min(2) } else { turn };
+                traffic.note_header(block, primary, 0, Instant::now());
+            }
+        }
+        let block_time = Duration::from_secs(1);
+        absence(&traffic, key, &Tip { height: top, age: Duration::ZERO, block_time, network: None })
+    }
+
+    #[test]
+    fn a_validator_is_absent_only_after_two_missed_turns_or_outside_the_set() {
+        assert!((1..40).all(|height| judged(&KEYS[0], (height, height)).is_none()));
+        assert_eq!(judged(&KEYS[3], (27, 27)), None);
+        assert_eq!(judged(&KEYS[3], (28, 28)), Some(NOT_SIGNING));
+        assert_eq!(judged(&[9; 33], (5, 5)), Some(NOT_ELECTED));
+        assert_eq!(judged(&KEYS[3], (30, 40)), None, "the newest headers are not read yet");
+        assert_eq!(judged(&[9; 33], (0, 0)), None, "the set is not known yet");
     }
 }

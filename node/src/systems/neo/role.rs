@@ -15,6 +15,7 @@ use super::conditions::STALL_BLOCKS;
 use super::listener::OwnNode;
 use super::message::Key;
 use super::nodes::{Node, NodeStatus, quorum};
+use super::reading::NO_BLOCK;
 use super::traffic::turn;
 use super::{NeoAdapter, NeoGoConfig, consensus_log};
 use crate::action::chain::{
@@ -30,9 +31,7 @@ impl Chain for NeoAdapter {
         let state = resolve::timeout(deadline, Box::pin(self.read_state())).await.ok().flatten();
         state.ok_or_else(|| {
             self.listener.note_node(None);
-            "its JSON-RPC gives no newest block; start the node, or check its rpc in \
-             [adapter.neo] nodes"
-                .to_owned()
+            NO_BLOCK.to_owned()
         })
     }
 

@@ -195,6 +195,11 @@ impl Traffic {
         self.voted.get(key).copied().unwrap_or(0)
     }
 
+    /// Returns the height of the newest header.
+    pub(super) const fn height(&self) -> u64 {
+        self.height
+    }
+
     pub(super) fn round(&self, block: u64) -> Option<&Round> {
         self.rounds.get(&block)
     }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::id::{AdapterName, ProposalId};
+use quorate_attest::id::{AdapterName, MemberId, ProposalId};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
@@ -32,6 +32,8 @@ enum Evidence {
     NoVoice,
     /// Only an adapter can tell: that of this charter's name.
     Ask(Box<Action>, AdapterName),
+    /// Only the readings can tell whether this validator, which the chain needs, has stopped signing.
+    Signer(MemberId),
 }
 
 impl Monitor {
@@ -64,8 +66,15 @@ impl Monitor {
                 Evidence::For => self.cast(state, &proposal, tell),
                 Evidence::Missing(why) => state.abstentions.note(id, why, self.clock.now()),
                 Evidence::NoVoice => {}
-                Evidence::Ask(..) if state.judged.contains(&id) => {}
-                Evidence::Ask(..) if state.judging == CallState::Yes => waiting = true,
+                Evidence::Ask(..) | Evidence::Signer(_) if state.judged.contains(&id) => {}
+                Evidence::Ask(..) | Evidence::Signer(_) if state.judging == CallState::Yes => {
+                    waiting = true;
+                }
+                Evidence::Signer(target) => {
+                    state.judging = CallState::Yes;
+                    state.judged.insert(id);
+                    self.ask_about_signer(id, target, tell);
+                }
                 Evidence::Ask(action, charter) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
@@ -113,7 +122,9 @@ impl Monitor {
             line.map_or(Evidence::NoVoice, |line| Evidence::Ask(action, line.adapter.clone()))
         };
         match ballot {
-            Ok(Ballot::Approve) => Ok(Evidence::For),
+            Ok(Ballot::Approve) => Ok(self
+                .needed_signer(state, history, proposal)
+                .map_or(Evidence::For, Evidence::Signer)),
             Ok(Ballot::ByEvidence(agents)) => {
                 let evidence = proposal.evidence.clone();
                 let known = self.journal.with(move |journal| {

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Fact;
@@ -11,14 +12,11 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::Monitor;
-use crate::action::chain::{ChainState, Peer, Validator};
+use crate::action::chain::{ChainState, Peer};
 use crate::reading::{Readings, follow_chain};
 
 /// The shortest time between two changes of the facts, each of which is replicated.
 const REFRESH: Duration = Duration::from_secs(3);
-/// A validator participates until it has missed this many blocks, and those of [`MISSED_TIME`].
-const MISSED_BLOCKS: u64 = 5;
-const MISSED_TIME: Duration = Duration::from_secs(5);
 
 /// The newest facts. They stay while the node is down or lags: without them, the floor would count
 /// members instead of power.
@@ -27,6 +25,8 @@ pub(super) struct ChainFacts {
     power: Vec<Fact>,
     peers: Vec<Fact>,
     next: Option<Instant>,
+    /// The own node's last answer.
+    pub(super) state: Option<Arc<ChainState>>,
 }
 
 impl ChainFacts {
@@ -56,6 +56,7 @@ impl Monitor {
         else {
             return;
         };
+        facts.state = Some(Arc::clone(&state));
         if facts.next.is_some_and(|next| Instant::now() < next) {
             return;
         }
@@ -85,15 +86,11 @@ fn power(state: &ChainState, mut members: BTreeSet<MemberId>, shown_within: u64)
     if state.validators.iter().any(|it| it.name.member().is_none()) {
         members.retain(|member| state.validator(member).is_some());
     }
-    let in_time = MISSED_TIME.as_millis() / state.block_time.as_millis().max(1);
-    let missed_max = u64::try_from(in_time).unwrap_or(0).max(MISSED_BLOCKS).max(shown_within);
     let mut power = VotingPower::new(members.iter().cloned());
-    for Validator { name, power: weight, voted } in &state.validators {
-        let member = name.member().filter(|member| members.contains(*member));
-        // Where the node cannot tell, only a member has an agent that can.
-        let participates = voted
-            .map_or(member.is_some(), |voted| state.height.saturating_sub(voted) <= missed_max);
-        power.add(member, *weight, participates);
+    for validator in &state.validators {
+        let member = validator.name.member().filter(|member| members.contains(*member));
+        let is_known = member.is_some() || validator.voted.is_some();
+        power.add(member, validator.power, is_known && state.signs(validator, shown_within));
     }
     power
 }

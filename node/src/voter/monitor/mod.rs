@@ -14,6 +14,7 @@ mod guard_health;
 mod inquiry;
 mod own;
 mod signalled;
+mod signer;
 mod start;
 mod unstarted;
 mod voters;

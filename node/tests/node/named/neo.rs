@@ -696,3 +696,18 @@ async fn a_validator_of_a_stalled_chain_participates_unless_it_is_behind() {
         assert_eq!(reading.position, Some(HEIGHT - behind));
     }
 }
+
+#[tokio::test]
+async fn only_a_node_without_a_process_is_said_to_need_a_start() {
+    let late = "RPC: {StartWhenSynchronized: true}\n  P2P: {MinPeers: 3}";
+    let (site, _files) = configured(("", late, ""), &[]).await;
+    site.net.lock().await.silent = BTreeSet::from([0]);
+    let (reader, deadline) =
+        (site.adapter.roles().reader.expect("a reader"), Duration::from_secs(1));
+    let why = reader.read_running(deadline).await.expect_err("no RPC");
+    assert!(why.contains("its process runs") && why.contains("3 peers (MinPeers)"), "{why}");
+    assert!(!why.contains("start the node"), "{why}");
+    site.supervisor.kill(site.supervisor.find().expect("it runs")).await.expect("killed");
+    let why = reader.read_running(deadline).await.expect_err("no RPC");
+    assert!(why.contains("start the node"), "{why}");
+}

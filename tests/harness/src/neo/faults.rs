@@ -36,6 +36,18 @@ impl Network {
         }
     }
 
+    /// Ends a node's RPC server, also for its next processes. Consensus and P2P go on.
+    pub fn stop_rpc(&self, at: usize) {
+        let path = &self.validator(at).config;
+        let config = std::fs::read(path).expect("a configuration");
+        let mut config: serde_json::Value = serde_json::from_slice(&config).expect("JSON");
+        config["ApplicationConfiguration"]["RPC"]["Enabled"] = false.into();
+        std::fs::write(path, config.to_string()).expect("written");
+        let pid = i32::try_from(self.pid(at)).ok().and_then(Pid::from_raw).expect("a pid");
+        kill_process(pid, Signal::HUP).expect("a running node");
+        wait_until("its RPC ends", TIMEOUT, || self.height_of(at).is_none());
+    }
+
     /// Turns consensus off in a validator's file, so that no signal or restart brings it back.
     pub fn disable_consensus(&self, at: usize) {
         self.validator(at).configure(&self.protocol, false);

@@ -6,4 +6,5 @@ mod double_sign;
 mod floors;
 mod guides;
 mod reading;
+mod signers;
 mod view_change;
