@@ -86,7 +86,7 @@ impl Narrator {
     /// Prints what to try after the demo.
     pub(super) fn what_next(&self) -> Result<(), Failure> {
         let steps = [
-            ("quorate system test etcd", "break and recover a real etcd in a sandbox; needs etcd"),
+            ("quorate help system test", "break and recover your own system in a sandbox"),
             ("quorate help init", "guard your own cluster; the tutorial does it step by step"),
             ("quorate help", "see what you would type in an incident"),
         ];

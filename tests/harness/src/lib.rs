@@ -6,6 +6,7 @@
 //! * [`browser`]: headless Chromium. [`board`]: a running `quorate board`.
 //! * [`etcd`]: the members of a real etcd.
 //! * [`neo`]: real neo-go validators and full nodes, alone or guarded by Quorate.
+//! * [`nostr`]: a fake Nostr relay.
 //! * [`postgres`]: three real PostgreSQL servers on hosts of their own.
 //! * [`redis`]: three real Redis servers, guarded by a [`deployment`].
 //! * [`s3`]: a real S3 service.
@@ -20,6 +21,7 @@ pub mod etcd;
 pub mod launcher;
 pub mod namespaces;
 pub mod neo;
+pub mod nostr;
 pub mod ports;
 pub mod postgres;
 pub mod process;

@@ -13,11 +13,11 @@ use quorate_node::playbook::{Playbook, Shelf};
 use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
-use super::nostr::{self, SharedRelay, dated_event, hex};
 use super::nostream::{ADMIN, Nip86, nip86, public, target};
 use crate::common::action;
 use crate::common::adapter::{SOON, order, prepare};
 use crate::common::world::{CLUSTER, World};
+use quorate_harness::nostr::{self, SharedRelay, dated_event, hex};
 
 const FLOODER: u8 = 3;
 const HONEST: u8 = 4;

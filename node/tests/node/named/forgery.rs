@@ -8,9 +8,9 @@ use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Adapter, ConditionResult};
 use serde_json::{Value, json};
 
-use super::nostr::{self, SharedRelay, event, key, sign, unhex};
 use crate::common::action;
 use crate::common::adapter::{SOON, configured};
+use quorate_harness::nostr::{self, SharedRelay, event, key, sign, unhex};
 
 const LIAR: u8 = 3;
 const HONEST: u8 = 4;

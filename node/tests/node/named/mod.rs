@@ -15,7 +15,6 @@ mod ledger_disk;
 mod ledger_grow;
 mod ledger_traps;
 mod neo;
-mod nostr;
 mod nostream;
 mod qfs;
 mod systemd;

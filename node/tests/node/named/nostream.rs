@@ -18,10 +18,10 @@ use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
 
 use super::flood;
-use super::nostr::{self, SharedRelay, hex, is_signed, key, publish, takes_effect};
 use super::web::{WebReply, WebRequest, json as said, serve};
 use crate::common::action;
 use crate::common::adapter::{SOON, configured, order, prepare, try_prepare};
+use quorate_harness::nostr::{self, SharedRelay, hex, is_signed, key, publish, takes_effect};
 
 const BANNED: u8 = 3;
 const OTHER: u8 = 4;

@@ -1,10 +1,6 @@
 //! A flood of events is banned without operators, by the shipped playbook. Coordinators and agents are
 //! real. Each agent has a FAKE relay with a FAKE NIP-86 API, because no such relay is packaged.
 
-#[expect(dead_code, reason = "the adapters' own tests use the rest of this fake")]
-#[path = "../../../../node/tests/node/named/nostr.rs"]
-mod nostr;
-
 use std::path::Path;
 use std::sync::Arc;
 
@@ -12,6 +8,7 @@ use axum::body::Bytes;
 use axum::extract::State;
 use axum::routing::post;
 use axum::{Json, Router};
+use quorate_harness::nostr::{self, SharedRelay};
 use quorate_proto::pb::v1::DecisionState;
 use quorate_tests::client::now;
 use quorate_tests::deployment::{Adapter, Deployment, Options};
@@ -20,7 +17,6 @@ use quorate_tests::wait;
 use serde_json::{Value, json};
 use tokio::net::TcpListener;
 
-use self::nostr::SharedRelay;
 use super::{approve, configure, propose};
 
 /// The seeds of the keys.

@@ -19,28 +19,30 @@ use tokio_tungstenite::{accept_async, connect_async};
 
 /// What the relay knows.
 #[derive(Debug, Default)]
-pub(crate) struct Relay {
+pub struct Relay {
     /// The list that its workers use.
-    pub(crate) blocked: BTreeSet<String>,
+    pub blocked: BTreeSet<String>,
     /// Blocks everybody, whatever its list says.
-    pub(crate) blocks_all: bool,
+    pub blocks_all: bool,
     /// Refuses every event with this message.
-    pub(crate) refusal: Option<&'static str>,
+    pub refusal: Option<&'static str>,
     /// Cuts each answer to this many events without saying so, as some relays do.
-    pub(crate) answer_max: Option<usize>,
+    pub answer_max: Option<usize>,
     /// Answers every query with these events, as a relay that lies would.
-    pub(crate) fixed_answer: Option<Vec<Value>>,
+    pub fixed_answer: Option<Vec<Value>>,
     /// Refuses every query with this notice, and does not end the answer.
-    pub(crate) notice: Option<&'static str>,
-    pub(crate) connections: u32,
+    pub notice: Option<&'static str>,
+    /// The number of connections so far.
+    pub connections: u32,
     events: BTreeMap<String, Value>,
 }
 
-pub(crate) type SharedRelay = Arc<Mutex<Relay>>;
+/// A relay that its connections and the test share.
+pub type SharedRelay = Arc<Mutex<Relay>>;
 
 impl Relay {
     /// Has an event stored, whatever it is worth: a relay need not check what it gives.
-    pub(crate) fn keep(&mut self, event: &Value) {
+    pub fn keep(&mut self, event: &Value) {
         let id = event["id"].as_str().expect("an id").to_owned();
         self.events.insert(id, event.clone());
     }
@@ -70,7 +72,7 @@ impl Relay {
 }
 
 /// Serves until the test ends; returns `ws://host:port`.
-pub(crate) async fn serve(relay: SharedRelay) -> String {
+pub async fn serve(relay: SharedRelay) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("bind");
     let address = format!("ws://{}", listener.local_addr().expect("address"));
     drop(tokio::spawn(async move {
@@ -133,17 +135,22 @@ fn hear(asked: &Value, relay: &mut Relay) -> Vec<Value> {
     vec![json!(["OK", id, true, ""])]
 }
 
-pub(crate) fn unhex(text: &str) -> Vec<u8> {
+/// Decodes hexadecimal digits.
+#[must_use]
+pub fn unhex(text: &str) -> Vec<u8> {
     let digits = |at: usize| u8::from_str_radix(&text[at..at + 2], 16).expect("hex");
     (0..text.len() / 2).map(|at| digits(at * 2)).collect()
 }
 
-pub(crate) fn hex(bytes: &[u8]) -> String {
+/// Encodes bytes as hexadecimal digits.
+#[must_use]
+pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
 
 /// Whether id and signature of an event are right.
-pub(crate) fn is_signed(event: &Value) -> bool {
+#[must_use]
+pub fn is_signed(event: &Value) -> bool {
     let text = |name: &str| event[name].as_str().unwrap_or("");
     let signed = json!([
         0,
@@ -160,7 +167,8 @@ pub(crate) fn is_signed(event: &Value) -> bool {
 }
 
 /// A secret key in a file of mode 0600, and its public key.
-pub(crate) fn key(directory: &std::path::Path, seed: u8) -> (PathBuf, String) {
+#[must_use]
+pub fn key(directory: &std::path::Path, seed: u8) -> (PathBuf, String) {
     use std::os::unix::fs::PermissionsExt as _;
     let path = directory.join(format!("key{seed}"));
     std::fs::write(&path, format!("{}\n", hex(&[seed; 32]))).expect("write");
@@ -170,19 +178,22 @@ pub(crate) fn key(directory: &std::path::Path, seed: u8) -> (PathBuf, String) {
 }
 
 /// The SHA-256 of a text, and the signature of the key of `seed` over it.
-pub(crate) fn sign(seed: u8, text: &str) -> (String, String) {
+#[must_use]
+pub fn sign(seed: u8, text: &str) -> (String, String) {
     let key = SigningKey::from_slice(&[seed; 32]).expect("a key");
     let hash: [u8; 32] = Sha256::digest(text.as_bytes()).into();
     (hex(&hash), hex(&key.sign_raw(&hash, &[0; 32]).expect("signed").to_bytes()))
 }
 
 /// An event of the key `public`, signed by the key of `seed`: its own, unless it is forged.
-pub(crate) fn event(public: &str, seed: u8, tags: &Value, content: &str) -> Value {
+#[must_use]
+pub fn event(public: &str, seed: u8, tags: &Value, content: &str) -> Value {
     dated_event(public, seed, 1, tags, content)
 }
 
 /// Returns an [`event`] whose `created_at` is `date`.
-pub(crate) fn dated_event(public: &str, seed: u8, date: u64, tags: &Value, content: &str) -> Value {
+#[must_use]
+pub fn dated_event(public: &str, seed: u8, date: u64, tags: &Value, content: &str) -> Value {
     let (id, sig) = sign(seed, &json!([0, public, date, 1, tags, content]).to_string());
     json!({
         "id": id, "pubkey": public, "created_at": date, "kind": 1, "tags": tags,
@@ -191,7 +202,7 @@ pub(crate) fn dated_event(public: &str, seed: u8, date: u64, tags: &Value, conte
 }
 
 /// What the relay says to an event that the key of `seed` publishes.
-pub(crate) async fn publish(relay: &str, seed: u8, content: &str) -> bool {
+pub async fn publish(relay: &str, seed: u8, content: &str) -> bool {
     let key = SigningKey::from_slice(&[seed; 32]).expect("a key");
     let public = hex(&key.verifying_key().to_bytes());
     let event = event(&public, seed, &json!([]), content);
@@ -204,7 +215,7 @@ pub(crate) async fn publish(relay: &str, seed: u8, content: &str) -> bool {
 }
 
 /// Some time after a list was written, the workers use it.
-pub(crate) fn takes_effect(relay: &SharedRelay, list: BTreeSet<String>) {
+pub fn takes_effect(relay: &SharedRelay, list: BTreeSet<String>) {
     let relay = Arc::clone(relay);
     drop(tokio::spawn(async move {
         tokio::time::sleep(Duration::from_millis(200)).await;
