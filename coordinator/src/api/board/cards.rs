@@ -242,7 +242,8 @@ fn votes(tally: &pb::Tally) -> Facts {
 fn vote_commands(proposal: &pb::Proposal, frame: &Frame, options: &Options) -> Vec<Command> {
     let can_veto =
         Time::of(proposal.veto_until, frame.now_ms).is_some_and(|it| it.ms > frame.now_ms);
-    if proposal.state() != ProposalState::Open && !can_veto {
+    // Without a quorum no vote is recorded, and the proposal may have ended meanwhile.
+    if !frame.is_current || (proposal.state() != ProposalState::Open && !can_veto) {
         return Vec::new();
     }
     let missing = proposal.tally.iter().flat_map(|tally| &tally.missing);

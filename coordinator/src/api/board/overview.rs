@@ -447,7 +447,7 @@ impl Coordinators {
             0 => Chip::new(Tone::Warn, "can lose no more"),
             count => Chip::new(Tone::Good, format!("can lose {count} more")),
         };
-        let log = format!("{} entries, {} certified", frame.status.log_size, frame.certified);
+        let log = format!("size {}, {} certified", frame.status.log_size, frame.certified);
         Self {
             summary: is_leaders_view.then_some(summary),
             rows: listed.coordinators.into_iter().map(row).collect(),

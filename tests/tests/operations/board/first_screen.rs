@@ -18,8 +18,7 @@ fn assert_outage_is_first(browser: &mut Browser, cluster: &str, name: &str) {
     assert_has(browser.eval("document.title").as_str().expect("a title"), &[&headline]);
     for (width, height) in [(390, 844), (1280, 800)] {
         browser.resize(width, height);
-        let bottom =
-            "document.querySelector('#verdicts [data-copy]').getBoundingClientRect().bottom";
+        let bottom = "document.querySelector('#verdicts .command').getBoundingClientRect().bottom";
         assert_eq!(browser.eval(&format!("{bottom} <= innerHeight")), true, "{width}");
         assert_eq!(browser.eval("document.documentElement.scrollWidth"), width);
         screenshot(browser, &format!("{name}-{width}"));
@@ -54,6 +53,7 @@ async fn the_first_screen_says_what_is_down_and_a_vote_shows_its_cost() {
     ];
     browser.wait_for_text(&format!("#grave {}", id("cost")), "n1 at ");
     assert_has(&browser.text(&id("cost")), &cost);
+    assert_has(&browser.text("#grave"), &["quorate vote approve"]);
     assert_outage_is_first(&mut browser, &cluster, "vote");
     browser.open(&board.url(&format!("/proposals/{proposal}")));
     assert_has(&browser.text(&id("cost")), &cost);
@@ -65,5 +65,7 @@ async fn the_first_screen_says_what_is_down_and_a_vote_shows_its_cost() {
     browser.open(&board.url("/"));
     browser.wait_for_text(&id("mode"), "NO QUORUM");
     assert_outage_is_first(&mut browser, &cluster, "no-quorum");
+    let card = browser.text("#grave");
+    assert!(card.contains(cost[0]) && !card.contains("quorate vote"), "{card}");
     assert_eq!(browser.take_errors(), [""; 0]);
 }
