@@ -428,7 +428,9 @@ pub(super) async fn send(
 ) -> Result<impl crate::output::View + use<>, Failure> {
     let session = env.session()?;
     let comparison = Comparison { previous: None, playbooks: args.playbooks.clone() };
-    let review = comparison.explain(&signed.statement, env).await?;
+    // An outer command has shown the changes before its own prompt.
+    let is_shown = env.printer.is_nested();
+    let review = if is_shown { None } else { comparison.explain(&signed.statement, env).await? };
     quorate_ops::upgrade::check_coordinators(&session, &signed.statement).await?;
     let request = |validate_only, request_id: String| AmendCharterRequest {
         note: signed.to_bytes(),

@@ -96,7 +96,7 @@ impl View for BundleView {
             ("parameters", self.params.join("; ")),
             ("expires", paper.time(self.expires_ms)),
             ("approved by", approved.join(", ")),
-            ("opened by", format!("{}, with `recover verify`", last(&self.proposer))),
+            ("opened by", format!("{}, once the new log is verified", last(&self.proposer))),
         ]);
         preflight::draw_positions(paper, &self.positions);
         for OverrideView { rule, reason } in &self.overrides {

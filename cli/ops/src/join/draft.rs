@@ -63,9 +63,17 @@ pub struct Standing {
     pub(super) last_id: u64,
     /// The keys of all charters of the log.
     pub(super) used: BTreeSet<PublicKey>,
+    /// The members that are known to be declared dead, each as `CLUSTER/MEMBER`.
+    pub(super) dead: BTreeSet<String>,
 }
 
 impl Standing {
+    /// Records that `members` are declared dead beside a survivor that runs. Their former hosts then
+    /// count as stopped.
+    pub fn note_dead(&mut self, cluster: &ClusterId, members: &[&String]) {
+        self.dead.extend(members.iter().map(|member| format!("{cluster}/{member}")));
+    }
+
     /// Returns whether the charter in force lists every key of `requests`.
     pub fn lists(&self, requests: &[Request]) -> bool {
         requests.iter().all(|request| request.is_listed_in(&self.charter))
@@ -133,6 +141,7 @@ impl Draft {
             addresses: standing.coordinators.clone(),
             last_id: standing.last_id,
             shares_hosts: old.shares_hosts(),
+            dead: standing.dead.clone(),
             warnings: Vec::new(),
         };
         for (role, keys) in requests.iter().flat_map(Request::keys) {
@@ -187,6 +196,7 @@ impl Draft {
             addresses: BTreeMap::new(),
             last_id: 0,
             shares_hosts: true,
+            dead: BTreeSet::new(),
             warnings: Vec::new(),
         };
         editor.add(requests, describe)?;
@@ -232,6 +242,7 @@ struct Editor<'a> {
     last_id: u64,
     /// Whether a coordinator beside a member is recorded as such, which turns on the wait for hosts.
     shares_hosts: bool,
+    dead: BTreeSet<String>,
     warnings: Vec<String>,
 }
 
@@ -426,7 +437,8 @@ impl Editor<'_> {
 
     fn warn_of_former_host(&mut self, old: &AgentLine) {
         let AgentLine { cluster, member, key, .. } = old;
-        if self.old.version() >= Version::V3 {
+        let is_dead = self.dead.contains(&format!("{cluster}/{member}"));
+        if self.old.version() >= Version::V3 && !is_dead {
             let off = format!("{cluster}/retired-{}={RETIRED_OFF}", key.id());
             self.warnings.push(format!(
                 "{member} may still run on its former host. Unless it is declared dead or isolated \

@@ -75,7 +75,7 @@ pub async fn standing(session: &Session, in_force: &Signed<Charter>) -> Result<S
     if trusted != charter {
         return Err(untrusted(pinned, "it is another charter of the same or an earlier epoch"));
     }
-    Ok(Standing { charter, coordinators, last_id, used })
+    Ok(Standing { charter, coordinators, last_id, used, dead: BTreeSet::new() })
 }
 
 /// Checks that the operators of `old` signed `new` as its amendment, or as the charter of a recovery.

@@ -10,7 +10,7 @@ use quorate_ops::proposal::fetch;
 use quorate_ops::recover::{Exchange, Plan};
 use quorate_proto::error_code::ErrorCode;
 
-use super::report::{Next, Place, Turn, answers_for};
+use super::report::{Next, Place, Turn, answers_for, more};
 use super::survivor::{START_THEM, follows};
 use super::{Guide, here};
 use crate::command::recover::{self, PlanSigningArgs};
@@ -78,7 +78,7 @@ impl Guide<'_> {
         if is_starting && !self.reporter.waits() && self.is_settling() {
             return self.reporter.pause().await;
         }
-        self.pass_on(&plan).await
+        self.pass_on(&plan, has_signed).await
     }
 
     fn advance_host(&mut self, plan: Option<&Plan>, quorum: &Quorum) -> Result<bool, Failure> {
@@ -210,8 +210,8 @@ impl Guide<'_> {
         }
     }
 
-    /// Reports who needs the plan next. Only the planner waits.
-    async fn pass_on(&mut self, plan: &Plan) -> Result<Turn, Failure> {
+    /// Reports who needs the plan next, which this turn may have signed. Only the planner waits.
+    async fn pass_on(&mut self, plan: &Plan, has_signed: bool) -> Result<Turn, Failure> {
         let (missing, waits) = (plan.missing_signatures() as usize, self.reporter.waits());
         let (heading, next) = if missing > 0 {
             let signers = plan.signers();
@@ -221,8 +221,9 @@ impl Guide<'_> {
             let steps = self.by_each(&Vec::from_iter(names), missing, "This shows it, and signs:");
             let steps = steps.into_iter().map(|it| it.with_files([Exchange::PLAN]));
             let summary = format!(
-                "{} needs {missing} more signature(s). Copy it back here once it has them.",
-                Exchange::PLAN
+                "{} needs {}. Copy it back here once it is signed.",
+                Exchange::PLAN,
+                more(missing, "signature")
             );
             (("sign-plan", summary), steps.map(|it| it.answered(answers.clone())).collect())
         } else {
@@ -236,10 +237,11 @@ impl Guide<'_> {
                 steps
                     .push(self.by_planner(plan, &why).with_files([Exchange::PLAN]).optional(waits));
             }
-            let summary = format!(
-                "{} is signed. If it is left from an earlier recovery, move it away and run this again.",
-                Exchange::PLAN
-            );
+            let mut summary = format!("{} is signed.", Exchange::PLAN);
+            if !has_signed && !self.reporter.has_reported() {
+                summary +=
+                    " If it is left from an earlier recovery, move it away and run this again.";
+            }
             (("apply", summary), steps)
         };
         if self.opens(plan) {

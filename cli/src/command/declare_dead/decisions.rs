@@ -10,7 +10,7 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Proposal, ProposalState, Tally, ValidatorRole};
 
 use super::Guide;
-use super::report::{Next, Place, Turn};
+use super::report::{Next, Place, Turn, more};
 use super::survivor::START_THEM;
 use crate::args::{Confirmation, Expect, Mutation, Submission, Wait};
 use crate::command::proposal::{self, guide, wait_for};
@@ -185,8 +185,10 @@ impl Guide<'_> {
         let Proposal { id, kind, target, .. } = proposal;
         let veto = shell::quorate("proposal veto").argument(short(id)).option("--reason", "WHY");
         let summary = format!(
-            "Proposal {} ({kind} {target}) needs {needed} more vote(s). `{veto}` ends it instead.",
-            short(id)
+            "Proposal {} ({kind} {target}) needs {}. If every operator approves, there is no veto \
+             window to wait for.\nTo stop it instead, run `{veto}`.",
+            short(id),
+            more(needed, "vote")
         );
         self.reporter.hand_over(("vote", summary), next, Exit::Ok).await
     }

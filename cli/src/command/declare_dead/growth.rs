@@ -108,7 +108,8 @@ impl Guide<'_> {
             return Ok(None);
         }
         let in_force = join::signed_charter(self.session, 0).await?;
-        let standing = Box::pin(join::standing(self.session, &in_force)).await?;
+        let mut standing = Box::pin(join::standing(self.session, &in_force)).await?;
+        standing.note_dead(&self.cluster, absent);
         if standing.charter != *old {
             return Ok(Some(Turn::Again));
         }
@@ -339,15 +340,16 @@ impl Guide<'_> {
         }
         if !due.lost.is_empty() {
             let why =
-                "If the old host comes back instead, keep a copy of its member's data, and run:";
+                "If it comes back instead of a new one, keep a copy of its member's data, and run:";
             let line = shell::quorate("agent run").option("--config", AGENT_CONFIG);
             next.push(Next::new(Place::Host, None, why, &line).optional(true));
         }
         let is_returned = |member: &String| due.returned.contains(member);
         let rejoins = due.steps.iter().filter(|it| it.action == Action::Rejoin);
         let rejoins = rejoins.filter(|it| it.member.as_ref().is_some_and(is_returned));
-        let mut why = Vec::from_iter(rejoins.map(|it| it.why.as_str()));
-        why.push("This brings the members back:");
+        let mut why =
+            Vec::from_iter(rejoins.map(|it| format!("{}.", it.why.trim_end_matches(':'))));
+        why.push("This brings the members back:".to_owned());
         let files = due.lost.iter().map(|member| request_file(member));
         next.push(self.by_caller(&why.join("\n")).with_files(files));
         let summary = format!(

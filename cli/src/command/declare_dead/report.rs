@@ -26,6 +26,11 @@ pub(super) fn answers_for(name: Option<&str>, hosts: &[String]) -> Vec<String> {
     attests.into_iter().flatten().chain(name.map(|it| format!("--confirm={it}"))).collect()
 }
 
+/// Words a missing number of `noun`, such as `2 more votes`.
+pub(super) fn more(count: usize, noun: &str) -> String {
+    format!("{count} more {noun}{}", if count == 1 { "" } else { "s" })
+}
+
 /// The result of one look at the deployment.
 pub(super) enum Turn {
     Again,
@@ -104,7 +109,9 @@ impl Next {
         let mut arguments = step.arguments.clone();
         // The step after a start is due only once that has ended.
         arguments.extend((step.action == Action::Start).then(|| "--wait".to_owned()));
-        let next = Self::of_words(on, name, &step.why, arguments);
+        // Here the report's last step says how to go on.
+        let why = step.why.replace(", then `quorate status`:", ":");
+        let next = Self::of_words(on, name, &why, arguments);
         next.optional(matches!(step.action, StartMember | RunAgent | Enrol | Join | Wait))
     }
 
@@ -127,7 +134,7 @@ impl Next {
             (Place::Operator, None) => "On an operator's machine".to_owned(),
             (Place::Survivor, _) => "As root on each surviving coordinator's host".to_owned(),
             (Place::Host, Some(name)) => format!("On the host of {name}"),
-            (Place::Host, None) => "On that host".to_owned(),
+            (Place::Host, None) => "On a dead member's old host".to_owned(),
             (Place::NewHost, Some(name)) => format!("On the new host of {name}"),
             (Place::NewHost, None) => "On each new host".to_owned(),
         };

@@ -122,7 +122,8 @@ impl<'a> Survivor<'a> {
             if failure.kind != FailureKind::NotConfirmed {
                 return failure;
             }
-            let message = format!("{}: this needs your word; add --suspend", question.act);
+            let cause = failure.message.split("; add ").next().unwrap_or_default();
+            let message = format!("{cause}; add --suspend");
             let words = typed_words().filter(|word| word != "--suspend").collect();
             Failure::local(LocalReason::NotConfirmed, message)
                 .with("flags", "--suspend")

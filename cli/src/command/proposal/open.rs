@@ -152,7 +152,10 @@ pub(super) async fn create(args: CreateArgs, env: &Env) -> CommandResult {
         None => Ok(()),
     };
     add_dry_run(&mut response);
-    env.printer.print(&response)?;
+    // The prompt has shown the preflight, and an outer command reports the rest.
+    if !env.printer.is_nested() || args.submit.confirmation.confirm.is_some() || voted.is_err() {
+        env.printer.print(&response)?;
+    }
     // The wait prints the same commands, once they are needed.
     if args.submit.wait.span().is_none() || voted.is_err() {
         ask_for_votes(&response, &session.context.contexts, env);

@@ -158,7 +158,10 @@ fn refused(refusal: &Refusal, proposal: &Proposal, now: u64) -> Stage {
     };
     let who = refusal.metadata.get("who").or(refusal.metadata.get("key"));
     let key = format!("{} {} {who:?} {next}", refusal.reason, refusal.rule);
-    Stage::keyed(&key, vec![line, format!("    {next}")])
+    let stage = Stage::keyed(&key, vec![line, format!("    {next}")]);
+    // A running agent reports its preflight within moments.
+    let is_pending = refusal.metadata.get("facts").is_some_and(|it| it.contains("state=pending"));
+    if refusal.rule == "preflight" && is_pending { stage.if_it_lasts() } else { stage }
 }
 
 /// Returns the state of a decision and what it waits for, or its outcome with the cause.
