@@ -36,6 +36,13 @@ fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
     assert!((8..=12).contains(&typed.len()), "{typed:#?}");
 }
 
+#[test]
+#[ignore = "three minutes; needs etcd, etcdctl, jq and script"]
+fn prompts_lead_from_lost_shared_hosts_to_three_members_in_one_terminal() {
+    let scripts = ["disaster/recover/shared/hosts", "disaster/declare_dead/terminal"];
+    manual::run_script(&scripts, "", "15m");
+}
+
 /// The members are FAKES.
 #[test]
 #[ignore = "a minute"]

@@ -1,0 +1,46 @@
+# shellcheck shell=bash
+# Two of three shared hosts are lost. The operators answer prompts in one terminal, so no run waits for another.
+
+LINE='quorate declare-dead kv --no-wait'
+HOST="$LINE --config host1/coordinator/coordinator.toml"
+
+# Runs the line $1 in a terminal, and types the remaining arguments as its answers.
+answering() { printf '%s\n' "${@:2}" | NO_COLOR=1 script -qec "$1" /dev/null | tr -d '\r'; }
+
+found "$SHORT"
+write 2 before
+sleep 5
+power_off host2 host3
+rm -r host2 host3
+exits 4 answering "$LINE"
+
+exits 6 answering "$HOST" n
+test ! -e coordinator-1.collection
+# An operator's key is on that host, so the run goes on to the plan.
+exits 6 answering "$HOST" y n2
+has 'Coordinator 1 is suspended.*without your word that n2,n3 are powered off'
+exits 6 answering "$LINE" n2,n3 db
+test ! -e recovery.plan
+says 'survivor +n1.*needs 1 more signature' answering "$LINE" n2,n3 kv
+says 'recovery.plan is signed' answering "$LINE --context ben" 'n3 n2' kv
+says 'Cluster kv serves. Still declared dead: n2, n3' answering "$HOST"
+write 1 after
+
+for n in 2 3; do
+    says "n$n.request asks for" answering "$LINE --join n$n --network $NETWORK --coordinator $(at $((26 + 2 * n))) --into host$n"
+done
+says 'needs another signature' answering "$LINE" kv
+if has 'may still run on its former host'; then exit 1; fi
+says "The grant's fingerprint" answering "$LINE --context ben" kv
+for n in 2 3; do
+    says 'This host has joined' answering "$LINE --join n$n --into host$n"
+    boot "host$n"
+done
+eventually has_two_followers
+eventually holds 'all(.clusters[0].members[]; .agentState == "AGENT_STATE_LIVE")' status
+says 'needs 1 more vote' answering "$LINE" kv 1 kv 1
+says 'has no dead member' answering "$LINE --context ben" kv kv
+
+write 3 grown
+for n in 1 2 3; do holds_all "$n"; done
+echo passed
