@@ -58,5 +58,5 @@ fn exit_codes_are_the_documented_ones() {
         .iter()
         .map(|row| row["code"].as_u64().expect("a number"))
         .collect();
-    assert_eq!(codes, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 130, 143]);
+    assert_eq!(codes, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 130, 143]);
 }
