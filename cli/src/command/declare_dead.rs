@@ -264,7 +264,10 @@ impl Guide<'_> {
 
     /// Returns whether to look again before a conclusion, because the agents' reports lag.
     fn is_settling(&mut self) -> bool {
-        let seconds = if self.memory.targets.is_empty() { 10 } else { 30 };
+        self.is_settling_for(if self.memory.targets.is_empty() { 10 } else { 30 })
+    }
+
+    fn is_settling_for(&mut self, seconds: u64) -> bool {
         let since = self.memory.settling.get_or_insert_with(Instant::now);
         since.elapsed() < Duration::from_secs(seconds)
     }

@@ -50,6 +50,8 @@ pub struct Due {
     pub answering: u32,
     /// Whether the coordinators have just started, and do not know yet which agents run.
     pub is_unsure: bool,
+    /// Whether a declaration is proposed, even if it is not due because the cluster seems to serve.
+    pub is_proposed: bool,
     /// The declaration, or else the rejoins, that are running or undecided. A running one is first.
     pub proposals: Vec<Proposal>,
     /// The declaration to propose.
@@ -157,6 +159,7 @@ impl Due {
             is_unsure: members
                 .iter()
                 .any(|it| !it.agent.is_empty() && it.agent_state() == AgentState::Unspecified),
+            is_proposed: sight.proposals.iter().any(|it| it.kind == Kind::DeclareDead.as_str()),
             dead: members.iter().filter(|it| is_dead(it)).map(|it| it.member.clone()).collect(),
             ..Self::default()
         };

@@ -227,8 +227,10 @@ impl Guide<'_> {
         let is_whole = due.serves && due.dead.is_empty();
         let needs_hold = due.steps.iter().any(|it| it.action == Action::Hold);
         let is_plain = needs_hold && !has_acted && !due.is_unsure;
-        let may_lag = if is_whole { has_acted && !due.steps.is_empty() } else { !is_plain };
-        if may_lag && self.is_settling() {
+        // Just after a loss, the last readings still show a cluster that serves.
+        let may_lag = if is_whole { !due.steps.is_empty() } else { !is_plain };
+        let is_awaited = is_whole && due.is_proposed && self.is_settling_for(30);
+        if is_awaited || (may_lag && self.is_settling()) {
             self.reporter.note("waiting: the agents' newest reports".to_owned());
             return self.reporter.pause().await;
         }
