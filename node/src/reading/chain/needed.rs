@@ -6,6 +6,7 @@ use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::reading::{ClusterReadings, Reading, Source};
 use quorate_proto::resolve::timeout;
+use tokio::time::Instant;
 
 use super::{LIVE, OtherNodes};
 use crate::action::chain::{Chain, ChainState};
@@ -13,6 +14,9 @@ use crate::reading::Readings;
 
 /// The time that the coordinators get to list the readings.
 const DEADLINE: Duration = Duration::from_secs(3);
+/// The time within which a new block shows in the readings of all members that have it.
+const SPREAD: Duration = Duration::from_millis(2_500);
+const POLL: Duration = Duration::from_millis(200);
 
 /// Returns whether the validators that work are short of a quorum without `target`. `state` is the
 /// own node's last answer; without one, the charter's members are counted.
@@ -90,10 +94,40 @@ impl ChainAround {
 impl Readings {
     /// Asks the coordinators about `target` and all other members; `None` if they do not answer.
     pub(crate) async fn chain_around(&self, target: &MemberId) -> Option<ChainAround> {
+        Some(ChainAround::of(&self.live().await?, target))
+    }
+
+    async fn live(&self) -> Option<ClusterReadings> {
         let mut all = timeout(DEADLINE, self.of_cluster()).await.ok()?.ok()?;
         all.current_since(all.now().saturating_sub(LIVE));
-        Some(ChainAround::of(&all, target))
+        Some(all)
     }
+
+    /// Returns the newest block of now, and the members that are read but do not get it in time. It
+    /// stops waiting once `matter` is false of them. `None` if the readings give no height.
+    pub(crate) async fn behind_newest_block(
+        &self,
+        matter: impl Fn(&[MemberId]) -> bool,
+    ) -> Option<(u64, Vec<MemberId>)> {
+        let (end, mut newest) = (Instant::now() + SPREAD, None);
+        loop {
+            let (height, behind) = behind(&self.live().await?, newest)?;
+            if !matter(&behind) || Instant::now() >= end {
+                return Some((height, behind));
+            }
+            newest = Some(height);
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}
+
+/// Returns `height`, or else the chain's, and the members whose live agents report less.
+fn behind(all: &ClusterReadings, height: Option<u64>) -> Option<(u64, Vec<MemberId>)> {
+    let readings: Vec<&Reading> = all.current().map(|(_, note)| &note.reading).collect();
+    let height = height.or_else(|| Some(OtherNodes::of(&readings)?.height))?;
+    let behind =
+        all.current().filter(|(_, note)| note.reading.position.is_some_and(|it| it < height));
+    Some((height, behind.map(|(member, _)| member.clone()).collect()))
 }
 
 #[cfg(test)]
@@ -160,6 +194,23 @@ mod tests {
             all.insert(&member(at), note);
         }
         ChainAround::of(&all, &member(0)).may_sign()
+    }
+
+    #[test]
+    fn one_missing_block_counts_but_neither_a_silent_agent_nor_one_inflated_height() {
+        let now = LogTime::new(1_790_000_000_000).unwrap();
+        let mut all = ClusterReadings::new((0..5).map(member), now);
+        let heights = [(900, 0), (10, 0), (10, 0), (9, 0), (3, 9)];
+        for (at, (height, age)) in heights.into_iter().enumerate() {
+            let origin = "example.org/prod/1-9b47cdd44c6b21e63f764a44f8899f53".parse().unwrap();
+            let agent = format!("example.org/prod/agent/{}", member(at)).parse().unwrap();
+            let observed = LogTime::new(now.get() - age * 1_000).unwrap();
+            let names = (origin, "chain".parse().unwrap(), agent);
+            all.insert(&member(at), ReadingNote::new(names, observed, Reading::at(Some(height))));
+        }
+        all.current_since(now.saturating_sub(LIVE));
+        assert_eq!(behind(&all, None), Some((10, vec![member(3)])));
+        assert_eq!(behind(&all, Some(9)), Some((9, Vec::new())));
     }
 
     #[test]

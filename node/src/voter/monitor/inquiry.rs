@@ -3,13 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::id::AdapterName;
+use quorate_attest::id::{AdapterName, MemberId};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use tokio::time::timeout;
 
 use crate::action::{Action, Adapter, plan_of};
 use crate::adapters::Adapters;
+use crate::reading::is_needed;
 use crate::voter::vote::{BanCase, OffenceFile, proven_by_adapter};
 
 /// The time that an adapter may take to evaluate a proposal.
@@ -86,7 +87,35 @@ impl Inquiry {
         if prepared.preconditions.is_empty() {
             return Err(format!("its adapter measures no precondition of {}", action.kind));
         }
-        prepared.why_not().map_or(Ok(()), Err)
+        if let Some(why) = prepared.why_not() {
+            return Err(why);
+        }
+        Box::pin(self.unnoticed_lag()).await.map_or(Ok(()), Err)
+    }
+
+    /// Explains why a ban would stop the chain although the floor, which notices a lag only after
+    /// several blocks, still allows it.
+    async fn unnoticed_lag(&self) -> Option<String> {
+        let (history, target) = (&self.offences.as_ref()?.history, self.proposal.target_member()?);
+        let (chain, agent) = (self.adapters.chain()?, self.adapters.agent());
+        let state = agent.chain().borrow().state.clone();
+        let stops = |behind: &[MemberId]| {
+            let place = (history.charter(), &self.proposal.cluster);
+            is_needed(place, (chain, state.as_deref()), &target, |it| !behind.contains(it))
+        };
+        if stops(&[]) {
+            // The floor knows that too, and its refusal offers the override.
+            return None;
+        }
+        let (height, behind) = agent.readings()?.behind_newest_block(stops).await?;
+        let names: Vec<&str> = behind.iter().map(MemberId::as_str).collect();
+        stops(&behind).then(|| {
+            format!(
+                "the chain would stop without {target} while block {height} has not reached {}; the \
+                 ban goes on once they have caught up",
+                names.join(", ")
+            )
+        })
     }
 
     fn adapter(&self) -> Result<Arc<dyn Adapter>, String> {

@@ -16,7 +16,8 @@ fn a_ban_waits_until_a_lagging_validator_has_caught_up() {
     let chain = Chain::start(hosts());
     let network = &chain.guarded.network;
     network.allow_only(2, &[]);
-    network.wait_for_blocks(12);
+    // The floor needs more blocks to notice the lag, so at first only the observers hold the ban.
+    network.wait_for_blocks(2);
 
     let proposal = chain.submit_evidence();
     chain.until_printed(&["proposal", "show", &proposal], "quorum-floor");
