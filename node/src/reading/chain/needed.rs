@@ -123,7 +123,8 @@ impl Readings {
 
 /// Returns `height`, or else the chain's, and the members whose live agents report less.
 fn behind(all: &ClusterReadings, height: Option<u64>) -> Option<(u64, Vec<MemberId>)> {
-    let readings: Vec<&Reading> = all.current().map(|(_, note)| &note.reading).collect();
+    let live = || all.iter().filter_map(|(member, _)| Some((member, all.renewed(member)?)));
+    let readings: Vec<&Reading> = live().map(|(_, note)| &note.reading).collect();
     let height = height.or_else(|| Some(OtherNodes::of(&readings)?.height))?;
     let behind =
         all.current().filter(|(_, note)| note.reading.position.is_some_and(|it| it < height));
