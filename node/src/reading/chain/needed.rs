@@ -126,8 +126,7 @@ fn behind(all: &ClusterReadings, height: Option<u64>) -> Option<(u64, Vec<Member
     let live = || all.iter().filter_map(|(member, _)| Some((member, all.renewed(member)?)));
     let readings: Vec<&Reading> = live().map(|(_, note)| &note.reading).collect();
     let height = height.or_else(|| Some(OtherNodes::of(&readings)?.height))?;
-    let behind =
-        all.current().filter(|(_, note)| note.reading.position.is_some_and(|it| it < height));
+    let behind = live().filter(|(_, note)| note.reading.position.is_some_and(|it| it < height));
     Some((height, behind.map(|(member, _)| member.clone()).collect()))
 }
 
