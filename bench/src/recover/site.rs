@@ -174,15 +174,24 @@ impl Site {
     ///
     /// Without a terminal the prompt is a refusal that names the flags which answer it.
     pub(super) async fn confirm(&self, host: Option<usize>, words: &[&str]) -> Result<Output> {
-        let mut output = self.run(host, words).await?;
-        let said = String::from_utf8_lossy(&output.stderr).into_owned();
-        let prompt = said.lines().find_map(|line| line.split_once("needs a confirmation; add "));
-        if let Some((_, answers)) = prompt {
-            let words: Vec<&str> = words.iter().copied().chain(answers.split(' ')).collect();
-            output = self.run(host, &words).await?;
+        let mut output = self.answer(host, words).await?;
+        // Just after a loss, the number that the prompt names falls once for each member.
+        for _ in MEMBERS {
+            if String::from_utf8_lossy(&output.stderr).contains("EXPECTATION_FAILED") {
+                output = self.answer(host, words).await?;
+            }
         }
         stdout_of(words, &output)?;
         Ok(output)
+    }
+
+    async fn answer(&self, host: Option<usize>, words: &[&str]) -> Result<Output> {
+        let output = self.run(host, words).await?;
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        let prompt = said.lines().find_map(|line| line.split_once("needs a confirmation; add "));
+        let Some((_, answers)) = prompt else { return Ok(output) };
+        let words: Vec<&str> = words.iter().copied().chain(answers.split(' ')).collect();
+        self.run(host, &words).await
     }
 
     fn spawn(&self, host: usize, role: &str, id: &str, config: &Path) -> Result<()> {
