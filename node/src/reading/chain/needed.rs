@@ -103,21 +103,21 @@ impl Readings {
         Some(all)
     }
 
-    /// Returns the newest block of now, and the members that are read but do not get it in time. It
-    /// stops waiting once `matter` is false of them. `None` if the readings give no height.
+    /// Returns the newest block of now and the members that do not get it in time, if they `matter`.
+    /// A lag that was seen stands if the coordinators then stop answering.
     pub(crate) async fn behind_newest_block(
         &self,
         matter: impl Fn(&[MemberId]) -> bool,
     ) -> Option<(u64, Vec<MemberId>)> {
-        let (end, mut newest) = (Instant::now() + SPREAD, None);
-        loop {
-            let (height, behind) = behind(&self.live().await?, newest)?;
-            if !matter(&behind) || Instant::now() >= end {
-                return Some((height, behind));
-            }
-            newest = Some(height);
+        let end = Instant::now() + SPREAD;
+        let mut lag = behind(&self.live().await?, None)?;
+        while matter(&lag.1) && Instant::now() < end {
             tokio::time::sleep(POLL).await;
+            if let Some(all) = self.live().await {
+                lag = behind(&all, Some(lag.0))?;
+            }
         }
+        matter(&lag.1).then_some(lag)
     }
 }
 

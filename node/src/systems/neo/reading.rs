@@ -96,7 +96,7 @@ fn absence(traffic: &Traffic, key: &Key, tip: &Tip) -> Option<&'static str> {
     if !keys.contains(key) {
         return Some(NOT_ELECTED);
     }
-    let missed = height.saturating_sub(traffic.voted(key));
+    let missed = height.saturating_sub(traffic.voted(key).max(traffic.elected(key)));
     (missed > missed_max(tip.block_time, 2 * keys.len() as u64)).then_some(NOT_SIGNING)
 }
 
@@ -120,6 +120,20 @@ mod tests {
         }
         let block_time = Duration::from_secs(1);
         absence(&traffic, key, &Tip { height: top, age: Duration::ZERO, block_time, network: None })
+    }
+
+    #[test]
+    fn a_newly_elected_validator_gets_two_turns() {
+        let (mut traffic, new) = (Traffic::default(), [9; 33]);
+        traffic.follow(7, KEYS.to_vec(), 100);
+        let mut judged = |height: u64| {
+            for block in traffic.follow(7, vec![KEYS[0], KEYS[1], KEYS[2], new], height) {
+                traffic.note_header(block, 0, 0, Instant::now());
+            }
+            let block_time = Duration::from_secs(1);
+            absence(&traffic, &new, &Tip { height, age: Duration::ZERO, block_time, network: None })
+        };
+        assert_eq!([101, 109, 110].map(&mut judged), [None, None, Some(NOT_SIGNING)]);
     }
 
     #[test]

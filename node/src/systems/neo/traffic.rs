@@ -86,6 +86,8 @@ pub(super) struct Traffic {
     heard: VecDeque<Hash>,
     rounds: BTreeMap<u64, Round>,
     voted: BTreeMap<Key, u64>,
+    /// The heights at which keys entered a set that was already known.
+    elected: BTreeMap<Key, u64>,
     pub(super) double_proposals: Conflicts<()>,
     pub(super) double_commits: Conflicts<DoubleCommit>,
 }
@@ -137,9 +139,12 @@ impl Traffic {
     pub(super) fn follow(&mut self, magic: u32, keys: Vec<Key>, top: u64) -> RangeInclusive<u64> {
         if magic != self.magic || top.saturating_add(AHEAD) < self.height {
             // The node has another database.
-            (self.height, self.rounds, self.voted) = Default::default();
+            (self.height, self.rounds, self.voted, self.elected) = Default::default();
         }
         self.voted.retain(|key, _| keys.contains(key));
+        self.elected.retain(|key, _| keys.contains(key));
+        let new = keys.iter().filter(|key| !self.keys.is_empty() && !self.keys.contains(key));
+        self.elected.extend(new.map(|key| (*key, top)));
         // Every validator has had two turns in these blocks.
         self.height = self.height.max(top.saturating_sub(2 * keys.len() as u64));
         (self.magic, self.keys) = (magic, keys);
@@ -193,6 +198,11 @@ impl Traffic {
     /// Returns the newest finished block for which a validator was seen to vote, or 0.
     pub(super) fn voted(&self, key: &Key) -> u64 {
         self.voted.get(key).copied().unwrap_or(0)
+    }
+
+    /// Returns the height at which `key` was seen to enter the set, or 0.
+    pub(super) fn elected(&self, key: &Key) -> u64 {
+        self.elected.get(key).copied().unwrap_or(0)
     }
 
     /// Returns the height of the newest header.

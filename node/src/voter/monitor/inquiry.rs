@@ -90,32 +90,27 @@ impl Inquiry {
         if let Some(why) = prepared.why_not() {
             return Err(why);
         }
-        Box::pin(self.unnoticed_lag()).await.map_or(Ok(()), Err)
+        Box::pin(self.harmful_lag()).await.map_or(Ok(()), Err)
     }
 
-    /// Explains why a ban would stop the chain although the floor, which notices a lag only after
-    /// several blocks, still allows it.
-    async fn unnoticed_lag(&self) -> Option<String> {
+    /// Explains why a ban would stop the chain, if that is due to a lag. The floor notices one only
+    /// after several blocks.
+    async fn harmful_lag(&self) -> Option<String> {
         let (history, target) = (&self.offences.as_ref()?.history, self.proposal.target_member()?);
         let (chain, agent) = (self.adapters.chain()?, self.adapters.agent());
         let state = agent.chain().borrow().state.clone();
         let stops = |behind: &[MemberId]| {
             let place = (history.charter(), &self.proposal.cluster);
-            is_needed(place, (chain, state.as_deref()), &target, |it| !behind.contains(it))
+            behind.iter().any(|it| *it != target)
+                && is_needed(place, (chain, state.as_deref()), &target, |it| !behind.contains(it))
         };
-        if stops(&[]) {
-            // The floor knows that too, and its refusal offers the override.
-            return None;
-        }
         let (height, behind) = agent.readings()?.behind_newest_block(stops).await?;
-        let names: Vec<&str> = behind.iter().map(MemberId::as_str).collect();
-        stops(&behind).then(|| {
-            format!(
-                "the chain would stop without {target} while block {height} has not reached {}; the \
-                 ban goes on once they have caught up",
-                names.join(", ")
-            )
-        })
+        let names = behind.iter().filter(|it| **it != target).map(MemberId::as_str);
+        Some(format!(
+            "the chain would stop without {target} while block {height} has not reached {}; the ban \
+             goes on once they have caught up, or if the operators approve it",
+            Vec::from_iter(names).join(", ")
+        ))
     }
 
     fn adapter(&self) -> Result<Arc<dyn Adapter>, String> {

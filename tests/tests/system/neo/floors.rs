@@ -16,12 +16,12 @@ fn a_ban_waits_until_a_lagging_validator_has_caught_up() {
     let chain = Chain::start(hosts());
     let network = &chain.guarded.network;
     network.allow_only(2, &[]);
-    // The floor needs more blocks to notice the lag, so at first only the observers hold the ban.
+    // The floor needs more blocks to notice the lag, so the observers must hold the ban.
     network.wait_for_blocks(2);
 
     let proposal = chain.submit_evidence();
-    chain.until_printed(&["proposal", "show", &proposal], "quorum-floor");
-    network.wait_for_blocks(5);
+    chain.until_printed(&["proposal", "show", &proposal], "has not reached n3");
+    network.wait_for_blocks(12);
     assert_eq!((chain.decisions(), chain.enforcing(4)), (Vec::new(), Vec::new()));
 
     network.allow_all(2);
