@@ -285,6 +285,11 @@ async fn a_supervisor_tracks_a_gated_member_and_the_survivor_starts_alone_once()
     let lines = starts(&directory, 1).await;
     assert_eq!(lines, [format!("{} --name n1", gate.pid)]);
     assert_eq!(supervisor.find(), Some(gate));
+    // During the script's `exec`, the kernel shows no environment, and so no marker.
+    let shown = |name| fs::read(format!("/proc/{}/{name}", gate.pid)).unwrap_or_default();
+    quorate_harness::wait_until("the member runs `sleep`", Duration::from_secs(30), || {
+        shown("cmdline").starts_with(b"sleep") && !shown("environ").is_empty()
+    });
     // Also with another program's pid file, which has only the id.
     fs::write(&config.pid_file, format!("{}\n", gate.pid)).expect("write");
     assert_eq!(supervisor.find(), Some(gate));
