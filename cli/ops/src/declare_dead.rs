@@ -1,4 +1,4 @@
-//! What `quorate declare-dead` has to do next, derived from the deployment's state alone.
+//! The next step of `quorate declare-dead`, derived from the deployment's state alone.
 //!
 //! [`Quorum::ask`] tells whether the coordinators can decide. If so, [`Due::read`] turns the
 //! [advice](crate::recovery) into the next acts; otherwise [`crate::recover`] comes first.

@@ -183,7 +183,7 @@ async fn cluster(args: &Args, session: &Session, env: &Env) -> Result<ClusterId,
         .help("name one: quorate declare-dead CLUSTER; `quorate status` shows which is down"))
 }
 
-/// What one run has seen and done. It keeps the run from doing anything twice.
+/// The progress of one run, which keeps it from repeating a step.
 #[derive(Default)]
 struct Memory {
     has_quorum: bool,

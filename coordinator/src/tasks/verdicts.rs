@@ -121,7 +121,7 @@ impl Sources<'_> {
         let observed = |line: &AgentLine| {
             self.newest.get(line.key.name()).copied().filter(|it| it.cluster == *cluster)
         };
-        // What a system needs stays true when its agents fall silent.
+        // A system's way of recovery stays the same when its agents fall silent.
         let facts = agents.iter().filter_map(|line| observed(line)).flat_map(|it| &it.fact);
         let needs = facts.filter(|fact| fact.key.as_str() == RECOVERY_FACT);
         let words: Vec<&str> = needs.map(|fact| fact.value.as_str()).collect();

@@ -17,7 +17,7 @@ use thiserror::Error;
 
 use crate::probe::detect::PeerFact;
 
-/// What a cluster's agents last reported about its members.
+/// The agents' last reports on a cluster's members.
 #[derive(Debug, Default)]
 #[non_exhaustive]
 pub struct Sightings {

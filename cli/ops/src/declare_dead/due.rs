@@ -68,7 +68,7 @@ pub struct Due {
     pub lost: Vec<String>,
 }
 
-/// What the coordinators say of one cluster.
+/// The coordinators' report on one cluster.
 #[derive(Default)]
 struct Sight {
     cluster: ClusterStatus,

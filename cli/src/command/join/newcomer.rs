@@ -16,7 +16,7 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
 
-/// What a new coordinator needs from the others, because a grant holds no secret.
+/// The settings to copy to a new coordinator, because a grant holds no secret.
 pub(in crate::command) const CARRY_OVER: &str = "if other coordinators notify or take alerts, first \
     copy their [notify] tables with the secret files, webhook.pem and alertmanager.token; add this \
     host to Prometheus and Alertmanager";

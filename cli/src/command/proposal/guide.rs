@@ -1,5 +1,5 @@
-//! What the commands for the three decisions share: they continue the proposal for their act if there
-//! is one, and otherwise open it, so an interrupted run can be repeated.
+//! The shared steps of the three decisions' commands. Each continues the proposal for its act if there
+//! is one, and otherwise opens it, so an interrupted run can be repeated.
 
 use std::path::PathBuf;
 use std::time::Duration;

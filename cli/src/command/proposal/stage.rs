@@ -21,7 +21,7 @@ const PROGRESS_EVERY: Duration = Duration::from_secs(10);
 /// One thing that holds now, such as a state or a wait.
 #[derive(Debug, Default)]
 pub(super) struct Stage {
-    /// What stays the same while the stage lasts. The lines also hold the time left.
+    /// The stage's identity. Unlike the lines, it omits the time left.
     key: String,
     lines: Vec<String>,
     /// The time for which the stage must last to be printed.

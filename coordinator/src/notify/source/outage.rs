@@ -149,7 +149,7 @@ pub(super) fn join(pages: &Pages, event: Event) -> Event {
     let Some(page) = pages.get(&event.cluster) else { return event };
     let belongs = matches!(topic_kind(&event), "draft" | "proposal" | "action" | "recovery")
         || is_stall(&event);
-    // What is still open when the page ends needs an alert of its own.
+    // A topic that is still open when the page ends needs an alert of its own.
     if !belongs || (event::is_end(&page.event) && !event::is_end(&event)) {
         return event;
     }

@@ -7,7 +7,7 @@ use quorate_attest::log_time::{LogTime, Span};
 
 use crate::probe::detect::Suspicion;
 
-/// What this agent knows about the members' first starts.
+/// This agent's record of the members' first starts.
 #[derive(Debug, Default)]
 pub(super) struct Unstarted {
     /// The last time at which each member's own agent said that it has never run.
