@@ -22,6 +22,7 @@ mod budget_pressure;
 mod by_address;
 mod cached_heads;
 mod chain_bans;
+mod chain_holds;
 mod chain_verdict;
 mod copied_disk;
 mod crash;
@@ -140,6 +141,8 @@ pub const ALL: &[Scene] = &[
         "an adapter claims success on clusters that split, stop serving or lose data", whole_cluster::play),
     scene("chain-verdict",
         "a firewall takes a ban, and the chain goes on, relays for its target or stops", chain_verdict::play),
+    scene("lagging-validator", "an offender is to be banned while another validator lags", chain_holds::ban),
+    scene("needed-signer", "a validator loses its RPC while another one is down", chain_holds::restart),
     scene("readmission", "a readmitted member's first start command runs", readmission::play),
     scene("failover", "a fenced primary starts at each moment of a failover and its return", offline::failover::play),
     scene("slow-device", "a device is told to power off, and still reports on", offline::failover::slow_device),
