@@ -36,6 +36,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return command::refused(error).into(),
     };
+    quorate_proto::pace::start();
     let printer = cli.printer();
     let done = catch_refusal(|| command::run(cli, printer)).map_err(command::with_retry_command);
     let exit = done.as_ref().map_or_else(|failure| failure.kind.into(), |exit| *exit);

@@ -10,6 +10,7 @@
 //! * [`file`](mod@file), [`resolve`], [`blocking`], [`shell`]: files, name lookups, blocking work
 //!   and shell quoting.
 //! * [`hosts`], [`uptime`]: the wait after a break on shared hosts, and its clock.
+//! * [`pace`]: how slow this host is, and deadlines that allow for it.
 //! * [`foreign`]: APIs of guarded systems.
 //! * `client`: follows the leader and resumes watches (feature `client`).
 //!
@@ -33,6 +34,7 @@ pub mod hosts;
 pub mod identity;
 pub mod inspection;
 pub mod key_file;
+pub mod pace;
 pub mod page;
 pub mod pb;
 pub mod problem;
