@@ -4,6 +4,7 @@
 //! yields instead: it is cancelled when a decision takes the slot, and repeated afterwards.
 
 mod facts;
+mod failures;
 mod status;
 
 use std::collections::BTreeSet;
@@ -17,6 +18,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use self::facts::Recorder;
+use self::failures::Failures;
 pub(super) use self::status::check;
 use super::Running;
 use super::shared::AgentHandles;
@@ -40,7 +42,7 @@ struct Schedule {
     quorum: Arc<dyn Quorum>,
     view: watch::Receiver<View>,
     recorder: Recorder,
-    /// The cause of the last round's failure. Each round renews it.
+    /// The cause to report, if the backups fail. Each round renews it.
     failure: watch::Sender<Option<String>>,
 }
 
@@ -49,8 +51,8 @@ impl Running {
     pub(super) fn schedule_backups(&mut self, config: &Config, shared: &AgentHandles, link: Link) {
         let Some(backups) = shared.adapters.backups().cloned() else { return };
         let (failure, failures) = watch::channel(None);
-        let report = status::report(backups.clone(), link.clone(), failures);
         let (agent, view) = (shared.adapters.agent().clone(), shared.view.clone());
+        let report = status::report(backups.clone(), agent.clone(), link.clone(), failures);
         let schedule = Schedule {
             recorder: Recorder { backups: backups.clone(), agent, view, link },
             failure,
@@ -71,6 +73,7 @@ impl Running {
 
 impl Schedule {
     async fn run(&self) {
+        let mut failures = Failures::default();
         let (mut pause, every) = (RETRY.0, self.backups.every());
         let last = self.backups.last_verified().await.ok().flatten().and_then(|it| it.known_age());
         let first = every.unwrap_or(PRUNE_EVERY).saturating_sub(last.unwrap_or(Duration::MAX));
@@ -88,6 +91,7 @@ impl Schedule {
                 () = self.quiesced() => true,
             };
             self.until_slot(|slot| slot.is_none()).await;
+            let was_down = self.recorder.agent.is_member_down();
             let done = tokio::select! {
                 () = self.until_slot(|slot| slot.is_some()) => {
                     tracing::info!("the backup yields to a decision");
@@ -96,7 +100,9 @@ impl Schedule {
                 }
                 done = Box::pin(self.round(is_wanted)) => done,
             };
-            self.failure.send_replace(done.as_ref().err().map(ToString::to_string));
+            let is_down = was_down || self.recorder.agent.is_member_down();
+            let failure = done.as_ref().err().map(ToString::to_string);
+            self.failure.send_replace(failures.note(failure, is_down));
             let interval = every.unwrap_or(PRUNE_EVERY);
             (due, pause) = match done {
                 Ok(()) => (after(interval), RETRY.0),

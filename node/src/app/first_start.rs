@@ -51,8 +51,10 @@ impl FirstStart {
         Self { marker, pid_file, adapters: adapters.clone() }
     }
 
-    /// Ends the wait if the member answers, if its process is gone, or if its disk shows an earlier run.
+    /// Records a probe of the member. Ends the wait if it answers, if its process is gone, or if its
+    /// disk shows an earlier run.
     pub(super) async fn observe(&self, reading: Reading) {
+        self.adapters.agent().set_fails_probe(reading != Reading::Up);
         if !self.adapters.agent().is_unstarted() {
             return;
         }

@@ -41,22 +41,19 @@ pub(crate) struct DrillRunner {
 
 impl DrillRunner {
     pub(crate) async fn run(self) {
-        let now = self.around.clock.now();
-        let since = if self.config.is_configured {
-            self.files(move |reports| reports.begin(now)).await
-        } else {
-            None
-        };
-        let mut standing = self.standing().await;
-        let mut next = match standing.last {
-            Some(last) => self.next(last.finished, last.passed),
-            None => self.next(since.unwrap_or(now), false),
-        };
+        let agent = self.adapters.agent();
+        let (mut standing, mut next, mut has_begun) = (self.standing().await, None, false);
         loop {
+            if !has_begun && !agent.is_unstarted() {
+                (standing, next) = self.begin().await;
+                has_begun = true;
+            }
             self.publish(standing, None);
             tokio::time::sleep(POLL).await;
             let is_requested = self.reports.is_requested();
-            if !is_requested && next.is_none_or(|next| self.around.clock.now() < next) {
+            let is_due = next.is_some_and(|next| self.around.clock.now() >= next);
+            // A drill could fail for the member's outage, and be repeated only an hour later.
+            if !is_requested && (!is_due || agent.is_member_down()) {
                 continue;
             }
             let Some(passed) = Box::pin(self.drill_unless_busy(standing)).await else { continue };
@@ -68,6 +65,22 @@ impl DrillRunner {
                 tokio::time::sleep(VOTE_WITHIN).await;
             }
         }
+    }
+
+    /// Starts the first drill's deadline. Returns the standing, and the time of the next drill.
+    async fn begin(&self) -> (Standing, Option<LogTime>) {
+        let now = self.around.clock.now();
+        let since = if self.config.is_configured {
+            self.files(move |reports| reports.begin(now)).await
+        } else {
+            None
+        };
+        let standing = self.standing().await;
+        let next = match standing.last {
+            Some(last) => self.next(last.finished, last.passed),
+            None => self.next(since.unwrap_or(now), false),
+        };
+        (standing, next)
     }
 
     fn next(&self, after: LogTime, passed: bool) -> Option<LogTime> {

@@ -38,6 +38,7 @@ use crate::host::clock::Clock;
 use crate::log::quorum::Quorum;
 use crate::log::trust::View;
 use crate::playbook::{Criterion, Playbook, Registry, Selector, Signals};
+use crate::toolkit::agent_state::AgentState;
 
 /// The time between two rounds.
 const PERIOD: Duration = Duration::from_secs(5);
@@ -103,6 +104,7 @@ struct PendingCheck {
 
 pub(crate) struct Sensor {
     around: Surroundings,
+    agent: AgentState,
     shelf: Registry,
     sources: Sources,
     tracks: BTreeMap<Subject, Track>,
@@ -118,8 +120,9 @@ impl Sensor {
         shelf: Registry,
     ) -> (Self, watch::Receiver<Timeline>) {
         let (timeline, samples) = watch::channel(Timeline::default());
+        let state = adapters.agent().clone();
         let sources = Sources::new(agent, config, adapters);
-        (Self { around, shelf, sources, tracks: BTreeMap::new(), timeline }, samples)
+        (Self { around, agent: state, shelf, sources, tracks: BTreeMap::new(), timeline }, samples)
     }
 
     /// Measures every five seconds, and at once when a decision for this agent begins or ends.
@@ -181,8 +184,12 @@ impl Sensor {
         });
     }
 
-    /// Returns each pinned playbook with measured signals, once for each of its targets.
+    /// Returns each pinned playbook with measured signals, once for each of its targets. There are
+    /// none before the own member's first start.
     fn triggers<'s>(&self, shelf: &'s Registry, history: &History) -> Vec<(&'s Playbook, Word)> {
+        if self.agent.is_unstarted() {
+            return Vec::new();
+        }
         let (charter, cluster) = (history.charter(), &self.around.cluster);
         let dead = history.tombstoned(cluster);
         let mut triggers = Vec::new();

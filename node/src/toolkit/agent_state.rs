@@ -19,6 +19,7 @@ pub(crate) struct AgentState {
     readings: Arc<OnceLock<Readings>>,
     chain: Arc<watch::Sender<ChainSight>>,
     unstarted: Arc<AtomicBool>,
+    fails_probe: Arc<AtomicBool>,
 }
 
 const NOT_RUNNING: &str = "the agent is not running";
@@ -59,6 +60,18 @@ impl AgentState {
 
     pub(crate) fn set_unstarted(&self, is_unstarted: bool) {
         self.unstarted.store(is_unstarted, Ordering::Relaxed);
+    }
+
+    pub(crate) fn set_fails_probe(&self, fails_probe: bool) {
+        self.fails_probe.store(fails_probe, Ordering::Relaxed);
+    }
+
+    /// Returns whether the own member has yet to start, fails its probe, or does not participate.
+    pub(crate) fn is_member_down(&self) -> bool {
+        let own = self.readings().and_then(Readings::own);
+        self.is_unstarted()
+            || self.fails_probe.load(Ordering::Relaxed)
+            || own.is_some_and(|note| note.reading.participating == Some(false))
     }
 
     /// Returns the newest sight of the chain, which is empty for any other system.

@@ -29,6 +29,8 @@ const VERDICT_BYTES_MAX: usize = 300;
 const ALARM_ENDS_WITHIN: Span = Span::from_secs(20);
 /// The longest wait for a decision to cure an outage before anybody is paged.
 const CURED_WITHIN: Span = Span::from_secs(30);
+/// The time after an outage in which the agents' reports on backups may still be from it.
+const REPORTS_WITHIN: Span = Span::from_secs(20);
 
 /// The current event of a page, and the verdict with which its other events begin.
 pub(super) struct Page {
@@ -137,11 +139,22 @@ fn is_stall(event: &Event) -> bool {
 /// Returns whether a new event has to wait. A stall's alarm waits for the page that it is about to
 /// cause. Backups and drills fail in every outage, and are announced if they still do after it.
 pub(super) fn is_held(scene: &Inputs, pages: &Pages, event: &Event) -> bool {
-    if pages.contains_key(&event.cluster) {
-        return matches!(topic_kind(event), "backup" | "drill");
-    }
+    let has_page = pages.contains_key(&event.cluster);
     let service = event.cluster.parse::<ClusterId>().ok().and_then(|it| scene.services.get(&it));
-    is_stall(event) && service.is_some_and(|service| service.condition == Condition::Down)
+    if matches!(topic_kind(event), "backup" | "drill") {
+        return has_page || service.is_some_and(|service| is_near_outage(service, scene.now));
+    }
+    !has_page && is_stall(event) && service.is_some_and(|it| it.condition == Condition::Down)
+}
+
+/// Returns whether an outage may be about to get its page, or may have just ended.
+fn is_near_outage(service: &Service, now: LogTime) -> bool {
+    match service.condition {
+        Condition::Down | Condition::Silent => true,
+        Condition::Up => now.since(service.changed) < REPORTS_WITHIN,
+        // A cluster without probes is never anything else.
+        Condition::Unclear => false,
+    }
 }
 
 /// Puts an event on its cluster's page, if it belongs there.
@@ -223,6 +236,20 @@ mod tests {
             (Cause::ColdStart, 5, false),
         ] {
             assert_eq!(may_be_cured(&with_cause(cause), at(second)), waits, "{cause}");
+        }
+    }
+
+    #[test]
+    fn backups_and_drills_wait_before_a_page_and_briefly_after_it() {
+        for (condition, second, waits) in [
+            (Condition::Down, 0, true),
+            (Condition::Silent, 0, true),
+            (Condition::Up, 19, true),
+            (Condition::Up, 20, false),
+            (Condition::Unclear, 0, false),
+        ] {
+            let service = Scene::new(condition, 0).service;
+            assert_eq!(is_near_outage(&service, at(second)), waits, "{condition:?} {second}");
         }
     }
 

@@ -7,9 +7,11 @@ use quorate_proto::pb::v1::{BackupStatus, HostCheck};
 use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 
+use super::RETRY;
 use crate::host::clock::Clock;
 use crate::log::link::Link;
 use crate::remediations::data::{Backup, BackupError, BackupState, Backups};
+use crate::toolkit::agent_state::AgentState;
 
 /// The interval at which the store is checked for changes by the command line.
 const INTERVAL: Duration = Duration::from_secs(15);
@@ -44,10 +46,14 @@ fn recency(backups: &Backups, last: Option<&Backup>) -> Result<String, String> {
 /// Keeps the status in the agent's check-ins current. `failures` changes after each round.
 pub(super) async fn report(
     backups: Backups,
+    agent: AgentState,
     link: Link,
     mut failures: watch::Receiver<Option<String>>,
 ) {
-    let (started, mut since) = (Instant::now(), None);
+    let (mut started, mut since) = (Instant::now(), None);
+    // A member that was down gets the time for its next attempt.
+    let next_attempt = backups.every().map_or(RETRY.1, |every| every.min(RETRY.1)) + GRACE;
+    let mut last_down: Option<Instant> = None;
     let (mut names, mut state) = (None, BackupState::default());
     loop {
         let read = within(READ, &backups, async {
@@ -62,8 +68,15 @@ pub(super) async fn report(
         let unreadable = read.await.err().map(|why| format!("the store cannot be read: {why}"));
         let BackupState { last, fall, omission } = &state;
         let failed = failures.borrow().as_ref().map(|why| format!("the last backup failed: {why}"));
-        // The schedule of an agent that has just started takes a missing backup by itself.
+        if agent.is_unstarted() {
+            started = Instant::now();
+        }
+        let is_down = agent.is_member_down();
+        last_down = is_down.then(Instant::now).or(last_down);
+        let has_returned = !is_down && last_down.is_some_and(|at| at.elapsed() < next_attempt);
+        // The schedule of an agent or member that has just started takes a missing backup by itself.
         let missing = recency(&backups, last.as_ref()).err().map(|fact| format!("{fact}; {NEXT}"));
+        let missing = missing.filter(|_| !has_returned);
         let missing = missing.filter(|_| match last.as_ref().and_then(Backup::known_age) {
             Some(_) => started.elapsed() > GRACE,
             None => is_overdue(&backups, started.elapsed()),
