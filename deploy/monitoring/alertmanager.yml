@@ -10,7 +10,7 @@ route:
       group_wait: 5s
       group_interval: 15s
       continue: true
-    # People get every alert directly, because Quorate notifies nobody while it has no quorum.
+    # People get every alert directly, because without a quorum Quorate sends only an outage's page.
     - receiver: on-call
 
 inhibit_rules:

@@ -3,21 +3,27 @@
 # The node_*, pg_up and redis_up metrics are those of the standard exporters. Replace connected_peers,
 # signature_failures_total, queue_depth and request_duration_seconds with your system's own names.
 # An alert with a quorate_playbook label opens a draft; it never acts by itself.
+# Quorate's own metrics, where they are scraped too, keep a first start quiet.
 groups:
   - name: guarded-system
     rules:
       - alert: GuardedNodeCrashed
-        expr: up{member!=""} == 0
+        expr: up{member!=""} == 0 unless on (member) min by (member) (quorate_member_unstarted) == 1
         for: 1m
         labels: {severity: critical, quorate_playbook: s35, quorate_target: "{{ $labels.member }}"}
         annotations: {summary: "{{ $labels.member }} does not answer scrapes"}
       - alert: GuardedNodePartitioned
-        expr: connected_peers{member!=""} == 0
+        expr: |
+          connected_peers{member!=""} == 0
+          unless on (member) (
+            quorate_member_unstarted and on (cluster)
+            count by (cluster) (quorate_cluster_verdict{cause="not-started"}) == count by (cluster) (quorate_cluster_verdict)
+          )
         for: 1m
         labels: {severity: critical, quorate_playbook: s37, quorate_target: "{{ $labels.member }}"}
         annotations: {summary: "{{ $labels.member }} has no peers"}
       - alert: GuardedDatabaseDown
-        expr: pg_up{member!=""} == 0
+        expr: pg_up{member!=""} == 0 unless on (member) min by (member) (quorate_member_unstarted) == 1
         for: 1m
         labels: {severity: critical}
         annotations: {summary: "{{ $labels.member }} cannot reach its database"}

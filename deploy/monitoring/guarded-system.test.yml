@@ -122,3 +122,16 @@ tests:
         exp_alerts:
           - exp_labels: {member: n1, severity: info}
             exp_annotations: {summary: "n1 answers slowly"}
+  # A first start: n1 runs alone, and n2 has never run.
+  - interval: 1m
+    input_series:
+      - {series: 'connected_peers{member="n1"}', values: 0x20}
+      - {series: 'up{member="n2"}', values: 0x20}
+      - {series: 'pg_up{member="n2"}', values: 0x20}
+      - {series: 'quorate_member_unstarted{cluster="kv", member="n1"}', values: 0x20}
+      - {series: 'quorate_member_unstarted{cluster="kv", member="n2"}', values: 1x20}
+      - {series: 'quorate_cluster_verdict{cluster="kv", cause="not-started"}', values: 1x20}
+    alert_rule_test:
+      - {eval_time: 10m, alertname: GuardedNodeCrashed, exp_alerts: []}
+      - {eval_time: 10m, alertname: GuardedNodePartitioned, exp_alerts: []}
+      - {eval_time: 10m, alertname: GuardedDatabaseDown, exp_alerts: []}

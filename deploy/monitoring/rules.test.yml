@@ -36,12 +36,24 @@ tests:
     alert_rule_test:
       - {alertname: GuardedMemberDown, eval_time: 10m, exp_alerts: []}
       - {alertname: GuardedMemberNotParticipating, eval_time: 10m, exp_alerts: []}
+  - name: 'GuardedMemberDown and GuardedMemberNotParticipating are quiet: the first member waits for the others'
+    interval: 1m
+    input_series:
+      - {series: 'quorate_agent_member_up{job="quorate-agent", instance="a", cluster="kv", member="n1"}', values: '1 0x10'}
+      - {series: 'quorate_member_participating{job="quorate-coordinator", instance="c", cluster="kv", member="n1"}', values: '0x10'}
+      - {series: 'quorate_member_unstarted{job="quorate-coordinator", instance="c", cluster="kv", member="n1"}', values: '0x10'}
+      - {series: 'quorate_cluster_verdict{job="quorate-coordinator", instance="c", cluster="kv", state="not-serving", cause="not-started"}', values: '1x10'}
+    alert_rule_test:
+      - {alertname: GuardedMemberDown, eval_time: 10m, exp_alerts: []}
+      - {alertname: GuardedMemberNotParticipating, eval_time: 10m, exp_alerts: []}
   - name: 'GuardedMemberDown fires: only a coordinator that lags thinks that the member has never run'
     interval: 1m
     input_series:
       - {series: 'quorate_agent_member_up{job="quorate-agent", instance="a", cluster="kv", member="n2"}', values: '1 0x5'}
       - {series: 'quorate_member_unstarted{job="quorate-coordinator", instance="c", cluster="kv", member="n2"}', values: '1x6'}
       - {series: 'quorate_member_unstarted{job="quorate-coordinator", instance="d", cluster="kv", member="n2"}', values: '0x6'}
+      - {series: 'quorate_cluster_verdict{job="quorate-coordinator", instance="c", cluster="kv", state="not-serving", cause="not-started"}', values: '1x6'}
+      - {series: 'quorate_cluster_verdict{job="quorate-coordinator", instance="d", cluster="kv", state="degraded", cause="member-missing"}', values: '1x6'}
     alert_rule_test:
       - alertname: GuardedMemberDown
         eval_time: 2m

@@ -10,6 +10,9 @@ groups:
           avg by (cluster, member) (quorate_agent_member_up) < 0.5
           unless max by (cluster, member) (quorate_agent_member_tombstoned) == 1
           unless min by (cluster, member) (quorate_member_unstarted) == 1
+          unless on (cluster) (
+            count by (cluster) (quorate_cluster_verdict{cause="not-started"}) == count by (cluster) (quorate_cluster_verdict)
+          )
         for: 30s
         labels:
           severity: critical
@@ -232,6 +235,9 @@ groups:
         expr: |
           max without (instance, pod) (quorate_member_participating) == 0
           unless on (cluster, member) min by (cluster, member) (quorate_member_unstarted) == 1
+          unless on (cluster) (
+            count by (cluster) (quorate_cluster_verdict{cause="not-started"}) == count by (cluster) (quorate_cluster_verdict)
+          )
         for: 5m
         labels:
           severity: warning
