@@ -43,6 +43,12 @@ pub(super) const ASKS_PERSON: &str = "asks-person";
 /// The detail with the topic of the page to which an event belongs.
 pub(super) const OUTAGE: &str = "outage";
 
+/// The detail that says where to run the command.
+pub(super) const RUN_ON: &str = "run-on";
+/// The place for every event's command. `declare-dead` keeps its files in the current directory.
+pub(super) const OPERATOR_MACHINE: &str = "an operator's machine, in any writable directory, with \
+                                           QUORATE_CONFIG set to that operator's config.toml";
+
 /// The first words of topics.
 pub(super) const TOPICS: [&str; 7] =
     ["draft", "proposal", "action", "recovery", "drill", "backup", "alarm"];
@@ -143,11 +149,14 @@ pub(super) fn asks_by_itself(event: &Event) -> bool {
     }
 }
 
-/// Completes an event: says whether it asks for a person, and cuts its longest details until the
-/// outbox takes it.
+/// Completes an event: says whether it asks for a person and where that person runs its command, and
+/// cuts its longest details until the outbox takes it.
 pub(super) fn finish(mut event: Event) -> Event {
     let asks = asks_by_itself(&event);
     event.details.entry(ASKS_PERSON.to_owned()).or_insert_with(|| asks.to_string());
+    if detail(&event, ASKS_PERSON) == "true" {
+        event.details.insert(RUN_ON.to_owned(), OPERATOR_MACHINE.to_owned());
+    }
     while borsh::object_length(&event).is_ok_and(|bytes| bytes > EVENT_BYTES_MAX) {
         let long = event.details.values_mut().filter(|text| text.len() > DETAIL_BYTES_MIN);
         let Some(longest) = long.max_by_key(|text| text.len()) else { break };
@@ -173,6 +182,15 @@ mod tests {
         assert_eq!(clip("a\nb", 8), "a\\nb");
         assert_eq!(clip("ääää", 8), "ääää");
         assert_eq!(clip("äääää", 8), "ää…");
+    }
+
+    #[test]
+    fn an_event_that_asks_for_a_person_says_where_to_run_its_command() {
+        let origin: Origin = "example.org/prod/1-000102030405060708090a0b0c0d0e0f".parse().unwrap();
+        let test = test_event(&origin, "ana", LogTime::MIN);
+        assert_eq!(detail(&test, RUN_ON), "");
+        let vote = finish(Event { kind: VOTE_NEEDED.to_owned(), details: BTreeMap::new(), ..test });
+        assert!(detail(&vote, RUN_ON).contains("QUORATE_CONFIG"), "{vote:?}");
     }
 
     #[test]

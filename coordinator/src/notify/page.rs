@@ -11,13 +11,12 @@ use quorate_attest::{
 use quorate_core::notify::{Event, Outbox};
 
 use super::{
-    event::{self, OUTAGE, TEXT_BYTES_MAX, Topic, clip, detail, with},
+    event::{self, OPERATOR_MACHINE, OUTAGE, RUN_ON, TEXT_BYTES_MAX, Topic, clip, detail, with},
     service::{Condition, Facts, Service},
 };
 
 /// The detail with the timer that has run out last.
 pub(super) const TIMER: &str = "timer";
-const RUN_ON: &str = "any machine with an operator's key and configuration";
 /// The least time between a page's event and the update for a changed verdict.
 const UPDATE_AFTER: Span = Span::from_secs(10);
 /// The precision of an outage's start in its first id. Coordinators hear the same last check-in at
@@ -93,7 +92,7 @@ impl Pager<'_> {
         let since = last.map_or(self.service.since, |last| last.since);
         let began = since.to_cosign_time().utc();
         let mut summary =
-            format!("{verdict}. It began at {began}.{news} Run `{command}` on {RUN_ON}.");
+            format!("{verdict}. It began at {began}.{news} Run `{command}` on {OPERATOR_MACHINE}.");
         if let Some(sender) = self.sender {
             summary += &format!(
                 " Sent by {sender}, which reaches no quorum of coordinators; it may be the one that is cut off."
@@ -107,7 +106,7 @@ impl Pager<'_> {
             ("state", state),
             ("cause", cause),
             ("missing-members", missing),
-            ("run-on", RUN_ON.to_owned()),
+            (RUN_ON, OPERATOR_MACHINE.to_owned()),
             ("sent-by", self.sender.unwrap_or_default().to_owned()),
         ];
         let topic = Topic { origin: self.origin, name, cluster, since, severity: Severity::P1 };
@@ -186,7 +185,8 @@ mod tests {
         assert_eq!(
             page.summary,
             "kv is not serving: n2 and n3 are lost. It began at 2026-01-01T00:00:00Z. \
-             Run `quorate declare-dead kv` on any machine with an operator's key and configuration."
+             Run `quorate declare-dead kv` on an operator's machine, in any writable directory, \
+             with QUORATE_CONFIG set to that operator's config.toml."
         );
         assert_eq!(page.command, "quorate declare-dead kv");
         let survivor = Pager { sender: Some("coordinator 2"), ..scene.pager(14) };

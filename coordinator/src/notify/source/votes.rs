@@ -8,8 +8,10 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     preflight::{self, AcceptedLoss},
     proposal::Proposal,
+    reading::Cause,
     remediation::{Class, Kind},
     shell,
+    start::StartKind,
 };
 use quorate_core::{
     Ledger, OpenProposal, ProposalStatus,
@@ -24,6 +26,7 @@ use super::{Inputs, moot};
 use crate::notify::{
     drafts,
     event::{self, TEXT_BYTES_MAX, Topic, clip, detail, short, with},
+    service::{Condition, Service},
 };
 
 /// The time for a proposer's own vote to arrive.
@@ -44,7 +47,11 @@ pub(super) const LOSS: &str = "loss";
 
 /// Returns the current event of each proposal that needs operators, or has needed them.
 pub(super) fn proposals(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
-    let open = scene.machine.state().open().values().filter_map(|open| match open.approved() {
+    // A first start gives nothing up, and `system start` tells its operator what is missing.
+    let open = scene.machine.state().open().values();
+    let open =
+        open.filter(|it| StartKind::of(ledger.charter(), it.proposal()) != Some(StartKind::First));
+    let open = open.filter_map(|open| match open.approved() {
         None => vote_needed(scene, ledger, open),
         Some(at) => veto_window(scene, ledger, open, at)
             .or_else(|| approved(scene, ledger, open.id(), open.proposal())),
@@ -66,16 +73,48 @@ pub(super) fn topic_name(id: ProposalId) -> String {
     format!("proposal/{id}")
 }
 
-fn topic<'a>(ledger: &'a Ledger, open: &OpenProposal) -> Topic<'a> {
+/// Returns the urgency of a vote. `stated` is its playbook's, which is that of the whole outage.
+fn severity(kind: Kind, stated: Option<Severity>, service: Option<&Service>) -> Severity {
+    let by_class = if kind.class() == Class::Irreversible { Severity::P1 } else { Severity::P2 };
+    let severity = stated.unwrap_or(by_class);
+    let is_down = service.is_some_and(|it| it.condition == Condition::Down);
+    if kind == Kind::Readmit && !is_down { severity.max(Severity::P2) } else { severity }
+}
+
+/// Returns the verdict's next step, if that is the guide which votes on a proposal of `kind`.
+fn guide<'a>(kind: Kind, cluster: &str, service: &'a Service) -> Option<&'a str> {
+    let is_due = (kind == Kind::DeclareDead && service.has_cause(Cause::QuorumLost))
+        || (kind == Kind::Readmit && service.has_cause(Cause::MemberMissing));
+    let command = service.facts.command.as_str();
+    (is_due && command == shell::quorate("declare-dead").argument(cluster).to_string())
+        .then_some(command)
+}
+
+/// Returns the line for a further operator, as the command that leads through `open` prints it.
+fn vote_command(scene: &Inputs, open: &OpenProposal) -> String {
+    let Proposal { kind, cluster, target, .. } = open.proposal();
+    // The guide names no proposal, and would choose the oldest of several.
+    let mut others = scene.machine.state().open().values().filter(|it| it.id() != open.id());
+    let has_rival = others.any(|other| {
+        let other = other.proposal();
+        other.kind == *kind && other.cluster == *cluster && other.target == *target
+    });
+    let service = scene.services.get(cluster).filter(|_| !has_rival);
+    match service.and_then(|service| guide(*kind, cluster.as_str(), service)) {
+        Some(command) => command.to_owned(),
+        None => shell::quorate("vote approve").argument(short(&open.id().0)).into(),
+    }
+}
+
+fn topic<'a>(scene: &Inputs, ledger: &'a Ledger, open: &OpenProposal) -> Topic<'a> {
     let proposal = open.proposal();
-    let by_class =
-        if proposal.kind.class() == Class::Irreversible { Severity::P1 } else { Severity::P2 };
+    let stated = Rung::of(proposal).ok().flatten().map(|rung| rung.severity);
     Topic {
         origin: ledger.history().origin(),
         name: topic_name(open.id()),
         cluster: proposal.cluster.to_string(),
         since: open.opened(),
-        severity: Rung::of(proposal).ok().flatten().map_or(by_class, |rung| rung.severity),
+        severity: severity(proposal.kind, stated, scene.services.get(&proposal.cluster)),
     }
 }
 
@@ -163,11 +202,15 @@ fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<E
         return last.cloned();
     }
     let summary = format!("{} {} needs an operator's vote", proposal.kind, proposal.target);
-    let command = shell::quorate("vote approve").argument(short(&id.0));
+    let command = vote_command(scene, open);
     // Only after an approval was lost again is there an earlier event.
     let occasion = last.map_or("", |last| last.id.as_str());
-    let event =
-        topic(ledger, open).event((event::VOTE_NEEDED, &occasion), scene.now, &summary, command);
+    let event = topic(scene, ledger, open).event(
+        (event::VOTE_NEEDED, &occasion),
+        scene.now,
+        &summary,
+        command,
+    );
     let details = [
         ("votes", format!("{} of {}", tally.have, tally.need)),
         ("operators", format!("{} of {}", tally.operators_have, tally.operators_need)),
@@ -211,8 +254,12 @@ fn veto_window(
     }
     let command =
         shell::quorate("proposal veto").argument(short(&id.0)).option("--reason", "I object");
-    let event =
-        topic(ledger, open).event((event::VETO_OPENED, &approved), approved, &summary, command);
+    let event = topic(scene, ledger, open).event(
+        (event::VETO_OPENED, &approved),
+        approved,
+        &summary,
+        command,
+    );
     Some(with(
         about(scene, event, id, proposal),
         [("vetoUntil", ends.to_string()), ("missing", missing)],
@@ -279,10 +326,38 @@ pub(super) fn drafts(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::notify::{
-        page::fixture::{Scene, announce, at},
-        service::Condition,
-    };
+    use crate::notify::page::fixture::{Scene, announce, at};
+
+    #[test]
+    fn a_rejoin_is_less_urgent_than_an_outage_once_the_cluster_serves() {
+        let [up, down] = [Condition::Up, Condition::Down].map(|it| Scene::new(it, 0).service);
+        for (kind, stated, service, expected) in [
+            (Kind::Readmit, None, &up, Severity::P2),
+            (Kind::Readmit, Some(Severity::P1), &up, Severity::P2),
+            (Kind::Readmit, Some(Severity::P3), &up, Severity::P3),
+            (Kind::Readmit, None, &down, Severity::P1),
+            (Kind::DeclareDead, None, &up, Severity::P1),
+        ] {
+            assert_eq!(severity(kind, stated, Some(service)), expected, "{kind} {stated:?}");
+        }
+    }
+
+    #[test]
+    fn the_guide_is_named_only_where_it_would_vote() {
+        const GUIDE: &str = "quorate declare-dead kv";
+        for (kind, cause, command, is_named) in [
+            (Kind::DeclareDead, Cause::QuorumLost, GUIDE, true),
+            (Kind::Readmit, Cause::MemberMissing, GUIDE, true),
+            (Kind::DeclareDead, Cause::MemberMissing, GUIDE, false),
+            (Kind::DeclareDead, Cause::ColdStart, "quorate system start --cluster kv", false),
+            (Kind::Readmit, Cause::MemberMissing, "quorate status", false),
+            (Kind::Restart, Cause::QuorumLost, GUIDE, false),
+        ] {
+            let mut service = Scene::new(Condition::Down, 0).service;
+            (service.facts.cause, service.facts.command) = (cause.to_string(), command.to_owned());
+            assert_eq!(guide(kind, "kv", &service), is_named.then_some(GUIDE), "{kind} {cause}");
+        }
+    }
 
     /// Builds an event at the second `now` for the rejoin `number`, which was proposed at second 0.
     fn rejoin(number: u8, kind: &str, now: u64) -> Event {

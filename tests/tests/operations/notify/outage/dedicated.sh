@@ -27,5 +27,7 @@ for n in 2 3; do
     eventually says 'decision.*effective' quorate decision show "$(newest_decision)"
 done
 eventually is_serving
+sent 'of("vote.needed") | sort_by(.data.details.kind) | map(.data | [.severity, .command]) ==
+    [["p1", "quorate declare-dead kv"], ["p2", "quorate declare-dead kv"]]'
 sent 'asking | map(.type) | sort == ["quorate.outage.opened", "quorate.veto.opened", "quorate.vote.needed", "quorate.vote.needed"]'
 echo passed

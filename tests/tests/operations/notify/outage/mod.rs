@@ -25,3 +25,17 @@ fn a_surviving_host_pages_and_the_new_incarnation_resolves_that_page() {
 fn a_first_start_elections_and_rolling_restarts_page_nobody() {
     run("quiet");
 }
+
+#[test]
+#[ignore = "five minutes; needs etcd, etcdctl and jq"]
+fn backups_drills_and_triggers_wait_for_a_first_start_and_the_end_of_an_outage() {
+    run("first_start");
+}
+
+#[test]
+#[ignore = "a minute; needs python3 and jq"]
+fn the_decision_of_a_first_start_is_not_announced() {
+    let (receiver, script) =
+        ("operations/notify/outage/receiver", "operations/notify/outage/founding");
+    manual::run_script(&["disaster/starts/site", receiver, script], "", "15m");
+}
