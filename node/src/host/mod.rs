@@ -10,6 +10,7 @@ pub mod identity;
 pub mod launch;
 pub(crate) mod locks;
 pub(crate) mod orphan;
+pub(crate) mod patience;
 pub(crate) mod place;
 pub(crate) mod procfs;
 pub(crate) mod program;

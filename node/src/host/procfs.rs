@@ -1,15 +1,22 @@
 //! Facts about local processes, read from `/proc`.
 
 use std::fs;
+use std::io::BufReader;
 use std::net::{IpAddr, SocketAddr};
-use std::time::{Duration, SystemTime};
+use std::time::{Duration, Instant, SystemTime};
 
-use quorate_proto::file;
+use quorate_proto::{file, pace};
 
 /// The length of a clock tick in `/proc`, which Linux fixes at 100 Hz.
 const TICK_MS: u64 = 10;
 /// The state of a listening socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
+/// The longest wait for a process to finish an `exec`, on an idle host.
+const EXEC_MAX: Duration = Duration::from_millis(500);
+/// An environment of up to this size is read in one call, so that an `exec` cannot cut it short.
+const WHOLE_BYTES: usize = 64 << 10;
+/// The most threads of which [`cpu_wait`] adds up the waits.
+const THREADS_MAX: usize = 64;
 
 /// A running process. Ids are reused, so it is identified by its id and its start time.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,15 +106,73 @@ pub(crate) fn all() -> impl Iterator<Item = Stat> {
 
 /// Returns whether the environment of `pid` contains `entry`, written `NAME=value`.
 pub(crate) fn carries(pid: i32, entry: &str) -> bool {
-    file::read(format!("/proc/{pid}/environ"), file::SYSTEM_BYTES_MAX)
-        .is_ok_and(|bytes| bytes.split(|byte| *byte == 0).any(|var| var == entry.as_bytes()))
+    let bytes = read_after_exec(pid, "environ", |image| image.has_environment || !image.is_loaded);
+    bytes.split(|byte| *byte == 0).any(|var| var == entry.as_bytes())
 }
 
 /// Returns the command line of `pid`, or the title that the process has put in its place.
 pub(crate) fn command_line(pid: i32) -> Vec<String> {
-    let bytes = file::read(format!("/proc/{pid}/cmdline"), file::SYSTEM_BYTES_MAX);
-    let bytes = bytes.unwrap_or_default();
+    let bytes = read_after_exec(pid, "cmdline", |_| true);
     String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect()
+}
+
+/// The program in a process's memory.
+#[derive(Debug, Clone, Copy)]
+struct Image {
+    /// False during an `exec`.
+    is_loaded: bool,
+    has_environment: bool,
+}
+
+/// Reads the image of `pid`; `None` for a kernel thread and for a process that is ending.
+fn image(pid: i32) -> Option<Image> {
+    let text = file::read(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
+    let text = String::from_utf8_lossy(&text);
+    let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
+    // By its number in proc_pid_stat(5).
+    let field = |number: usize| fields.get(number - 3).copied();
+    let (size, code, environment) = (field(23)?, field(26)?, (field(50)?, field(51)?));
+    let image = Image { is_loaded: code != "0", has_environment: environment.0 != environment.1 };
+    (size != "0").then_some(image)
+}
+
+/// Reads a file that is empty during an `exec`, and waits while the image says that more `is_due`.
+///
+/// This call blocks. A process that was missed would be started twice, or be taken for stopped.
+fn read_after_exec(pid: i32, name: &str, is_due: fn(Image) -> bool) -> Vec<u8> {
+    let mut end = None;
+    loop {
+        let read = fs::File::open(format!("/proc/{pid}/{name}")).and_then(|open| {
+            file::read_from(BufReader::with_capacity(WHOLE_BYTES, open), file::SYSTEM_BYTES_MAX)
+        });
+        let Ok(bytes) = read else { return Vec::new() };
+        if !bytes.is_empty() || !image(pid).is_some_and(is_due) {
+            return bytes;
+        }
+        if Instant::now() >= *end.get_or_insert_with(|| Instant::now() + pace::stretch(EXEC_MAX)) {
+            return bytes;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}
+
+/// Returns how long the living threads of `pid` and of its descendants have waited for a CPU.
+pub(crate) fn cpu_wait(pid: i32) -> Duration {
+    let (mut processes, mut left, mut waited) = (vec![pid], THREADS_MAX, Duration::ZERO);
+    while let Some(pid) = processes.pop() {
+        let threads = fs::read_dir(format!("/proc/{pid}/task")).into_iter().flatten().flatten();
+        for thread in threads.take(left) {
+            left -= 1;
+            let read = |name: &str| {
+                file::read_text(thread.path().join(name), file::LINE_BYTES_MAX).unwrap_or_default()
+            };
+            let (schedule, children) = (read("schedstat"), read("children"));
+            let nanos = schedule.split_whitespace().nth(1).and_then(|it| it.parse().ok());
+            waited += Duration::from_nanos(nanos.unwrap_or(0));
+            processes.extend(children.split_whitespace().filter_map(|it| it.parse::<i32>().ok()));
+        }
+    }
+    waited
 }
 
 /// Returns the time of the boot by the current wall clock, rounded down to a second.
@@ -151,4 +216,33 @@ fn socket_address(text: &str) -> Option<SocketAddr> {
         Err(_) => IpAddr::from(<[u8; 16]>::try_from(bytes.as_slice()).ok()?),
     };
     Some(SocketAddr::new(ip.to_canonical(), u16::from_str_radix(port, 16).ok()?))
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::process::Command;
+
+    use super::*;
+
+    #[tokio::test]
+    async fn a_process_keeps_its_marker_and_command_line_through_every_exec() {
+        let again = r#"exec /bin/sh -c "$0" "$0""#;
+        let mut shell = Command::new("/bin/sh");
+        shell.args(["-c", again, again]).env("QUORATE_TEST", "1").kill_on_drop(true);
+        let child = shell.spawn().unwrap();
+        let pid = i32::try_from(child.id().unwrap()).unwrap();
+        for _ in 0..500 {
+            assert!(carries(pid, "QUORATE_TEST=1"));
+            assert_eq!(command_line(pid).first().map(String::as_str), Some("/bin/sh"));
+        }
+    }
+
+    #[tokio::test]
+    async fn an_empty_environment_is_not_taken_for_an_exec() {
+        let mut sleep = Command::new("/bin/sleep");
+        let child = sleep.arg("300").env_clear().kill_on_drop(true).spawn().unwrap();
+        let pid = i32::try_from(child.id().unwrap()).unwrap();
+        assert!(!carries(pid, "QUORATE_TEST=1"));
+        assert!(image(pid).is_some_and(|it| it.is_loaded && !it.has_environment));
+    }
 }

@@ -26,6 +26,7 @@ use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::output::{Output, QUOTED_CHARS_MAX};
 use super::orphan::{ORDER, kill_orphans};
+use super::patience;
 
 /// The default limit of standard output.
 const STDOUT_BYTES_MAX: usize = 1 << 20;
@@ -174,6 +175,7 @@ impl Program {
         deadline: Duration,
     ) -> Result<Output, CallFailed> {
         let mut child = self.spawn(order)?;
+        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
         let mut group = (!self.shares_group).then(|| Group::of(&child));
         let (stdin, mut stdout) = (child.stdin.take(), child.stdout.take());
         let (mut printed, mut errors) = (Vec::new(), tail(child.stderr.take()));
@@ -186,7 +188,7 @@ impl Program {
         };
         let (status, is_closed) = {
             let mut pipes = pin!(try_join(write, self.read(stdout.as_mut(), &mut printed)).fuse());
-            let ended = tokio::time::timeout(deadline, async {
+            let ending = async {
                 let status = tokio::select! {
                     status = child.wait(), if self.stdout == Stdout::Text => status,
                     closed = &mut pipes => {
@@ -195,8 +197,13 @@ impl Program {
                     }
                 };
                 status.map_err(CallFailed::Pipe)
-            });
-            let Ok(status) = ended.await else {
+            };
+            let ended = if order.is_some() {
+                tokio::time::timeout(deadline, ending).await.ok()
+            } else {
+                Box::pin(measure(pid, deadline, ending)).await
+            };
+            let Some(status) = ended else {
                 let what = match child.try_wait() {
                     Ok(Some(_)) => {
                         "the program had ended, but a child held its output; redirect that"
@@ -214,7 +221,7 @@ impl Program {
                     }
                     while errors.changed().await.is_ok() {}
                 };
-                let _held_open = tokio::time::timeout(DRAIN, rest).await;
+                let _held_open = patience::timeout(DRAIN, rest).await;
             }
             (status, pipes.is_terminated())
         };
@@ -283,6 +290,18 @@ impl Program {
         }
         Ok(())
     }
+}
+
+/// Awaits the `ending` of the program `pid`, which has no order whose deadline it must keep.
+async fn measure<F: Future>(pid: Option<i32>, deadline: Duration, ending: F) -> Option<F::Output> {
+    let watched = async {
+        tokio::select! {
+            biased;
+            ended = ending => ended,
+            never = patience::excuse_waits(pid) => match never {},
+        }
+    };
+    patience::timeout(deadline, watched).await.ok()
 }
 
 /// Keeps the end of standard error, until the returned receiver is dropped.

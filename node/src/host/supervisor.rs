@@ -27,8 +27,8 @@ use tokio::time::Instant;
 use self::family::{Family, SignalFailure};
 use self::pid_file::PidFile;
 pub(crate) use self::pid_file::{is_members_own, is_running};
-use super::procfs;
 pub use super::procfs::Running;
+use super::{patience, procfs};
 
 /// The environment variable by which a started member is found again.
 const MARKER: &str = "QUORATE_MEMBER";
@@ -290,7 +290,8 @@ impl Supervisor {
         if family.oldest().is_none() || family.ends_within(grace).await {
             return Ok(());
         }
-        match family.kill(Duration::from_millis(KILL_GRACE_MS)).await.map_err(denied)? {
+        let dying = patience::for_process(Duration::from_millis(KILL_GRACE_MS), None);
+        match family.kill(dying).await.map_err(denied)? {
             Some(Running { pid, .. }) => {
                 Err(SupervisorError::Unkillable { pid, grace_ms: KILL_GRACE_MS })
             }
@@ -352,7 +353,8 @@ impl Supervisor {
     async fn reap(self, mut child: Child, started: Running) {
         let begin = Instant::now();
         let succeeded = child.wait().await.is_ok_and(|status| status.success());
-        if !succeeded || begin.elapsed() > Duration::from_millis(self.config.start_ms) {
+        let limit = patience::for_process(Duration::from_millis(self.config.start_ms), None);
+        if !succeeded || begin.elapsed() > limit {
             let _superseded = self.launched.compare_exchange(started.pid, 0, SeqCst, SeqCst);
             return;
         }

@@ -27,7 +27,9 @@ impl Fence {
     pub async fn read(&self, deadline: Duration) -> Option<Digest> {
         let stdout = Stdout::Answer { limit: ANSWER_BYTES_MAX };
         let program = Program { stdout, ..Program::new(&self.command) };
-        let answer = program.ask(deadline).await.ok()?.answer().ok()?;
+        // The deadline bounds the age of a proof, so load does not extend it.
+        let ended = tokio::time::timeout(deadline, Box::pin(program.output(None))).await;
+        let answer = ended.ok()?.ok()?.answer().ok()?;
         (!answer.is_empty()).then(|| Digest::of(&answer))
     }
 }

@@ -31,14 +31,13 @@ use std::time::Duration;
 use futures::future::join_all;
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::MemberId;
-use quorate_proto::resolve;
 use thiserror::Error;
 
 pub use self::fence::Fence;
 pub(crate) use self::json_rpc::{RpcFailure, call as json_rpc};
 pub use self::remote::Remote;
 pub(crate) use self::shell::{ShellProbe, variable};
-use crate::host::supervisor;
+use crate::host::{patience, supervisor};
 use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server, redact};
 
 /// The key of the fact `member <id> up|down|unreachable`.
@@ -323,7 +322,7 @@ impl Probe {
         }
     }
 
-    /// Asks once. Takes at most `deadline`, plus the name lookup.
+    /// Asks once. The name lookup and time without a CPU do not count towards `deadline`.
     pub async fn read(&self, deadline: Duration) -> Reading {
         self.examine(deadline).await.reading
     }
@@ -397,7 +396,7 @@ impl Probe {
                 }
             }
         });
-        resolve::timeout(deadline, asked).await.unwrap_or(plain(Reading::Unreachable))
+        patience::timeout(deadline, asked).await.unwrap_or(plain(Reading::Unreachable))
     }
 
     fn authority(&self) -> Option<&str> {
@@ -409,7 +408,7 @@ impl Probe {
         }
     }
 
-    /// Checks for a process, healthy or not. Takes at most `deadline`, plus the name lookup.
+    /// Checks for a process, healthy or not. The `deadline` is that of [`Self::read`].
     pub async fn presence(&self, deadline: Duration) -> Presence {
         let each: Vec<_> =
             self.parts().into_iter().map(|one| one.presence_of_one(deadline)).collect();
@@ -430,7 +429,7 @@ impl Probe {
             let works = self.examine_one(deadline).await.reading == Reading::Up;
             return if works { Presence::Somebody } else { Presence::Unknown };
         };
-        let found = resolve::timeout(deadline, tcp::read(authority)).await;
+        let found = patience::timeout(deadline, tcp::read(authority)).await;
         match found.unwrap_or(Reading::Unreachable) {
             Reading::Up => Presence::Somebody,
             Reading::Down => Presence::Nobody,

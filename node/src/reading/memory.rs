@@ -32,6 +32,34 @@ pub(crate) enum Attempt {
     },
 }
 
+/// Holds back the first bad readings of a member that worked, while the agent is starved. A reader's
+/// own deadlines may have passed while it did not run.
+#[derive(Debug, Default)]
+pub(crate) struct Doubt {
+    /// The bad readings that may still be held back.
+    left: u32,
+}
+
+impl Doubt {
+    const READINGS_MAX: u32 = 2;
+
+    /// Returns whether `attempt` is to be dropped. That of a stopped member never is.
+    pub(crate) fn drops(&mut self, attempt: &Attempt, was_starved: bool) -> bool {
+        let is_stopped = match attempt {
+            Attempt::Running(it) if it.participating != Some(false) => {
+                self.left = Self::READINGS_MAX;
+                return false;
+            }
+            Attempt::Running(_) => false,
+            Attempt::Disk(_) => true,
+            Attempt::Failed { is_stopped, .. } => *is_stopped,
+        };
+        let drops = was_starved && !is_stopped && self.left > 0;
+        self.left = if drops { self.left - 1 } else { 0 };
+        drops
+    }
+}
+
 /// The last reading, and what is needed to judge the next.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Memory {
@@ -291,6 +319,25 @@ mod tests {
 
     fn at(position: u64) -> Attempt {
         Attempt::Running(Reading::at(Some(position)))
+    }
+
+    #[test]
+    fn a_starved_agent_confirms_a_bad_reading_but_never_hides_it() {
+        let failed = |is_stopped| Attempt::Failed { why: None, is_stopped };
+        let mut idle = Reading::at(Some(1));
+        idle.participating = Some(false);
+        for (bad, is_starved, dropped) in [
+            (failed(false), true, [true, true, false, false]),
+            (Attempt::Running(idle), true, [true, true, false, false]),
+            (failed(false), false, [false; 4]),
+            (failed(true), true, [false; 4]),
+        ] {
+            let mut doubt = Doubt::default();
+            for _episode in 0..2 {
+                assert!(!doubt.drops(&at(1), is_starved));
+                assert_eq!([(); 4].map(|()| doubt.drops(&bad, is_starved)), dropped, "{bad:?}");
+            }
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain, is_needed};
 pub(crate) use self::declared::{BEFORE, declared_loss, ended};
 pub use self::declared::{is_superseded, loss_of_surviving};
 pub(crate) use self::forecast::{Discard, Forecast};
-pub(crate) use self::memory::{Attempt, Memory};
+pub(crate) use self::memory::{Attempt, Doubt, Memory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
 use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};

@@ -24,6 +24,7 @@ const METRICS: &[(&str, &str)] = &[
     ("quorate_agent_member_up", "1 if the newest probe found the member working; 0 if it is down or unreachable."),
     ("quorate_agent_probe_duration_seconds", "Time that the newest probe took."),
     ("quorate_agent_probes_total", "Probes of all members, by result: up, down or unreachable."),
+    ("quorate_agent_slowness_ratio", "1 on an idle host, and up to 16 while this agent waits for a CPU."),
     ("quorate_agent_submissions_total", "Observations, proposals, reports and votes sent, by result: accepted or failed."),
     ("quorate_tls_certificate_not_after_timestamp_seconds", "When this agent's TLS certificate expires."),
 ];
@@ -68,6 +69,7 @@ impl Telemetry {
         ] {
             gauge!(name, own.clone()).set(u8::from(holds));
         }
+        gauge!("quorate_agent_slowness_ratio", own.clone()).set(quorate_proto::pace::factor());
         let size = view.history().map_or(0, |history| history.size().get());
         gauge!("quorate_agent_log_verified_size", own).set(u32::try_from(size).unwrap_or(u32::MAX));
         for kind in ["observation", "proposal", "report", "vote"] {

@@ -2,15 +2,21 @@
 
 use std::time::Duration;
 
+use quorate_proto::pace;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use super::wait::Wait;
+use crate::host::patience;
 use crate::host::procfs::Running;
+
+/// The time for the checks at both ends of a stability window.
+const LAST_CHECKS: Duration = Duration::from_secs(10);
 
 /// Tells a process that is still starting from one that hangs. Clones share their state.
 #[derive(Debug, Clone)]
 pub(crate) struct Startup {
-    /// The longest startup: `start_ms`.
+    /// The longest startup on an idle host: `start_ms`.
     pub(crate) limit: Duration,
     answered: watch::Sender<Option<Instant>>,
 }
@@ -27,6 +33,62 @@ impl Startup {
     /// Returns whether `running` is younger than both the limit and the member's last answer.
     pub(crate) fn lasts(&self, running: Running) -> bool {
         let silence = self.answered.borrow().map_or(Duration::MAX, |at| at.elapsed());
-        running.age().is_some_and(|age| age < self.limit.min(silence))
+        let limit = || patience::for_process(self.limit, Some(running.pid));
+        running.age().is_some_and(|age| age < silence && age < limit())
+    }
+}
+
+/// The wait for a new process's first answer, which load extends.
+#[derive(Debug)]
+pub(crate) struct StartWait {
+    began: Instant,
+    limit: Duration,
+    /// The longest wait that leaves time for the stability window.
+    longest: Duration,
+    /// The start of the newest check.
+    checked: Instant,
+}
+
+impl StartWait {
+    /// Begins a wait of `limit`, which a window of `stable` is to follow within `deadline`.
+    pub(crate) fn new(limit: Duration, stable: Duration, deadline: Duration) -> Self {
+        let longest = deadline.saturating_sub(stable + LAST_CHECKS).max(limit).min(deadline);
+        Self { began: Instant::now(), limit, longest, checked: Instant::now() }
+    }
+
+    /// Returns the end of the wait, after a check of the process `pid`.
+    pub(crate) fn end(&self, pid: Option<i32>) -> Instant {
+        // A check from before a pause of the agent does not describe the present.
+        if pace::paused_since(self.checked) {
+            return self.began + self.longest;
+        }
+        self.began + patience::for_process(self.limit, pid).min(self.longest)
+    }
+
+    /// Notes that a check begins.
+    pub(crate) fn check(&mut self) {
+        self.checked = Instant::now();
+    }
+
+    /// Pauses before the next check. Returns `false` if the wait is over.
+    pub(crate) async fn again(&mut self, pid: Option<i32>, pause: Duration) -> bool {
+        let goes_on = Wait::until(self.end(pid), pause).again().await;
+        self.check();
+        goes_on
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_start_gets_its_limit_and_load_never_takes_the_stability_window() {
+        let seconds = Duration::from_secs;
+        for (deadline, idle, longest) in [(120, 10, 80), (40, 10, 10), (4, 4, 4)] {
+            let mut wait = StartWait::new(seconds(10), seconds(30), seconds(deadline));
+            while wait.again(None, seconds(3)).await {}
+            assert_eq!((wait.began.elapsed(), wait.longest), (seconds(idle), seconds(longest)));
+        }
     }
 }

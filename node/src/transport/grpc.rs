@@ -9,9 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use hyper_util::rt::TokioIo;
-use quorate_proto::resolve;
 use tokio::net::TcpStream;
-use tokio::time::{Instant, timeout_at};
 use tonic::metadata::AsciiMetadataValue;
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
@@ -20,6 +18,7 @@ use tonic::{Code, Request, Response, Status};
 
 use super::failure::root_cause;
 use super::{Failure, Server};
+use crate::host::patience;
 
 const ALPN: &str = "h2";
 
@@ -40,7 +39,8 @@ impl Interceptor for Authorization {
 }
 
 impl Server {
-    /// Connects and runs `call` within `deadline`, plus the name lookup. It sends no credentials.
+    /// Connects and runs `call`, without credentials. The name lookup and time without a CPU do not
+    /// count towards `deadline`.
     ///
     /// # Errors
     /// A [`Failure`] that is silence only if no connection was accepted.
@@ -50,25 +50,23 @@ impl Server {
         Fut: Future<Output = Result<Response<T>, Status>> + Send,
     {
         let ms = deadline.as_millis();
-        let dialing = Box::pin(async {
-            let addresses = self.addresses().await?;
-            let end = Instant::now() + deadline;
-            Ok::<_, Failure>((end, Self::dial_at(&addresses).await?))
-        });
-        let dialed = resolve::timeout(deadline, dialing).await;
-        let (end, tcp) =
-            dialed.map_err(|_| Failure::Silent(format!("no connection within {ms} ms")))??;
+        let mut late = Failure::Silent(format!("no connection within {ms} ms"));
         let exchange = Box::pin(async {
-            let channel = self.channel(tcp).await?;
-            call(channel).await.map(Response::into_inner).map_err(|status| failure_of(&status))
+            let tcp = self.dial().await?;
+            late = Failure::Broken(format!("connected, but no answer within {ms} ms"));
+            let answer = match self.channel(tcp).await {
+                Ok(channel) => call(channel).await.map_err(|status| failure_of(&status)),
+                Err(failure) => Err(failure),
+            };
+            let why = match answer.map(Response::into_inner) {
+                Err(Failure::Broken(why)) => why,
+                result => return result,
+            };
+            late = Failure::Broken(why.clone());
+            Err(self.tls_mistake(ALPN).await.unwrap_or(Failure::Broken(why)))
         });
-        let late = |_| Failure::Broken(format!("connected, but no answer within {ms} ms"));
-        let why = match timeout_at(end, exchange).await.map_err(late)? {
-            Err(Failure::Broken(why)) => why,
-            result => return result,
-        };
-        let mistake = timeout_at(end, self.tls_mistake(ALPN)).await;
-        Err(mistake.ok().flatten().unwrap_or(Failure::Broken(why)))
+        let ended = patience::timeout(deadline, exchange).await;
+        ended.unwrap_or(Err(late))
     }
 
     /// Runs `call` like [`Self::grpc`], with the credentials in the `authorization` header.

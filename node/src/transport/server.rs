@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use http::uri::Authority;
-use quorate_proto::resolve::{self, timeout};
+use quorate_proto::resolve;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
 use tokio::io::AsyncReadExt as _;
@@ -19,6 +19,7 @@ use tokio_util::either::Either;
 use super::failure::{root_cause, tls_cause};
 use super::tls::{self, Tls};
 use super::{Access, Failure};
+use crate::host::patience::timeout;
 
 /// The answer to `scheme://user:password@host`.
 pub(crate) const CREDENTIALS_IN_URL: &str = "credentials do not belong in an address; remove them \

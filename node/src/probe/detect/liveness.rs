@@ -8,6 +8,9 @@ use quorate_attest::log_time::{LogTime, Span};
 use super::Suspicion;
 use crate::probe::Reading;
 
+/// The gap between two timeouts of one run, in windows of freshness.
+const SLOW_PROBE_WINDOWS: u64 = 3;
+
 /// The thresholds for a suspicion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Settings {
@@ -60,10 +63,15 @@ impl Liveness {
     /// Takes a reading. Returns whether it differs from the one before.
     ///
     /// A gap without fresh readings resets the run of failures, so that an agent that was paused
-    /// does not suspect members when it resumes.
+    /// does not suspect members when it resumes. A timeout may follow another one after a longer gap,
+    /// because a starved agent takes longer to wait one out.
     pub fn observe(&mut self, member: &MemberId, reading: Reading, now: LogTime) -> Change {
         let before = self.members.get(member).copied();
-        let fresh = before.filter(|record| now.since(record.seen) <= self.settings.freshness);
+        let fresh = before.filter(|record| {
+            let is_slow = reading == Reading::Unreachable && record.reading == reading;
+            let windows = if is_slow { SLOW_PROBE_WINDOWS } else { 1 };
+            now.since(record.seen).get() <= self.settings.freshness.get().saturating_mul(windows)
+        });
         let (since, failures) = match (reading, fresh) {
             (Reading::Up, _) => (now, 0),
             (Reading::Down | Reading::Unreachable, Some(record)) if record.failures > 0 => {
@@ -189,6 +197,17 @@ mod tests {
             liveness.view(&member(), at(60_000)),
             MemberView::Failing { reading: Reading::Unreachable, failures: 1 }
         );
+    }
+
+    #[test]
+    fn slow_timeouts_still_make_a_suspicion() {
+        for (reading, suspected) in [(Reading::Unreachable, 1), (Reading::Down, 0)] {
+            let mut liveness = liveness();
+            for ms in [0, 20_000, 40_000] {
+                liveness.observe(&member(), reading, at(ms));
+            }
+            assert_eq!(liveness.suspicions(at(40_000)).len(), suspected, "{reading:?}");
+        }
     }
 
     #[test]

@@ -21,8 +21,7 @@ use crate::host::supervisor::KILL_GRACE_MS;
 use crate::host::{ProcessConfig, Running, Supervisor, SupervisorError, procfs};
 use crate::probe::{Probe, Reading};
 use crate::toolkit::remains::Remains;
-use crate::toolkit::startup::Startup;
-use crate::toolkit::wait::Wait;
+use crate::toolkit::startup::{StartWait, Startup};
 
 const PARAMETERS: Parameters = Parameters::none(&[Kind::Restart]);
 
@@ -202,7 +201,8 @@ impl ProcessAdapter {
     /// Waits for a process that answers throughout a stability window, and returns it. Within
     /// `start_ms`, the start command may hand over to a daemon.
     async fn settles(&self, deadline: Duration) -> Result<Running, String> {
-        let wait = Wait::at_most(self.startup.limit.min(deadline), POLL);
+        let stable = Duration::from_millis(self.supervisor.config().stable_ms);
+        let mut wait = StartWait::new(self.startup.limit, stable, deadline);
         loop {
             let why = match self.supervisor.find() {
                 None => "its process ended during its start".to_owned(),
@@ -220,9 +220,9 @@ impl ProcessAdapter {
                     format!("it does not answer {limit} ms after its start (start_ms)")
                 }
             };
-            let may_come =
-                self.supervisor.start_has_not_failed() || self.supervisor.find().is_some();
-            if !may_come || !wait.again().await {
+            let pid = self.supervisor.find().map(|running| running.pid);
+            let may_come = self.supervisor.start_has_not_failed() || pid.is_some();
+            if !may_come || !wait.again(pid, POLL).await {
                 return Err(why);
             }
         }

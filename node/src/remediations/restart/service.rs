@@ -17,9 +17,11 @@ use crate::action::{
     Action, Adapter, Description, Execution, Halted, Measure, Observation, Order, Parameters, Plan,
     Precondition, PrepareRefused, Prepared, Verdict, Witness,
 };
+use crate::host::patience;
 use crate::probe::{Probe, Reading};
 use crate::toolkit::service::Service;
 use crate::toolkit::service_commands::{CommandsConfig, MemberCommands, RunState, TABLE};
+use crate::toolkit::startup::StartWait;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::wait::Wait;
 
@@ -129,7 +131,7 @@ impl ServiceAdapter {
         self.latest.borrow().as_ref().is_some_and(|seen| {
             matches!(seen.state, RunState::Running(_))
                 && !seen.has_answered
-                && seen.since.elapsed() < self.start_limit
+                && seen.since.elapsed() < patience::for_process(self.start_limit, None)
         })
     }
 
@@ -182,7 +184,7 @@ impl ServiceAdapter {
         deadline: Duration,
     ) -> Result<(Effect, Look, String), String> {
         let last = Instant::now() + deadline;
-        let starting = Wait::at_most(self.start_limit.min(deadline), POLL);
+        let mut starting = StartWait::new(self.start_limit, self.stable, deadline);
         let first = loop {
             let now = self.look_closely().await?;
             let (effect, why) = match (now.run(), self.is_replaced(prepared, &now)) {
@@ -198,7 +200,7 @@ impl ServiceAdapter {
                 }
                 (None, _) => (Effect::Ineffective, "it does not run; see its log"),
             };
-            if !starting.again().await {
+            if !starting.again(None, POLL).await {
                 return Ok((effect, now, why.to_owned()));
             }
         };

@@ -22,7 +22,7 @@ use crate::action::{
 };
 use crate::host::procfs;
 use crate::probe::Probe;
-use crate::toolkit::startup::Startup;
+use crate::toolkit::startup::{StartWait, Startup};
 use crate::toolkit::systemd_bus::{BusFailed, State, call, connect, reset_failed, within};
 use crate::toolkit::systemd_unit::system_bus;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
@@ -248,10 +248,12 @@ impl SystemdAdapter {
         before: &Witness,
         deadline: Duration,
     ) -> Result<(Effect, State, String), String> {
-        let now = Instant::now();
-        let (begin, last) = (now + self.startup.limit.min(deadline), now + deadline);
+        let last = Instant::now() + deadline;
+        let mut starting = StartWait::new(self.startup.limit, self.stable, deadline);
         let first = loop {
+            starting.check();
             let now = self.look(unit).await.map_err(BusFailed::text)?;
+            let begin = starting.end(i32::try_from(now.pid).ok());
             let other = before.get("started").value() != Some(&now.started.to_string());
             // A member that is loading its data answers, but does not confirm its health yet.
             let is_loading = match unit.probe.as_ref().filter(|_| other && now.works()) {

@@ -7,6 +7,7 @@ use quorate_attest::reading::{Fork, Reading, Role};
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use zeroize::Zeroizing;
 
+use crate::host::patience;
 use crate::remediations::data::RUN_HISTORY;
 use crate::transport::{Credentials, Server, Stream};
 
@@ -28,7 +29,7 @@ pub(super) struct Info {
 
 impl Info {
     pub(super) async fn ask(server: &Server, deadline: Duration) -> Result<Self, String> {
-        let asked = tokio::time::timeout(deadline, Box::pin(Self::exchange(server))).await;
+        let asked = patience::timeout(deadline, Box::pin(Self::exchange(server))).await;
         let asked = asked.unwrap_or_else(|_| Err("no answer in time; see its log".to_owned()));
         asked.map_err(|why| format!("cannot read Redis at {}: {why}", server.authority()))
     }

@@ -5,6 +5,7 @@
 mod clocks;
 mod corrected;
 mod redis;
+mod starved;
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

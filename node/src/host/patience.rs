@@ -1,0 +1,156 @@
+//! Deadlines for measurements, which allow for a starved agent and a saturated host.
+//!
+//! Silence is evidence against a member only for as long as the agent was able to listen. Every
+//! allowance is bounded, so that a lasting load does not hide a member that hangs. None may be used for
+//! a time that safety relies on, such as a statement's lifetime or the limit of an execution.
+
+use std::cell::Cell;
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::pin::pin;
+use std::time::Duration;
+
+use quorate_proto::pace;
+use quorate_proto::resolve::{self, Elapsed};
+use tokio::time::Instant;
+
+use super::procfs;
+
+/// A wait is counted in this many steps, so that it spans several turns on a CPU.
+const STEPS: u32 = 8;
+const STEP_MIN: Duration = Duration::from_millis(50);
+const STEP_MAX: Duration = Duration::from_millis(500);
+/// Load doubles a short deadline, up to this one, in which a starved server still answers.
+const AMPLE: Duration = Duration::from_secs(5);
+/// The most times its limit that a starved process is given.
+const STARVED_MAX: u32 = 4;
+
+thread_local! {
+    /// The sum of the waits for a CPU that programs have reported on this thread. [`timeout`] compares it
+    /// across a poll.
+    static EXCUSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
+}
+
+/// Runs a measurement for `limit`, not counting the time in which the agent did not run, in which a
+/// program of the measurement waited for a CPU, or in which a name was looked up.
+pub(crate) async fn timeout<F: Future>(limit: Duration, work: F) -> Result<F::Output, Elapsed> {
+    let step = (limit / STEPS).clamp(STEP_MIN, STEP_MAX);
+    let (mut listened, mut excused) = (Duration::ZERO, Duration::ZERO);
+    let (mut work, mut left) = (pin!(work), limit);
+    loop {
+        let began = Instant::now();
+        let watched = poll_fn(|context| {
+            let before = EXCUSED.get();
+            let polled = work.as_mut().poll(context);
+            excused += EXCUSED.get().saturating_sub(before);
+            polled
+        });
+        let done = resolve::timeout(step.min(left), watched).await;
+        // A step that ends much too late shows that the agent did not run.
+        listened += began.elapsed().min(step * 2);
+        left = allowed(limit, pace::stretch(limit), excused).saturating_sub(listened);
+        if done.is_ok() || left.is_zero() {
+            return done;
+        }
+    }
+}
+
+/// Returns the time for a measurement, given its `limit` as `stretched` by the host's load.
+fn allowed(limit: Duration, stretched: Duration, excused: Duration) -> Duration {
+    let loaded = stretched.min(limit.saturating_mul(2)).min(limit.max(AMPLE));
+    loaded.saturating_add(excused).min(limit.saturating_mul(STARVED_MAX))
+}
+
+/// Keeps the waits of the program `pid` for a CPU out of every [`timeout`] that polls this future.
+pub(super) async fn excuse_waits(pid: Option<i32>) -> Infallible {
+    let mut before = Duration::ZERO;
+    loop {
+        tokio::time::sleep(STEP_MAX / 2).await;
+        let waited = pid.map_or(Duration::ZERO, procfs::cpu_wait);
+        excuse(waited.saturating_sub(before));
+        before = waited;
+    }
+}
+
+fn excuse(waited: Duration) {
+    EXCUSED.set(EXCUSED.get().saturating_add(waited));
+}
+
+/// Returns the time for a process to start or to end, which is `limit` on an idle host. An agent with
+/// priority feels no load, so the waits of the `new` process count too.
+pub(crate) fn for_process(limit: Duration, new: Option<i32>) -> Duration {
+    let waited = new.map_or(Duration::ZERO, procfs::cpu_wait);
+    pace::stretch(limit).max(limit.saturating_add(waited)).min(limit.saturating_mul(STARVED_MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use tokio::time::{advance, sleep};
+
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+    const LIMIT: Duration = Duration::from_secs(5);
+
+    /// Runs `work` in a fake agent that runs for 10 ms of every minute. Returns the pauses that it took.
+    async fn starved<T>(work: impl Future<Output = T>) -> (T, u32) {
+        let (mut work, mut pauses) = (pin!(work), 0);
+        loop {
+            if let Ok(done) = tokio::time::timeout(SECOND / 100, &mut work).await {
+                return (done, pauses);
+            }
+            advance(SECOND * 60).await;
+            pauses += 1;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_agent_that_runs_gives_up_on_time() {
+        for limit in [Duration::ZERO, SECOND / 50, SECOND * 3, LIMIT] {
+            let began = Instant::now();
+            assert!(timeout(limit, pending::<()>()).await.is_err());
+            assert_eq!(began.elapsed(), limit);
+        }
+        assert_eq!(timeout(Duration::MAX, sleep(LIMIT)).await, Ok(()));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn pauses_do_not_fail_an_exchange_and_do_not_hide_a_hang() {
+        let exchange = async {
+            for _round_trip in 0..3 {
+                sleep(SECOND / 10).await;
+            }
+        };
+        assert_eq!(starved(timeout(LIMIT, exchange)).await, (Ok(()), 3));
+        let (hung, pauses) = starved(timeout(LIMIT, pending::<()>())).await;
+        assert_eq!((hung.is_err(), pauses), (true, 5));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_programs_waits_for_a_cpu_are_excused_up_to_a_bound() {
+        let program = async |seconds: u32| {
+            for _ in 0..seconds {
+                sleep(SECOND).await;
+                excuse(SECOND);
+            }
+            pending::<()>().await;
+        };
+        for (starved_for, expected) in [(3, SECOND * 8), (100, LIMIT * STARVED_MAX)] {
+            let began = Instant::now();
+            let nested = timeout(LIMIT, timeout(Duration::MAX, program(starved_for)));
+            assert!(nested.await.is_err());
+            assert_eq!(began.elapsed(), expected);
+        }
+    }
+
+    #[test]
+    fn load_doubles_only_short_deadlines() {
+        for (limit, expected) in [(1, 2), (3, 5), (5, 5), (60, 60)] {
+            let limit = SECOND * limit;
+            assert_eq!(allowed(limit, limit * 16, Duration::ZERO), SECOND * expected);
+            assert_eq!(allowed(limit, limit, Duration::ZERO), limit);
+        }
+    }
+}
