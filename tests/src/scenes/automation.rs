@@ -1,8 +1,10 @@
-//! Version 3's rules for automation: idle members (*floor*), a member's return (*budget*), and bars.
+//! Version 3's rules for automation: idle members (*floor*), a member's return (*budget*), bars, and
+//! false alarms.
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::Version;
+use quorate_attest::charter::{RuleLine, Version};
 use quorate_attest::log_time::Span;
+use quorate_attest::operator_statement::Scope;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
@@ -91,6 +93,37 @@ pub(super) fn bars(chance: Seed) -> Vec<String> {
     replicas.live(Span::from_secs(5));
     if open(&mut replicas).is_none() {
         broken.push("progress: a veto disarms automation for a later failure".to_owned());
+    }
+    [broken, replicas.into_violations()].concat()
+}
+
+/// Two restarts of a member are declined before it really fails, and those of another without end.
+pub(super) fn false_alarms(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |charter| {
+        let cap = "2/2/3600000".parse().expect("a word");
+        let rule = "retry-cap".parse().expect("a rule");
+        charter.rule.push(RuleLine { scope: Scope::All, rule, value: cap });
+        charter.set_version(Version::V3);
+    });
+    let mut restart = |member: &str, (answer, effect): (Answer, Effect)| {
+        replicas.live(Span::from_secs(10));
+        let (kind, target) = (Kind::Restart, format!("member:{member}"));
+        let draft = Draft { by: "n1", kind, target: &target, executors: &[member], params: &[] };
+        let proposal = replicas.draft(&draft, Span::from_secs(2));
+        let is_decided = replicas.put_to_vote(&proposal, &MEMBERS);
+        if let Some((_, decision)) = replicas.decisions.last().cloned().filter(|_| is_decided) {
+            replicas.report(member, &decision, answer, effect);
+        }
+        is_decided
+    };
+    let declined = (Answer::RefusedPrecondition, Effect::None);
+    let failed = (Answer::Applied, Effect::Ineffective);
+    let mut broken = Vec::new();
+    if ![declined, declined, failed, failed].into_iter().all(|end| restart("n2", end)) {
+        broken.push("progress: false alarms use up the attempts for a real failure".to_owned());
+    }
+    if (0..5).all(|_| restart("n3", declined)) {
+        broken.push("budget: a proposer repeats a declined restart without end".to_owned());
     }
     [broken, replicas.into_violations()].concat()
 }

@@ -33,11 +33,12 @@ impl Ledger {
     }
 
     /// Records a cancellation. It counts towards the retry cap only if running executors let the decision
-    /// expire, because that would repeat without end.
+    /// expire, because that would repeat without end, and if it is no false alarm.
     pub(super) fn record_cancel(&mut self, void: &Void, cause: CancelCause) {
         let cluster = &void.cluster;
         self.release(cluster, void.time);
         self.before.remove(cluster);
+        self.excuse(&void.proposal);
         if let Some(before) = self.v2.retractions.0.remove(cluster)
             && cause != CancelCause::Expired
         {
@@ -45,11 +46,22 @@ impl Ledger {
         }
     }
 
-    /// Records that every executor declined. The attempt counts towards the retry cap.
+    /// Records that every executor declined. The attempt counts towards the retry cap, unless it is a
+    /// false alarm.
     pub(super) fn record_decline(&mut self, cluster: &ClusterId, now: LogTime) {
         if let Some(running) = self.release(cluster, now) {
             // An executor may have declined because of the target's health, so it must be seen again.
             self.setbacks.note(running.proposal(), now);
+            self.excuse(running.proposal());
+        }
+    }
+
+    /// Takes back the attempt of the cluster's newest action if it was a false alarm (rules version 3).
+    pub(super) fn excuse(&mut self, proposal: &Proposal) {
+        if self.history.is_false_alarm(proposal)
+            && let Some(before) = self.v2.retractions.0.remove(&proposal.cluster)
+        {
+            self.retries.retract(&proposal.cluster, &proposal.target, &before);
         }
     }
 

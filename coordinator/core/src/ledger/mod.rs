@@ -266,6 +266,7 @@ impl Ledger {
             if let Some(Some(before)) = self.before.remove(&void.cluster) {
                 self.running.insert(void.cluster.clone(), before);
             }
+            self.excuse(&void.proposal);
         }
         if let Some((_, cause)) = void.cancelled().filter(|_| self.is_v2()) {
             self.record_cancel(void, cause);

@@ -41,7 +41,7 @@ struct Aftermath {
 /// The action that holds the slot, across its re-issues.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Action {
-    first: DecisionNumber,
+    pub(super) first: DecisionNumber,
     incident: IncidentId,
     /// Whether an executor reported anything but a refusal.
     pub(super) started: bool,
@@ -52,6 +52,17 @@ pub(super) struct Action {
     readmission: Option<PendingReadmission>,
     /// The value of [`Aftermath::revivable`] if the action never starts.
     revivable: BTreeMap<MemberId, OldStatus>,
+}
+
+impl Action {
+    /// Returns whether `outcome` proves that its executor never started this action.
+    pub(super) fn is_declined_by(&self, outcome: &Outcome) -> bool {
+        let report = &outcome.report.statement;
+        let refuses =
+            matches!(report.answer, Answer::RefusedPrecondition | Answer::RefusedStaleFence);
+        // A refusal of a re-issue does not prove that nothing started under an earlier number.
+        refuses && report.is_untouched() && outcome.number == self.first
+    }
 }
 
 /// A member's status before the readmission that holds the slot.
@@ -304,10 +315,7 @@ impl Aftermath {
     ) {
         let Some(action) = &mut self.action else { return };
         let report = &outcome.report.statement;
-        let refuses =
-            matches!(report.answer, Answer::RefusedPrecondition | Answer::RefusedStaleFence);
-        // A refusal of a re-issue does not prove that nothing started under an earlier number.
-        action.started |= !refuses || !report.is_untouched() || outcome.number != action.first;
+        action.started |= !action.is_declined_by(outcome);
         if report.effect == Effect::Effective && slot.orders == Orders::Action {
             action.effective = true;
             if let Some(readmission) = &mut action.readmission {

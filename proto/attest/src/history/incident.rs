@@ -256,7 +256,10 @@ impl Incidents {
             Leaf::Decision(_) => {}
             Leaf::Outcome(outcome) => self.report(outcome, slot, freed),
             Leaf::Void(void) if void.refused().is_some() || freed => {
-                self.undo(&void.cluster, &void.proposal);
+                self.undo(
+                    (void.cluster.clone(), void.proposal.incident.clone()),
+                    void.proposal.id(),
+                );
             }
             Leaf::Act(signed) => self.act(&signed.statement.cluster, signed.statement.subject()),
             Leaf::Void(_)
@@ -331,11 +334,21 @@ impl Incidents {
         }
     }
 
-    /// A refused or cancelled decision never started: the attempt before it is the newest again.
-    fn undo(&mut self, cluster: &ClusterId, proposal: &Proposal) {
-        let key = (cluster.clone(), proposal.incident.clone());
+    /// Takes back the attempt that was a false alarm. Once an operator takes part, a decline is a result
+    /// that may open a later step.
+    pub(super) fn excuse(&mut self, cluster: &ClusterId, proposal: ProposalId) {
+        let found = self.iter().find(|(of, _, incident)| {
+            *of == cluster && incident.last.proposal == proposal && !incident.response.answered
+        });
+        if let Some(key) = found.map(|(of, id, _)| (of.clone(), id.clone())) {
+            self.undo(key, proposal);
+        }
+    }
+
+    /// Takes back a decision that never started: the attempt before it is the newest again.
+    fn undo(&mut self, key: (ClusterId, IncidentId), proposal: ProposalId) {
         let Some(incident) = self.of.get_mut(&key) else { return };
-        if incident.last.proposal != proposal.id() || incident.last.ended.is_some() {
+        if incident.last.proposal != proposal || incident.last.ended.is_some() {
             return;
         }
         match incident.before.take() {

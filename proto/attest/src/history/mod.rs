@@ -16,6 +16,7 @@ mod authority;
 mod cluster;
 mod decision;
 mod evidence;
+mod false_alarm;
 mod former;
 mod incident;
 mod last;
@@ -260,6 +261,7 @@ impl History {
         let mut change = self.change(leaf, hash, signatures)?;
         let mut nodes = append_leading_parts(&mut self.frontier, leaf);
         self.note_absences(leaf);
+        self.note_false_alarm(leaf, self.freed_by(&change).is_some());
         self.record_aftermath(leaf, &mut change);
         self.record_start(leaf, &mut change);
         let index = self.frontier.size().next_index();

@@ -57,4 +57,5 @@ sections! {
     1 => hosts: std::collections::BTreeMap<crate::id::ClusterId, super::former::Hosts>,
     4 => absences: super::second_choice::Absences,
     5 => starts: super::start::Starts,
+    9 => false_alarms: super::false_alarm::FalseAlarms,
 }
