@@ -20,6 +20,9 @@ use self::schedule::Threads;
 /// The greatest factor by which a deadline is stretched.
 pub const FACTOR_MAX: u32 = 16;
 
+/// The greatest factor by which the limit of a call is extended.
+pub const EXTENSION_MAX: u32 = 3;
+
 static METER: OnceLock<Meter> = OnceLock::new();
 
 /// Turns the meter on for this process. Later calls do nothing.
@@ -34,9 +37,10 @@ fn measure() {
     let meter = METER.get_or_init(|| Meter::new(Instant::now()));
     let mut threads = Threads::default();
     loop {
-        thread::sleep(SAMPLE_EVERY);
+        // The first sample covers the start of the process, in time for a command's first call.
         let slowness = threads.since_last().slowness();
         meter.record(slowness, Instant::now());
+        thread::sleep(SAMPLE_EVERY);
     }
 }
 
@@ -52,6 +56,20 @@ pub fn factor() -> f64 {
 #[must_use]
 pub fn stretch(limit: Duration) -> Duration {
     scale(limit, factor())
+}
+
+/// Returns the limit for a call to another process: `limit` times a quarter of [`factor`], from 1
+/// to [`EXTENSION_MAX`].
+///
+/// Such limits already leave room for a slow host, and a recovery waits them out in full for each
+/// host that is off. One factor for all of them keeps an inner limit below its outer one.
+#[must_use]
+pub fn extend(limit: Duration) -> Duration {
+    scale(limit, extension(factor()))
+}
+
+fn extension(factor: f64) -> f64 {
+    (factor / 4.0).clamp(1.0, f64::from(EXTENSION_MAX))
 }
 
 /// Returns whether this process was paused, or at least four times slower than on an idle host, at
@@ -119,6 +137,11 @@ mod tests {
         assert!(timeout(SECOND, pending::<()>()).await.is_err());
         assert_eq!(begun.elapsed(), SECOND);
         assert!(!starved_since(begun) && !paused_since(begun));
+    }
+
+    #[test]
+    fn only_a_heavy_load_extends_a_call() {
+        assert_eq!([1.0, 4.0, 8.0, 16.0].map(extension), [1.0, 1.0, 2.0, 3.0]);
     }
 
     #[test]

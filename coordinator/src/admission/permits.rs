@@ -14,7 +14,7 @@ use std::{
 
 use metrics::{counter, gauge};
 use quorate_attest::id::KeyName;
-use quorate_proto::{error_code::ErrorCode, problem::Problem};
+use quorate_proto::{error_code::ErrorCode, pace, problem::Problem};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, timeout},
@@ -273,7 +273,7 @@ impl Permits {
             Permit { places: self.clone(), flow, turn: entered?, begun: Instant::now() };
         if let Some((_, granted)) = &mut permit.turn {
             let mut refused = None;
-            if timeout(WAIT_MAX, granted).await.is_err() {
+            if timeout(pace::extend(WAIT_MAX), granted).await.is_err() {
                 self.change(|taken| refused = Some(taken.overloaded(&permit.flow)));
             }
             refused.map_or(Ok(()), Err)?;

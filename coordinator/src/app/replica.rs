@@ -3,7 +3,7 @@
 use std::io;
 
 use quorate_attest::key::CosignSigner;
-use quorate_proto::{blocking, file, key_file};
+use quorate_proto::{blocking, file, key_file, pace};
 use quorate_store::{FaultCell, OpenOptions, Quota, SignOnce, SnapshotReceiver, Store, StoreGuard};
 
 use super::{Files, StartError, io_error};
@@ -123,7 +123,8 @@ async fn measure(config: &Config) -> Result<(), StartError> {
     // has half of the timeout.
     let (median, slow) = (times.percentile(50) * 4, times.percentile(99) * 4);
     let have_ms = config.raft.election_min_ms;
-    if median.as_millis() > u128::from(have_ms) {
+    // On a saturated host, an fsync also waits for a CPU, and the timeouts stretch to match.
+    if median > pace::stretch(config.raft.election_min()) {
         return Err(StartError::SlowDisk {
             path: directory,
             fsync_ms: times.percentile(50).as_millis(),

@@ -27,6 +27,7 @@ use crate::{
     admission::{AdmissionLayer, access::Caller},
     api::{
         board,
+        call_limit::CallLimit,
         directory::DirectoryLayer,
         grpc::{self, Context},
         http::{self, HttpState},
@@ -200,10 +201,10 @@ impl Plan<'_> {
             .max_concurrent_streams(STREAMS_MAX)
             .concurrency_limit_per_connection(STREAMS_MAX as usize)
             .load_shed(true)
-            .timeout(CALL_TIMEOUT)
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
+            .layer(CallLimit(Some(CALL_TIMEOUT)))
             .layer(Timed { clock: self.environment.clock.clone() })
             .layer(DirectoryLayer(self.context.handle.clone()))
             .layer(LocalRefusals(self.context.handle.clone()))
@@ -246,6 +247,7 @@ impl Plan<'_> {
             .http2_keepalive_interval(Some(PING_EVERY))
             .http2_keepalive_timeout(Some(PING_TIMEOUT))
             .http2_max_header_list_size(HEADERS_BYTES_MAX)
+            .layer(CallLimit(None))
             .layer(Timed { clock: self.environment.clock.clone() })
             .layer(DirectoryLayer(self.context.handle.clone()))
             .layer(LocalRefusals(self.context.handle.clone()))
@@ -254,10 +256,14 @@ impl Plan<'_> {
     }
 }
 
-/// Outermost first: timing, so that refusals are counted; this coordinator's name; admission.
+/// Outermost first: the time limit; timing, so that refusals are counted; this coordinator's name;
+/// admission.
 type Layers = Stack<
     AdmissionLayer,
-    Stack<LocalRefusals, Stack<DirectoryLayer, Stack<Timed, tower::layer::util::Identity>>>,
+    Stack<
+        LocalRefusals,
+        Stack<DirectoryLayer, Stack<Timed, Stack<CallLimit, tower::layer::util::Identity>>>,
+    >,
 >;
 
 /// Returns the caller on the plain-text listener of a demo.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_proto::pace;
 use tokio::time::{sleep, timeout};
 
 use crate::replica::handle::Handle;
@@ -20,7 +21,7 @@ pub(crate) async fn hand_over(handle: &Handle) {
     if handle.transfer_leader(to).await.is_err() {
         return;
     }
-    let another = timeout(HAND_OVER, async {
+    let another = timeout(pace::extend(HAND_OVER), async {
         while handle.leads() {
             sleep(Duration::from_millis(10)).await;
         }

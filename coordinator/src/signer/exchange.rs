@@ -9,9 +9,12 @@ use std::time::Duration;
 
 use prost::bytes::Bytes;
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead, refusal::Refusal, signed::Signed};
-use quorate_proto::pb::raft::v1::{
-    FetchRequest, FetchResponse, OfferRequest, OfferResponse, OwnHeadRequest, OwnHeadResponse,
-    exchange_server,
+use quorate_proto::{
+    pace,
+    pb::raft::v1::{
+        FetchRequest, FetchResponse, OfferRequest, OfferResponse, OwnHeadRequest, OwnHeadResponse,
+        exchange_server,
+    },
 };
 use tokio::{
     sync::watch,
@@ -73,9 +76,19 @@ pub(super) fn bounded(items: impl Iterator<Item = Vec<u8>>) -> Vec<Vec<u8>> {
 pub async fn offer_to(
     peer: u64,
     peers: Peers,
-    mut outbox: watch::Receiver<Outbox>,
+    outbox: watch::Receiver<Outbox>,
     signer: SignerHandle,
     stop: CancellationToken,
+) {
+    // Also during a call, which waits for its whole timeout if the peer is off.
+    stop.run_until_cancelled(Box::pin(keep_offering(peer, peers, outbox, signer))).await;
+}
+
+async fn keep_offering(
+    peer: u64,
+    peers: Peers,
+    mut outbox: watch::Receiver<Outbox>,
+    signer: SignerHandle,
 ) {
     let mut backoff = BACKOFF_MIN;
     let mut is_new = false;
@@ -111,7 +124,6 @@ pub async fn offer_to(
         };
         let failed = pause != REPEAT;
         tokio::select! {
-            () = stop.cancelled() => return,
             changed = outbox.changed(), if !failed => match changed {
                 Ok(()) => is_new = true,
                 Err(_) => return,
@@ -132,7 +144,7 @@ async fn offer(peer: u64, peers: &Peers, news: Outbox) -> Result<OfferResponse, 
         vetoes: bytes(news.vetoes),
         observations: Vec::new(),
     };
-    timeout(ANSWER_WITHIN, client.offer(request))
+    timeout(pace::extend(ANSWER_WITHIN), client.offer(request))
         .await
         .map_err(|_| Status::deadline_exceeded("the peer did not answer in time"))?
         .map(Response::into_inner)
@@ -150,7 +162,9 @@ fn trailing_size(signer: &SignerHandle) -> Option<u64> {
 async fn catch_up(peer: u64, peers: &Peers, signer: &SignerHandle) {
     let Ok(mut client) = peers.exchange(peer) else { return };
     let newest = FetchRequest { envelope: Some(peers.desk().envelope(peer)), size: 0 };
-    let Ok(Ok(answer)) = timeout(ANSWER_WITHIN, client.fetch(newest)).await else { return };
+    let Ok(Ok(answer)) = timeout(pace::extend(ANSWER_WITHIN), client.fetch(newest)).await else {
+        return;
+    };
     if let Ok(head) = CosignedHead::parse(&answer.into_inner().head) {
         signer.offer_head(head).await;
     }

@@ -44,7 +44,7 @@ use quorate_attest::{
     signed::Signed,
     vote::Veto,
 };
-use quorate_proto::hosts::Wait;
+use quorate_proto::{hosts::Wait, pace};
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::Instant,
@@ -203,7 +203,7 @@ impl SignerHandle {
             drop(state.wait_for(|state| state.signed >= certified.size).await);
             self.ask(|answer| Message::LogLine(head.checkpoint.clone(), answer)).await
         };
-        let line = tokio::time::timeout(COSIGN_WAIT, signed).await.ok().flatten();
+        let line = tokio::time::timeout(pace::extend(COSIGN_WAIT), signed).await.ok().flatten();
         head.lines = line.into_iter().chain(head.lines).collect();
         head.to_bytes()
     }

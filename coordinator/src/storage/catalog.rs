@@ -14,7 +14,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::charter::Charter;
 use quorate_attest::leaf::{Assembler, CharterPart, LeafKind};
 use quorate_attest::signed::Signed;
-use quorate_proto::blocking;
+use quorate_proto::{blocking, pace};
 use quorate_store::{LeavesError, LeavesView};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -157,7 +157,10 @@ impl Catalog {
     /// Returns the counts once at least `size` leaves are indexed, or `None` if that takes long.
     pub(crate) async fn counts(&self, size: u64) -> Option<Counts> {
         let mut index = self.index.clone();
-        let current = tokio::time::timeout(CATCH_UP, index.wait_for(|index| index.size >= size));
+        let current = tokio::time::timeout(
+            pace::extend(CATCH_UP),
+            index.wait_for(|index| index.size >= size),
+        );
         Some(current.await.ok()?.ok()?.counts.clone())
     }
 
@@ -172,7 +175,7 @@ impl Catalog {
         let mut index = self.index.clone();
         let is_known = |index: &Index| index.size >= size || index.charters.contains_key(&epoch);
         // During the first pass over a long log, an older answer is better than none.
-        drop(tokio::time::timeout(CATCH_UP, index.wait_for(is_known)).await);
+        drop(tokio::time::timeout(pace::extend(CATCH_UP), index.wait_for(is_known)).await);
         let charters = &index.borrow().charters;
         if epoch == 0 { charters.values().next_back() } else { charters.get(&epoch) }.copied()
     }

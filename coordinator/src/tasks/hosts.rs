@@ -7,6 +7,7 @@ use futures::future::join_all;
 use quorate_attest::id::KeyName;
 use quorate_proto::{
     hosts::{Wait, WaitStatus},
+    pace,
     pb::v1::{ExchangeConfirmationsRequest, HostReport},
 };
 use tokio::time::{sleep, timeout};
@@ -65,7 +66,7 @@ async fn exchange(wait: &Wait, handle: &Handle, peer: u64, name: &KeyName) {
 async fn send(handle: &Handle, peer: u64, report: HostReport) -> Option<HostReport> {
     let mut client = handle.peers().hosts(peer).ok()?;
     let request = ExchangeConfirmationsRequest { report: Some(report) };
-    match timeout(ANSWER_WITHIN, client.exchange_confirmations(request)).await.ok()? {
+    match timeout(pace::extend(ANSWER_WITHIN), client.exchange_confirmations(request)).await.ok()? {
         Ok(response) => response.into_inner().report,
         Err(status) => {
             tracing::debug!(peer, %status, "no confirmation arrived");

@@ -18,7 +18,7 @@ use quorate_attest::{
     shell,
     signed::Signed,
 };
-use quorate_proto::blocking;
+use quorate_proto::{blocking, pace};
 use quorate_store::LeavesView;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -371,7 +371,7 @@ impl Restrictions {
     pub(crate) async fn catch_up(&self, size: u64) -> bool {
         let mut state = self.state.clone();
         let read = async move { state.wait_for(|state| state.size >= size).await.is_ok() };
-        tokio::time::timeout(CATCH_UP, read).await.unwrap_or(false)
+        tokio::time::timeout(pace::extend(CATCH_UP), read).await.unwrap_or(false)
     }
 
     /// Returns those in force in `cluster`, oldest first; none while a long log is being read.

@@ -193,7 +193,8 @@ async fn secure(
     let (stream, caller) = match authentication {
         Authentication::Plain(caller) => (Stream::Plain(socket), caller),
         Authentication::Tls(config) => {
-            match timeout(limits.handshake, TlsAcceptor::from(config).accept(socket)).await {
+            let limit = quorate_proto::pace::extend(limits.handshake);
+            match timeout(limit, TlsAcceptor::from(config).accept(socket)).await {
                 Ok(Ok(stream)) => {
                     let caller = Caller::of(stream.get_ref().1.peer_certificates());
                     (Stream::Tls(Box::new(stream)), caller)
@@ -213,7 +214,7 @@ async fn secure(
     };
     let deadline = match limits.strangers {
         Some(stay) if !caller.is_coordinator() => Deadline::for_stranger(stay),
-        Some(_) | None => Deadline::for_greeting(limits.greeting),
+        Some(_) | None => Deadline::for_greeting(quorate_proto::pace::extend(limits.greeting)),
     };
     let connection = Connection { remote, caller };
     let accepted =

@@ -163,7 +163,7 @@ pub(super) fn observed_channel(
         let (endpoint, transport, dial) = (endpoint.clone(), transport.clone(), Arc::clone(&dial));
         let connected = Arc::clone(&connected);
         async move {
-            let limit = options.connect_timeout;
+            let limit = crate::pace::extend(options.connect_timeout);
             match resolve::timeout(limit, Box::pin(connect(&endpoint, &transport, &dial))).await {
                 Ok(stream) => {
                     connected.fetch_or(stream.is_ok(), Ordering::SeqCst);

@@ -1,8 +1,11 @@
-//! A deadline that does not count the time for which the process was suspended.
+//! A deadline that does not count the time for which the process was suspended, and that is
+//! longer on a slow host.
 
 use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
+
+use crate::pace;
 
 /// A timer that fires later than this shows that the process did not run.
 const LATE: Duration = Duration::from_secs(1);
@@ -12,7 +15,7 @@ pub(super) struct Deadline(Instant);
 
 impl Deadline {
     pub(super) fn after(span: Duration) -> Self {
-        Self(Instant::now() + span)
+        Self(Instant::now() + pace::extend(span))
     }
 
     pub(super) fn left(&self) -> Duration {

@@ -11,6 +11,7 @@ use quorate_attest::{charter::Charter, history::verify_amendment, signed::Signed
 use quorate_proto::{
     blocking,
     error_code::ErrorCode,
+    pace,
     pb::raft::v1::{PresentRequest, PresentResponse, amendments_server::Amendments},
     problem::Problem,
 };
@@ -146,7 +147,7 @@ async fn present(peer: u64, handle: &Handle, charter: Bytes) -> Result<PresentRe
     let peers = handle.peers();
     let mut client = peers.amendments(peer).map_err(|why| Status::unavailable(why.to_string()))?;
     let request = PresentRequest { envelope: Some(peers.desk().envelope(peer)), charter };
-    let answer = timeout(ANSWER_WITHIN, client.present(request)).await;
+    let answer = timeout(pace::extend(ANSWER_WITHIN), client.present(request)).await;
     answer
         .map_err(|_| Status::deadline_exceeded("the peer did not answer in time"))?
         .map(Response::into_inner)

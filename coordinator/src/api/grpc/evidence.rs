@@ -19,6 +19,7 @@ use quorate_core::{Body, Outcome};
 use quorate_proto::{
     error_code::ErrorCode,
     evidence::DEFAULT_BAN_TTL,
+    pace,
     pb::v1::{
         AgentState, GetEvidenceRequest, GetEvidenceResponse, OpenProposalRequest,
         SubmitEvidenceRequest, SubmitEvidenceResponse, evidence_server::Evidence,
@@ -155,7 +156,7 @@ impl Context {
                 sleep(LOOK_EVERY).await;
             }
         };
-        let _late = timeout(CHECK_IN_WITHIN, all_checked_in).await;
+        let _late = timeout(pace::extend(CHECK_IN_WITHIN), all_checked_in).await;
         Ok(choose(asked))
     }
 }

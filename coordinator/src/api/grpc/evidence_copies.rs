@@ -11,6 +11,7 @@ use quorate_attest::id::Digest;
 use quorate_proto::{
     error_code::ErrorCode,
     evidence::EVIDENCE_BYTES_MAX,
+    pace,
     pb::raft::v1::{
         Envelope, GetCopyRequest, GetCopyResponse, PutCopyRequest, PutCopyResponse,
         evidence_copies_server::EvidenceCopies,
@@ -133,14 +134,14 @@ pub(super) fn check_size(evidence: &[u8]) -> Result<(), Status> {
 async fn put(handle: Handle, peer: u64, evidence: Bytes) -> Option<()> {
     let mut client = handle.peers().evidence(peer).ok()?;
     let request = PutCopyRequest { envelope: Some(handle.peers().desk().envelope(peer)), evidence };
-    timeout(ANSWER_WITHIN, client.put_copy(request)).await.ok()?.ok().map(drop)
+    timeout(pace::extend(ANSWER_WITHIN), client.put_copy(request)).await.ok()?.ok().map(drop)
 }
 
 async fn get(handle: Handle, peer: u64, digest: Digest) -> Option<Bytes> {
     let mut client = handle.peers().evidence(peer).ok()?;
     let envelope = Some(handle.peers().desk().envelope(peer));
     let request = GetCopyRequest { envelope, digest: digest.to_string() };
-    let answer = timeout(ANSWER_WITHIN, client.get_copy(request)).await.ok()?.ok()?;
+    let answer = timeout(pace::extend(ANSWER_WITHIN), client.get_copy(request)).await.ok()?.ok()?;
     let evidence = answer.into_inner().evidence;
     (!evidence.is_empty() && Digest::of(&evidence) == digest).then_some(evidence)
 }

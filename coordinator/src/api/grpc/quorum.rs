@@ -5,6 +5,7 @@ use std::{collections::BTreeSet, time::Duration};
 use quorate_proto::{
     convert,
     error_code::ErrorCode,
+    pace,
     pb::v1::{
         Consistency, Coordinator, CoordinatorRole, ListCoordinatorsRequest,
         ListCoordinatorsResponse, TransferLeaderRequest, TransferLeaderResponse,
@@ -107,7 +108,7 @@ impl Context {
     async fn hand_over(&self, to: u64) -> Result<(), Status> {
         let asked = self.handle.transfer_leader(to).await;
         asked.map_err(|error| error::read_status(&error))?;
-        let done = timeout(HAND_OVER, async {
+        let done = timeout(pace::extend(HAND_OVER), async {
             while self.handle.leader() != Some(to) {
                 sleep(Duration::from_millis(10)).await;
             }

@@ -11,6 +11,7 @@ use openraft::{
     errors::{LinearizableReadError, RaftError},
     raft::linearizable_read::{Linearizer, LinearizerOption},
 };
+use quorate_proto::pace;
 use quorate_store::{TypeConfig, codec::ReadLogId};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -44,7 +45,7 @@ impl Handle {
         if mutant::is("stale-read-served-as-fresh") {
             return Ok(());
         }
-        let deadline = Instant::now() + READ_TIMEOUT;
+        let deadline = Instant::now() + pace::extend(READ_TIMEOUT);
         let index = match self.leader() {
             None => return Err(ReadError::NoQuorum),
             Some(leader) if leader == self.own() => {
@@ -79,9 +80,9 @@ impl Handle {
             return Err(ReadError::NoQuorum);
         }
         let confirmed = self.peers().confirmed();
-        let (begun, deadline) = (confirmed.now(), Instant::now() + CONFIRM_WITHIN);
-        let option =
-            LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(CONFIRM_WITHIN);
+        let limit = pace::extend(CONFIRM_WITHIN);
+        let (begun, deadline) = (confirmed.now(), Instant::now() + limit);
+        let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(limit);
         match self.raft().get_read_linearizer(option).await {
             Ok(linearizer) => {
                 let (index, voters) = (*linearizer.read_log_id(), self.raft_view().voters);

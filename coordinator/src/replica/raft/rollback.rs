@@ -16,7 +16,10 @@ use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_attest::{
     charter::Charter, cosignature::Cosignature, head::CosignedHead, key::VerifierKey,
 };
-use quorate_proto::pb::raft::v1::{OwnHeadRequest, OwnHeadResponse};
+use quorate_proto::{
+    pace,
+    pb::raft::v1::{OwnHeadRequest, OwnHeadResponse},
+};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use openraft::storage::{RaftLogReader, RaftLogStorage};
@@ -167,7 +170,7 @@ pub async fn ask(
 async fn ask_one(peers: &Peers, id: u64) -> Option<OwnHeadResponse> {
     let mut client = peers.exchange(id).ok()?;
     let request = OwnHeadRequest { envelope: Some(peers.desk().envelope(id)) };
-    match timeout(ANSWER_WITHIN, client.own_head(request)).await {
+    match timeout(pace::extend(ANSWER_WITHIN), client.own_head(request)).await {
         Ok(Ok(answer)) => Some(answer.into_inner()),
         Ok(Err(status)) => {
             tracing::debug!(peer = id, %status, "no answer about this coordinator's own head");

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_attest::leaf::CancelCause;
 use quorate_core::{Body, Cancellable};
+use quorate_proto::pace;
 use tokio::time::Instant;
 
 /// The time for which a leader must have known a cause before it cancels. After an outage every agent
@@ -24,7 +25,7 @@ impl Cancels {
         for one in due.into_iter().filter(|one| one.leaf.get() < certified) {
             let since = before.get(&one.leaf.get()).copied().unwrap_or(now);
             self.0.insert(one.leaf.get(), since);
-            if one.cause == CancelCause::OperatorsFirst || now >= since + CONFIRM {
+            if one.cause == CancelCause::OperatorsFirst || now >= since + pace::extend(CONFIRM) {
                 ready.push(Body::Cancel { cluster: one.cluster, number: one.number });
             }
         }

@@ -69,6 +69,11 @@ pub struct Parts {
 
 /// Leads whenever this replica is the leader, until `stop`.
 pub async fn lead(parts: Parts, stop: CancellationToken) {
+    // Also during a write, which waits for its whole timeout once the peers have stopped.
+    stop.run_until_cancelled(Box::pin(keep_leading(parts))).await;
+}
+
+async fn keep_leading(parts: Parts) {
     let mut guard = ClockGuard::new(parts.handle.clock());
     let mut applied = parts.handle.applied();
     let mut compare_at = Instant::now() + COMPARE_EVERY;
@@ -93,7 +98,6 @@ pub async fn lead(parts: Parts, stop: CancellationToken) {
             changed
         };
         tokio::select! {
-            () = stop.cancelled() => return,
             changed = changed => if changed.is_err() { return },
             () = parts.news.notified() => {}
             () = sleep_until(wake.min(compare_at)) => {}
@@ -307,7 +311,8 @@ pub async fn support(handle: Handle, stop: CancellationToken) {
             Ok(Some(_)) => {
                 let version = MachineVersion::SUPPORTED;
                 let asked = Submission::internally(Body::Support { coordinator, version });
-                if let Err(error) = handle.propose(asked).await {
+                let proposed = stop.run_until_cancelled(Box::pin(handle.propose(asked)));
+                if let Some(Err(error)) = proposed.await {
                     tracing::debug!(%error, "the supported version is not reported yet");
                 }
             }

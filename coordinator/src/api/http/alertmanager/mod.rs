@@ -17,7 +17,7 @@ use axum::{
 use metrics::counter;
 use quorate_attest::id::Digest;
 use quorate_core::notify::{DRAFTS_MAX, Notify};
-use quorate_proto::identity::Role;
+use quorate_proto::{identity::Role, pace};
 use serde_json::{Value, json};
 use tokio::{sync::Semaphore, time::timeout};
 
@@ -59,7 +59,7 @@ fn count(counts: [usize; 3]) {
 }
 
 async fn receive(State(inbox): State<Inbox>, request: Request) -> Response {
-    let answer = timeout(ANSWER_WITHIN, Box::pin(inbox.take(request))).await;
+    let answer = timeout(pace::extend(ANSWER_WITHIN), Box::pin(inbox.take(request))).await;
     match answer.unwrap_or_else(|_| Err(unavailable("the alerts were not replicated in time"))) {
         Ok(body) => Json(body).into_response(),
         Err((status, error)) => {
