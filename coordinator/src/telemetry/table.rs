@@ -94,6 +94,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_drill_running", Gauge, &["cluster"], Replicated, "1 while a drill is running."),
     row("quorate_equivocations_total", Counter, &[], Replicated, "Evidence leaves: two conflicting signed statements."),
     row("quorate_escalations", Gauge, &["cluster"], Replicated, "Incidents escalated to operators after their playbook failed, until they are closed."),
+    row("quorate_host_slowness_ratio", Gauge, &[], Each, "How long this process waits for a CPU for each unit of work, from 1 to 16. Above 4, its timeouts are longer."),
     row("quorate_incidents_overdue", Gauge, &["cluster", "timer"], Replicated, "Incidents that missed a deadline of their playbook (first-response, rto-target, rto-max, resolution)."),
     row("quorate_incidents_unverified", Gauge, &["cluster"], Replicated, "Incidents that were recovered from and whose evidence is missing: an operator has to close them."),
     row("quorate_log_applied_size", Gauge, &[], Each, "Leaves this coordinator's own state machine has applied."),

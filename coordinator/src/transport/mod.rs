@@ -6,3 +6,4 @@ mod deadline;
 pub mod envelope;
 pub mod peer_clocks;
 pub mod peers;
+pub(crate) mod tempo;

@@ -4,12 +4,16 @@
 //! Such an entry would stay in the leader's log and, while that leader's vote is needed, block all
 //! writes until its time. So a leader writes nothing whose timestamp a majority would refuse.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_attest::log_time::LogTime;
+use quorate_proto::pace;
 use tokio::{sync::watch, time::Instant};
 
 use crate::runtime::clock;
+
+/// The time that a message may wait unread, for each unit of this host's slowness above 1.
+const UNREAD: Duration = Duration::from_millis(500);
 
 /// Each peer's offset from this coordinator's monotonic clock. Cheap to clone.
 #[derive(Debug, Clone)]
@@ -28,9 +32,19 @@ impl Default for PeerClocks {
 impl PeerClocks {
     /// Records the clock of `peer` from a message that has just arrived.
     pub(super) fn note(&self, peer: u64, ms: u64) {
+        self.note_delayed(peer, ms, pace::stretch(UNREAD).saturating_sub(UNREAD));
+    }
+
+    /// Keeps the earlier reading if a `delay` explains why this one is behind it. Otherwise a slow
+    /// leader would take its own backlog for a clock that is ahead, and give way.
+    fn note_delayed(&self, peer: u64, ms: u64, delay: Duration) {
         let at_start = signed(ms).saturating_sub(self.passed_ms());
+        let delay_ms = i64::try_from(delay.as_millis()).unwrap_or(i64::MAX);
         self.at_start.send_modify(|known| {
-            known.insert(peer, at_start);
+            let earlier = known.entry(peer).or_insert(at_start);
+            if !(0..=delay_ms).contains(&earlier.saturating_sub(at_start)) {
+                *earlier = at_start;
+            }
         });
     }
 
@@ -78,5 +92,16 @@ mod tests {
         assert!(clocks.takes(2, far), "it was set");
         clocks.note(2, 0);
         assert!(clocks.of(2).is_none(), "it says none");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_message_that_waited_unread_does_not_set_its_senders_clock_back() {
+        let (clocks, now) = (PeerClocks::default(), Clock::system().now());
+        let delay = Duration::from_secs(5);
+        clocks.note_delayed(2, now.get(), delay);
+        clocks.note_delayed(2, now.get() - 3_000, delay);
+        assert!(clocks.takes(2, now));
+        clocks.note_delayed(2, now.get() - 6_000, delay);
+        assert!(!clocks.takes(2, now), "no delay explains that");
     }
 }

@@ -18,6 +18,7 @@ use hyper_util::rt::TokioIo;
 use metrics::counter;
 use quorate_proto::{
     client::{Dial, Dialing, Io, REMEMBER_GIVEN_UP},
+    pace,
     pb::raft::v1::{
         amendments_client::AmendmentsClient, evidence_copies_client::EvidenceCopiesClient,
         exchange_client::ExchangeClient, raft_client::RaftClient,
@@ -33,7 +34,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use super::{confirmed::Confirmations, envelope::EnvelopeContext};
+use super::{confirmed::Confirmations, envelope::EnvelopeContext, tempo::Tempo};
 
 /// Dialing and the TLS handshake together have to end within this time, without the name lookup.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -82,6 +83,7 @@ struct Inner {
     tls: Arc<rustls::ClientConfig>,
     dial: Dial,
     confirmed: Confirmations,
+    tempo: Tempo,
 }
 
 impl fmt::Debug for Inner {
@@ -108,8 +110,8 @@ impl Peers {
         dial: &Dial,
     ) -> Self {
         let (known, confirmed) = (watch::Sender::default(), Confirmations::default());
-        let peers =
-            Self { inner: Arc::new(Inner { desk, known, tls, dial: dial.clone(), confirmed }) };
+        let (dial, tempo) = (dial.clone(), Tempo::default());
+        let peers = Self { inner: Arc::new(Inner { desk, known, tls, dial, confirmed, tempo }) };
         for (id, address) in addresses {
             peers.add(*id, address);
         }
@@ -148,6 +150,11 @@ impl Peers {
     /// Returns the record of answered heartbeats.
     pub(crate) fn confirmed(&self) -> &Confirmations {
         &self.inner.confirmed
+    }
+
+    /// Returns the factor of Raft's timeouts.
+    pub(crate) fn tempo(&self) -> &Tempo {
+        &self.inner.tempo
     }
 
     /// Returns the ids with an address, ascending, without our own. Amendments add to them.
@@ -239,7 +246,7 @@ async fn connect(
     dialing: Dialing,
     tls: TlsConnector,
 ) -> io::Result<TokioIo<tokio_rustls::client::TlsStream<Box<dyn Io>>>> {
-    let dialed = resolve::timeout(DIAL_TIMEOUT, async {
+    let dialed = resolve::timeout(pace::extend(DIAL_TIMEOUT), async {
         let socket = dialing.await?;
         tls.connect(name, socket).await
     });

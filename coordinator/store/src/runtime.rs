@@ -14,6 +14,11 @@ use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
+/// openraft limits each heartbeat and vote by its fixed configuration, which no slow host can meet.
+/// Its limits are moved beyond those of the coordinator's network layer, which adapt. Leases and
+/// the deadlines of reads do not go through `timeout`.
+const TIMEOUT_FACTOR: u32 = 64;
+
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
 }
@@ -80,7 +85,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration, future)
+        TokioRuntime::timeout(duration.saturating_mul(TIMEOUT_FACTOR), future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -7,6 +7,7 @@ mod batch;
 mod lag;
 pub(crate) mod propose;
 pub(crate) mod read;
+mod slow;
 
 use std::{
     collections::BTreeMap,
@@ -172,9 +173,10 @@ impl Handle {
         &self.inner.roster
     }
 
-    /// Returns how long a silent peer counts as present.
+    /// Returns how long a silent peer counts as present. While a host is slow, that still outlasts
+    /// two elections.
     pub(crate) fn patience(&self) -> Duration {
-        self.inner.parts.patience
+        self.inner.parts.patience + self.grace() * 3
     }
 
     /// Returns the time since this replica was last known to be current, or the maximum if never.
@@ -245,8 +247,8 @@ impl Handle {
             return (!has_left).then_some(known);
         }
         let heard = *self.inner.heard.borrow();
-        let is_heard = heard
-            .is_some_and(|(from, at)| from == known && at.elapsed() <= self.inner.parts.patience);
+        let is_heard =
+            heard.is_some_and(|(from, at)| from == known && at.elapsed() <= self.patience());
         is_heard.then_some(known)
     }
 
@@ -258,7 +260,7 @@ impl Handle {
     /// Returns whether others may be ahead: this replica has lost its leader or, as leader, its
     /// majority.
     pub(crate) fn may_be_behind(&self) -> bool {
-        self.leader().is_none() || self.age() > self.inner.parts.patience
+        self.leader().is_none() || self.age() > self.patience()
     }
 
     /// Returns whether this replica leads, as far as it knows.

@@ -5,12 +5,15 @@
 
 use std::time::Duration;
 
-use openraft::errors::{ClientWriteError, ForwardToLeader};
+use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader};
 use prost::bytes::Bytes;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::{Digest, KeyName};
 use quorate_core::{Body, Command, Outcome, Rejection, Request};
-use quorate_proto::pb::raft::v1::{ProposeRequest, ProposeResponse};
+use quorate_proto::{
+    pace,
+    pb::raft::v1::{ProposeRequest, ProposeResponse},
+};
 use quorate_store::{Answer, LogId, Proposed, Reply, TypeConfig};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};
@@ -106,7 +109,7 @@ pub enum ProposeError {
 impl Handle {
     /// Submits a command through the Raft log and returns its result.
     pub async fn propose(&self, asked: Submission) -> Result<Written, ProposeError> {
-        let deadline = Instant::now() + WRITE_TIMEOUT;
+        let deadline = Instant::now() + pace::extend(WRITE_TIMEOUT);
         let is_amendment = matches!(asked.body, Body::Amend(_));
         let written = match self.write_here(&asked, deadline).await {
             Err(WriteError::ForwardTo(leader)) => self.forward(leader, asked, deadline).await,
@@ -139,26 +142,33 @@ impl Handle {
         if let Some(answered) = self.answer_without_entry(asked, request.as_ref()).await {
             return Ok(answered);
         }
+        let response = loop {
+            let proposed = self.stamped(&asked.body, request.as_ref())?;
+            Failpoint::CommandAsked.reach();
+            let written = timeout_at(deadline, self.inner.batches.write(proposed))
+                .await
+                .map_err(|_| ProposeError::OutcomeUnknown { why: "no answer in time".to_owned() })?
+                .ok_or_else(|| ProposeError::Faulted {
+                    fault: self.faulted().unwrap_or_else(|| "Raft has stopped".to_owned()),
+                })?;
+            // Nothing was appended then, and a slow leader's lease lapses between two heartbeats.
+            let has_lapsed = written.as_ref().is_err_and(is_lease_expired);
+            if !has_lapsed || !Box::pin(self.is_confirmed_again(deadline)).await {
+                break written.map_err(refused)?;
+            }
+        };
+        Failpoint::CommandApplied.reach();
+        answer(response.response, response.log_id)
+    }
+
+    /// Makes a command with the present time and rules version.
+    fn stamped(&self, body: &Body, request: Option<&Request>) -> Result<Proposed, ProposeError> {
         let version = self
             .machine(|machine| machine.state().versions().in_force())
             .map_err(|error| ProposeError::Faulted { fault: error.to_string() })?;
-        let command = Command {
-            version,
-            time: self.stamp().ok_or(ProposeError::ClockAhead)?,
-            request,
-            body: asked.body.clone(),
-        };
-        let proposed = Proposed::new(command).map_err(ProposeError::TooLarge)?;
-        Failpoint::CommandAsked.reach();
-        let written = timeout_at(deadline, self.inner.batches.write(proposed)).await;
-        let response = written
-            .map_err(|_| ProposeError::OutcomeUnknown { why: "no answer in time".to_owned() })?
-            .ok_or_else(|| ProposeError::Faulted {
-                fault: self.faulted().unwrap_or_else(|| "Raft has stopped".to_owned()),
-            })?
-            .map_err(refused)?;
-        Failpoint::CommandApplied.reach();
-        answer(response.response, response.log_id)
+        let time = self.stamp().ok_or(ProposeError::ClockAhead)?;
+        let command = Command { version, time, request: request.cloned(), body: body.clone() };
+        Proposed::new(command).map_err(ProposeError::TooLarge)
     }
 
     /// Answers a rejected or repeated command without a Raft entry, so that bad input leaves no
@@ -244,7 +254,7 @@ impl Handle {
     /// Waits briefly until this replica has applied `index`, so that a client reads its own write.
     /// Not needed for safety: linearizable reads check for themselves.
     async fn applied_here(&self, index: u64) {
-        let wait = self.raft().wait(Some(CATCH_UP));
+        let wait = self.raft().wait(Some(pace::extend(CATCH_UP)));
         if wait.applied_index_at_least(Some(index), "forwarded write").await.is_err() {
             tracing::debug!(index, "this replica trails what it forwarded");
         }
@@ -274,7 +284,7 @@ impl Handle {
         let place = self.places().enter(flow).await.map_err(|refused| Status::from(*refused))?;
         let body = forwarded::verify(self, verifiers, peer, caller.as_ref(), body).await?;
         let asked = Submission { body, caller, request_id };
-        let written = self.write_here(&asked, Instant::now() + WRITE_TIMEOUT).await;
+        let written = self.write_here(&asked, Instant::now() + pace::extend(WRITE_TIMEOUT)).await;
         place.leave(written.is_ok());
         if matches!(asked.body, Body::Amend(_)) {
             self.refresh_in_force();
@@ -375,6 +385,10 @@ fn forward_failed(status: Status) -> ProposeError {
         | Code::DataLoss
         | Code::Unauthenticated => ProposeError::Leader(Box::new(status)),
     }
+}
+
+fn is_lease_expired(error: &ClientWriteError<TypeConfig>) -> bool {
+    matches!(error, ClientWriteError::ForwardToLeader(to) if to.reason == ForwardReason::LeaseExpired)
 }
 
 /// Maps openraft's write errors.

@@ -41,8 +41,8 @@ pub type Raft = openraft::Raft<TypeConfig, StateMachine>;
 pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>, ConfigError> {
     openraft::Config {
         cluster_name: network.to_owned(),
-        // We run the timers, so these three values only set the heartbeat timeout, the vote timeout
-        // and the leader's lease.
+        // We run the timers, so these three values only set the leader's lease, and the times
+        // from which `network` derives the limits of heartbeats and votes.
         enable_tick: false,
         heartbeat_interval: raft.election_min_ms / 2,
         election_timeout_min: raft.election_min_ms - 1,

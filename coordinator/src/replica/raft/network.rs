@@ -2,8 +2,8 @@
 //!
 //! openraft awaits its back-off *inside the request stream*, so the first request is taken before
 //! dialing, or a dead peer would be dialed in a hot loop. It also waits without limit on an open
-//! stream, so every answer has a deadline here. Every failure is `Unreachable`, the only error on
-//! which openraft backs off at once.
+//! stream, so every answer has a deadline here, which is longer while a host is slow. Every
+//! failure is `Unreachable`, the only error on which openraft backs off at once.
 
 use std::{
     sync::{
@@ -33,7 +33,7 @@ use quorate_store::{
 };
 use tokio::{
     sync::{oneshot, watch},
-    time::timeout,
+    time::{Instant, timeout},
 };
 use tonic::{Code, Response, Status, transport::Channel};
 
@@ -105,6 +105,16 @@ impl PeerLane {
         self.network.peers.desk().seal(self.to, record)
     }
 
+    pub(super) fn destination(&self) -> (&Peers, u64) {
+        (&self.network.peers, self.to)
+    }
+
+    /// Returns the limit of a heartbeat or a vote. It is twice openraft's `ttl`, because only an
+    /// answer that arrives shows how slow a peer is.
+    fn limit(&self, ttl: Duration) -> Duration {
+        self.network.peers.tempo().stretch(ttl * 2)
+    }
+
     /// One request, one answer.
     async fn call<Q: Record, A: Record, F>(
         &self,
@@ -116,7 +126,7 @@ impl PeerLane {
         F: Future<Output = Result<Response<Message>, Status>>,
     {
         let sent = send(self.client()?, self.seal(request));
-        let answer = within(ttl, sent).await?.map_err(|status| self.failed(status))?;
+        let answer = within(self.limit(ttl), sent).await?.map_err(|status| self.failed(status))?;
         self.open(answer.into_inner())
     }
 
@@ -194,7 +204,11 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
             };
             if self.lane == Lane::Heartbeat {
                 let sent = self.network.peers.confirmed().now();
-                let answer = within(option.hard_ttl(), self.beat(&first)).await??;
+                // openraft's limit for a heartbeat is half of the election timeout.
+                let (begun, ttl) = (Instant::now(), option.hard_ttl());
+                let limit = self.limit(ttl);
+                let answer = within(limit, self.beat(&first, ttl)).await??;
+                self.network.peers.tempo().note(begun.elapsed(), ttl * 2);
                 if matches!(answer, Ok(_) | Err(StreamAppendError::Conflict(_))) {
                     self.network.peers.confirmed().note(self.to, first.vote.leader_id().term, sent);
                 }
@@ -238,7 +252,7 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
 
 impl PeerLane {
     fn answer_within(&self, option: &RPCOption) -> Duration {
-        option.hard_ttl().max(self.network.answer_within)
+        self.network.peers.tempo().stretch(option.hard_ttl().max(self.network.answer_within))
     }
 }
 
@@ -296,13 +310,15 @@ impl NetVote<TypeConfig> for PeerLane {
         request: VoteRequest<TypeConfig>,
         option: RPCOption,
     ) -> RpcResult<VoteResponse<TypeConfig>> {
-        // The whole time, not three quarters: a voter fsyncs before it answers.
+        let begun = Instant::now();
         let answer: VoteResponse<TypeConfig> = self
             .call(&request, option.hard_ttl(), |mut client, message| async move {
                 client.vote(message).await
             })
             .await?;
         if answer.vote_granted {
+            // A voter fsyncs before it answers, so this shows a slow disk before anyone leads.
+            self.network.peers.tempo().note(begun.elapsed(), option.hard_ttl());
             self.network.peers.note_vote(self.to, request.vote.leader_id().term);
         }
         Ok(answer)

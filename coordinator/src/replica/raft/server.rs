@@ -126,7 +126,8 @@ impl RaftServer {
             *leader_term > 0 && *leader_term < term && *target == peer
         };
         let mut transfer = self.transfer.subscribe();
-        let waited = timeout(TRANSFER_OVERTAKES, transfer.wait_for(announced)).await;
+        let limit = self.handle.peers().tempo().stretch(TRANSFER_OVERTAKES);
+        let waited = timeout(limit, transfer.wait_for(announced)).await;
         request.leadership_transfer = matches!(waited, Ok(Ok(_)));
     }
 }
@@ -220,6 +221,9 @@ impl raft_server::Raft for RaftServer {
         let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
         vote.leadership_transfer = false;
         self.check_term(peer, vote.vote.leader_id().term)?;
+        if self.handle.awaits_slow_leader(peer) {
+            return Err(Status::unavailable("this coordinator still waits for its slow leader"));
+        }
         let answer = self.handle.raft().pre_vote(vote).await.map_err(|stopped| fatal(&stopped))?;
         Ok(self.answer(peer, &answer))
     }
@@ -328,8 +332,12 @@ impl MessageStream {
                 .increment(1);
             Status::aborted(ahead.to_string())
         })?;
+        let follows = self.server.handle.follows(&request.vote);
+        if follows {
+            self.server.handle.note_gap(self.peer);
+        }
         self.server.handle.hear(self.peer);
-        if self.server.handle.follows(&request.vote) {
+        if follows {
             self.server.skew_check.note(&request);
             self.server.handle.hear_commit(request.leader_commit.map_or(0, |log_id| log_id.index));
         }

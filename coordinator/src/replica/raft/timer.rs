@@ -2,7 +2,8 @@
 //!
 //! openraft's own tick is off, because it wakes five times per heartbeat and starts the election
 //! timeout only after the leader's lease (ADR 6). Safety does not depend on these timers: openraft
-//! still checks every lease, pre-vote and vote.
+//! still checks every lease, pre-vote and vote. The election timeout is stretched while a host is
+//! slow (`transport::tempo`).
 
 use std::{
     convert::Infallible,
@@ -52,7 +53,8 @@ impl Timer {
             let view = self.handle.raft_view();
             let is_alone = view.voters.iter().flatten().all(|id| *id == self.handle.own());
             let unconfirmed = view.quorum_age.unwrap_or_else(|| elected.elapsed());
-            let is_quiet = self.is_ahead || !is_alone && makes_way(unconfirmed, &self.config);
+            let patience = self.handle.patience();
+            let is_quiet = self.is_ahead || !is_alone && makes_way(unconfirmed, patience);
             self.handle.set_quiet(is_quiet);
             if !is_quiet {
                 self.handle.raft().trigger().heartbeat().await?;
@@ -64,11 +66,14 @@ impl Timer {
     async fn follow(&mut self) -> Result<Infallible, Fatal<TypeConfig>> {
         self.handle.set_quiet(false);
         let (config, raft) = (self.config, self.handle.raft().clone());
+        let peers = self.handle.peers().clone();
         let (least, greatest) = (config.election_min(), config.election_max());
         loop {
             // Distant coordinators keep splitting the vote if their timeouts are close together.
             let greatest = if self.has_stood { greatest.max(least * 2) } else { greatest };
-            silence(runtime::draw(least..greatest), config.heartbeat(), || {
+            let drawn = runtime::draw(least..greatest);
+            let timeout = || peers.tempo().stretch(drawn);
+            silence(timeout, config.heartbeat(), || {
                 self.heed_other_clocks();
                 last_heard(&raft)
             })
@@ -102,8 +107,8 @@ impl Timer {
 /// Returns whether a leader that has lacked a majority for `unconfirmed` pauses its heartbeats.
 /// Reaching one member of a healthy majority would block its election, but a majority with stalled
 /// disks needs no new leader. So heartbeats and pauses alternate.
-fn makes_way(unconfirmed: Duration, config: &RaftConfig) -> bool {
-    (unconfirmed.as_millis() / config.patience().as_millis()) % 2 == 1
+fn makes_way(unconfirmed: Duration, patience: Duration) -> bool {
+    (unconfirmed.as_millis() / patience.as_millis()) % 2 == 1
 }
 
 /// Returns the time since Raft last heard its leader or voted. The core answers only after saving a
@@ -113,13 +118,14 @@ async fn last_heard(raft: &Raft) -> Option<Duration> {
     Some(heard.elapsed())
 }
 
-/// Resolves once nothing was `heard` for `timeout`, counted from now at the earliest.
+/// Resolves once nothing was `heard` for `timeout`, counted from now at the earliest. A load may
+/// begin during the wait, so `timeout` is read again at its end.
 async fn silence<F: Future<Output = Option<Duration>>>(
-    timeout: Duration,
+    timeout: impl Fn() -> Duration,
     heartbeat: Duration,
     mut heard: impl FnMut() -> F,
 ) {
-    let mut left = timeout;
+    let (begun, mut left) = (Instant::now(), timeout());
     while !left.is_zero() {
         let due = Instant::now() + left;
         sleep_until(due).await;
@@ -127,7 +133,8 @@ async fn silence<F: Future<Output = Option<Duration>>>(
         if due.elapsed() > heartbeat / 8 {
             sleep(heartbeat).await;
         }
-        left = heard().await.map_or(Duration::ZERO, |ago| timeout.saturating_sub(ago));
+        let ago = heard().await.unwrap_or(Duration::MAX);
+        left = timeout().saturating_sub(ago.min(begun.elapsed()));
     }
 }
 
@@ -144,9 +151,9 @@ mod tests {
     async fn the_election_timeout_counts_from_the_last_message() {
         let begun = Instant::now();
         let last = begun + Duration::from_millis(1_234);
-        silence(TIMEOUT, HEARTBEAT, || ready(Some(last.elapsed()))).await;
+        silence(|| TIMEOUT, HEARTBEAT, || ready(Some(last.elapsed()))).await;
         assert_eq!(last.elapsed(), TIMEOUT);
-        silence(TIMEOUT, HEARTBEAT, || ready(Some(last.elapsed()))).await;
+        silence(|| TIMEOUT, HEARTBEAT, || ready(Some(last.elapsed()))).await;
         assert_eq!(last.elapsed(), TIMEOUT * 2, "an election that failed is not repeated at once");
     }
 
@@ -154,17 +161,26 @@ mod tests {
     async fn a_stalled_process_waits_one_more_heartbeat_before_an_election() {
         let begun = Instant::now();
         tokio::join!(
-            silence(TIMEOUT, HEARTBEAT, || ready(None)),
+            silence(|| TIMEOUT, HEARTBEAT, || ready(None)),
             tokio::time::advance(TIMEOUT * 4)
         );
         assert_eq!(begun.elapsed(), TIMEOUT * 4 + HEARTBEAT);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_load_that_begins_during_the_silence_postpones_the_election() {
+        let begun = Instant::now();
+        let timeout = || if begun.elapsed() < HEARTBEAT { TIMEOUT } else { TIMEOUT * 8 };
+        silence(timeout, HEARTBEAT, || ready(Some(begun.elapsed()))).await;
+        assert_eq!(begun.elapsed(), TIMEOUT * 8);
+    }
+
     #[test]
     fn a_leader_without_a_majority_alternates_between_leading_and_yielding() {
         let config = RaftConfig::default();
-        let retry_delays = [0, 1, 2, 3].map(|turn| makes_way(config.patience() * turn, &config));
+        let patience = config.patience();
+        let retry_delays = [0, 1, 2, 3].map(|turn| makes_way(patience * turn, patience));
         assert_eq!(retry_delays, [false, true, false, true]);
-        assert!(!makes_way(config.election_max() * 2, &config), "disks may stall");
+        assert!(!makes_way(config.election_max() * 2, patience), "disks may stall");
     }
 }
