@@ -87,18 +87,19 @@ impl Scenario<'_> {
         Ok(Record { banned, spared, next_allowed, stalled_at, lost_at, heads })
     }
 
-    /// Polls `check` until it succeeds. After [`STEP_MAX`], fails with its last error.
+    /// Polls `check` until it succeeds. After [`STEP_MAX`], or longer on a slow host, fails with
+    /// its last error.
     async fn until<T>(
         &self,
         what: &str,
         mut check: impl AsyncFnMut() -> Result<T, String>,
     ) -> Result<T, Failure> {
-        let end = Instant::now() + STEP_MAX;
+        let begun = Instant::now();
         loop {
             self.cluster.check_alive()?;
             match check().await {
                 Ok(found) => return Ok(found),
-                Err(seen) if Instant::now() > end => {
+                Err(seen) if begun.elapsed() > quorate_proto::pace::stretch(STEP_MAX) => {
                     return Err(failed(format!("timed out waiting for {what}; last seen: {seen}")));
                 }
                 Err(_) => tokio::time::sleep(POLL).await,
