@@ -16,6 +16,8 @@ x-coordinator: &coordinator
   command: ["coordinator", "run", "--config", "/etc/quorate/coordinator/coordinator.toml"]
   stop_grace_period: 60s
   mem_limit: 512m
+  mem_reservation: 128m
+  cpu_shares: 10240
 
 # The agent starts etcd in its own container, behind the gate.
 x-member: &member

@@ -24,14 +24,19 @@ storage:
   # The cluster's default class if empty.
   className: ""
 
+# The CPU request is the coordinator's weight on a saturated node. A pod that stays within its memory request is evicted
+# last. Set no CPU limit: it would give the class Guaranteed, but also throttle elections.
 resources:
-  requests: { cpu: 100m, memory: 128Mi }
+  requests: { cpu: 500m, memory: 512Mi }
   limits: { memory: 512Mi }
 
 # One coordinator on each node. Turn this off only for a trial.
 separateNodes: true
 nodeSelector: {}
 tolerations: []
+# The chart creates a PriorityClass with this value, which needs a cluster-wide permission. 0 creates none.
+priority: 1000000
+# An existing class to use instead.
 priorityClassName: ""
 podAnnotations: {}
 # More variables, such as { name: QUORATE_LOG, value: debug }.

@@ -15,6 +15,12 @@ fn unit(name: &str) -> PathBuf {
     deploy().join(format!("systemd/quorate-{name}.service"))
 }
 
+/// Returns the value of `key` in a file of `deploy/systemd`.
+fn setting(file: &str, key: &str) -> Option<String> {
+    let text = std::fs::read_to_string(deploy().join("systemd").join(file)).expect(file);
+    text.lines().find_map(|line| Some(line.strip_prefix(key)?.strip_prefix('=')?.to_owned()))
+}
+
 /// The standard output and error of `program`, or nothing where this machine does not have it.
 fn run(program: &str, arguments: &[&str]) -> Option<(bool, String)> {
     match Command::new(program).args(arguments).output() {
@@ -31,8 +37,8 @@ fn run(program: &str, arguments: &[&str]) -> Option<(bool, String)> {
 
 #[test]
 fn each_unit_is_known_to_systemd_in_every_line() {
-    for (name, _) in EXPOSURE_MAX {
-        let path = unit(name);
+    for name in ["quorate-coordinator.service", "quorate-agent.service", "quorate.slice"] {
+        let path = deploy().join("systemd").join(name);
         let Some((_, said)) = run("systemd-analyze", &["verify", &path.to_string_lossy()]) else {
             return;
         };
@@ -56,6 +62,28 @@ fn each_unit_stays_within_its_exposure_limit() {
             .unwrap_or_else(|| panic!("no exposure level in: {said}"));
         assert!(level <= *most, "{name} has exposure {level}, at most {most} is allowed");
     }
+}
+
+#[test]
+fn the_daemons_have_priority_at_every_level_and_members_inherit_no_protection() {
+    const SLICE: &str = "quorate.slice";
+    let [coordinator, agent] = ["quorate-coordinator.service", "quorate-agent.service"];
+    let number = |file: &str, key: &str| -> i32 {
+        setting(file, key).and_then(|it| it.trim_end_matches('M').parse().ok()).expect(key)
+    };
+    for file in [SLICE, coordinator, agent] {
+        assert!(number(file, "CPUWeight") > 100 && number(file, "IOWeight") > 100, "{file}");
+    }
+    for file in [coordinator, agent] {
+        assert_eq!(setting(file, "Slice").as_deref(), Some(SLICE));
+    }
+    let needed = number(coordinator, "MemoryLow") + number(agent, "MemoryLow");
+    assert!(number(SLICE, "MemoryLow") >= needed, "the slice limits its services' protection");
+    assert!((-999..0).contains(&number(coordinator, "OOMScoreAdjust")));
+    for inherited in ["OOMScoreAdjust", "Nice", "IOSchedulingClass", "IOSchedulingPriority"] {
+        assert_eq!(setting(agent, inherited), None, "{inherited} would reach the member");
+    }
+    assert_eq!(setting(agent, "OOMPolicy").as_deref(), Some("continue"));
 }
 
 /// The drop-in advises `setpriv`, whose `capset` is one of the calls that the unit denies.
@@ -126,6 +154,7 @@ fn an_installed_folder_has_its_state_where_the_unit_may_write_and_its_keys_elsew
         let first = install();
         assert!(first.status.success(), "{}", String::from_utf8_lossy(&first.stderr));
         assert_eq!(install().status.code(), Some(2), "a store in use is never overwritten");
+        assert!(root.join("etc/systemd/system/quorate.slice").is_file());
         let text = std::fs::read_to_string(unit(name)).expect("unit");
         let value = |key| text.lines().find_map(|line| line.strip_prefix(key)).expect(key);
         let config = value("ExecStart=").rsplit_once(" /").expect("a configuration").1;

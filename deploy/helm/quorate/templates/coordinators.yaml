@@ -30,7 +30,7 @@ spec:
       imagePullSecrets: {{ toJson $.Values.imagePullSecrets }}
       nodeSelector: {{ toJson $.Values.nodeSelector }}
       tolerations: {{ toJson $.Values.tolerations }}
-      priorityClassName: {{ $.Values.priorityClassName | quote }}
+      priorityClassName: {{ include "quorate.priorityClass" $ | quote }}
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -119,7 +119,7 @@ spec:
           command: [sh, -c, "trap exit TERM; while :; do sleep 86400 & wait; done"]
           securityContext: {{- include "quorate.containerSecurity" $ | nindent 12 }}
           resources:
-            requests: { cpu: 1m, memory: 8Mi }
+            requests: { cpu: 1m, memory: 64Mi }
             limits: { memory: 64Mi }
           volumeMounts:
             - { name: state, mountPath: /var/lib/quorate }
