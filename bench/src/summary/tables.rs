@@ -9,6 +9,7 @@ use crate::instructions::Instructions;
 use crate::limits::Limits;
 use crate::report::{mib, short};
 use crate::results::Results;
+use crate::steady::SteadyReport;
 use crate::votes::Votes;
 
 /// Every table whose figures are there.
@@ -18,6 +19,7 @@ pub(super) fn tables(results: &Results) -> Vec<Section> {
     tables.extend(results.limits.as_ref().map(|found| limits(found, results.votes.as_ref())));
     tables.extend(results.decisions.as_ref().map(decisions));
     tables.extend(results.failover.as_ref().map(failover));
+    tables.extend(results.steady.map(steady));
     tables.extend(results.idle.as_ref().map(idle));
     tables.extend(results.growth.as_ref().map(|report| {
         let mut section = Section::new("Cost of a long log", &["decisions"], "");
@@ -146,6 +148,14 @@ fn failover(failover: &Failover) -> Section {
             ratio.unwrap_or_else(|| "-".to_owned()),
         ]);
     }
+    section
+}
+
+fn steady(steady: SteadyReport) -> Section {
+    let header = ["minutes", "writes", "failed", "elections"];
+    let mut section = Section::new("Writes while all cores are busy", &header, "");
+    let counts = [steady.writes, steady.failed, steady.false_elections].map(|it| it.to_string());
+    section.row(std::iter::once(short(steady.minutes)).chain(counts));
     section
 }
 
