@@ -130,6 +130,12 @@ impl Etcd {
         }
     }
 
+    /// Waits for a leader, and returns its Raft term.
+    pub async fn term(&self) -> Result<u64> {
+        let mut client = MaintenanceClient::new(self.connect(self.leader().await?)?);
+        Ok(timeout(WITHIN, client.status(StatusRequest {})).await??.into_inner().raft_term)
+    }
+
     /// Returns the members' hosts.
     #[must_use]
     pub const fn topology(&self) -> &Topology {

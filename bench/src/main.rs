@@ -9,6 +9,7 @@ use anyhow::{Context as _, Result, ensure};
 use clap::{Args, Parser, Subcommand, ValueEnum as _};
 use quorate_bench::all::{self, Item, Sizes};
 use quorate_bench::instructions::Instructions;
+use quorate_bench::recover::saturated;
 use quorate_bench::report::Machine;
 use quorate_bench::results::Results;
 use quorate_bench::{binary, board, fleet, growth, hot, members, overload, recover, summary};
@@ -42,6 +43,8 @@ enum Command {
     Fleet(FleetArgs),
     /// Measure recoveries of real systems, such as etcd after losing two of three members
     Recover(RecoverArgs),
+    /// Compare recoveries and elections with 50 busy processes for each core, and without
+    Saturated(SaturatedArgs),
     /// Compare `init`, coordinator start, `status` and memory at 20 and at 200 members
     Members(MembersArgs),
     /// Measure the board's first paint in Chromium, with a long log and 200 members
@@ -53,6 +56,12 @@ enum Command {
     Hot {
         /// Its name
         name: String,
+    },
+    /// One busy process of `saturated`
+    #[command(hide = true)]
+    Spin {
+        /// The id of its parent, with which it ends
+        parent: u32,
     },
 }
 
@@ -156,6 +165,17 @@ struct RecoverArgs {
 }
 
 #[derive(Debug, Args)]
+struct SaturatedArgs {
+    #[command(flatten)]
+    options: saturated::Options,
+    /// End with 1 if a target is missed
+    #[arg(long)]
+    assert: bool,
+    #[command(flatten)]
+    common: CommonArgs,
+}
+
+#[derive(Debug, Args)]
 struct MembersArgs {
     /// Rounds of each size; the median counts
     #[arg(long, default_value_t = 3, value_name = "N")]
@@ -222,11 +242,16 @@ fn run(command: &Command) -> Result<()> {
         Command::Priority(args) => wait(priority(args)),
         Command::Fleet(args) => wait(fleet(args)),
         Command::Recover(args) => wait(recover(args)),
+        Command::Saturated(args) => wait(saturated(args)),
         Command::Members(args) => wait(members(args)),
         Command::Board(args) => wait(board(args)),
         Command::Report(args) => report(args),
         Command::Instructions(args) => instructions(args),
         Command::Hot { name } => hot(name),
+        Command::Spin { parent } => {
+            saturated::spin(*parent);
+            Ok(())
+        }
     }
 }
 
@@ -372,6 +397,15 @@ async fn recover(args: &RecoverArgs) -> Result<()> {
     let missed = report.missed();
     ensure!(!args.assert || missed.is_empty(), "above the limit: {}", missed.join("; "));
     Ok(())
+}
+
+async fn saturated(args: &SaturatedArgs) -> Result<()> {
+    let place = Place::of(&args.common)?;
+    let report = saturated::run(&args.options, &place.binary, &place.directory).await?;
+    write(&args.common, &report)?;
+    let compared = compare(&report.machine, &summary::saturated_bars(&report), args.assert);
+    ensure!(report.errors.is_empty(), "failed under the load: {}", report.errors.join("; "));
+    compared
 }
 
 async fn members(args: &MembersArgs) -> Result<()> {

@@ -4,12 +4,14 @@ mod bars;
 mod document;
 mod load;
 mod plot;
+mod saturated;
 mod tables;
 
 pub use bars::{Bar, Bound, bars};
 pub use document::write_into;
 pub use load::{fleet_bars, priority_bars};
 pub use plot::plots;
+pub use saturated::saturated_bars;
 
 use comfy_table::{Table, presets};
 

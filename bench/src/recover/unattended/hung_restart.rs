@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, Result, ensure};
+use anyhow::{Context as _, Result};
 use quorate_harness::poll;
 use quorate_harness::redis::Guarded;
 
@@ -13,13 +13,19 @@ pub(super) const SCENARIO: Scenario =
     Scenario { name: "hung-restart", figure: "hung_restart_seconds", limit: 45.0, measure };
 
 fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
-    let guarded = Guarded::start(quorate, directory, &[]);
+    Ok(recover(&Guarded::start(quorate, directory, &[]))?.as_secs_f64())
+}
+
+/// Freezes `n2`, and returns the time until its replacement answers. Blocks the thread.
+pub(in crate::recover) fn recover(guarded: &Guarded) -> Result<Duration> {
     let frozen = guarded.deployment.pid("n2");
     guarded.freeze("n2");
     let begin = Instant::now();
     let is_replaced = || guarded.serves("n2") && guarded.deployment.pid("n2") != frozen;
     let taken = poll(Duration::from_secs(180), || is_replaced().then(|| begin.elapsed()));
     let taken = taken.context("the member was not restarted")?;
-    ensure!(guarded.serves("n1") && guarded.serves("n3"), "another member does not serve");
-    Ok(taken.as_secs_f64())
+    // A saturated host may delay one answer.
+    let others_serve = || (guarded.serves("n1") && guarded.serves("n3")).then_some(());
+    poll(Duration::from_secs(5), others_serve).context("another member does not serve")?;
+    Ok(taken)
 }

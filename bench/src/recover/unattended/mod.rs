@@ -2,7 +2,7 @@
 
 mod ban;
 mod failover;
-mod hung_restart;
+pub(super) mod hung_restart;
 mod view_change;
 
 use std::collections::BTreeMap;
