@@ -3,20 +3,26 @@
 //! That task journals the verified state before it publishes it to the rest of the agent.
 
 use std::collections::BTreeSet;
+use std::panic::AssertUnwindSafe;
+use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
+use futures::stream::{self, BoxStream, StreamExt as _};
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
 use quorate_attest::id::ClusterId;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::merkle::{Hash, MAX_PROOF};
-use quorate_proto::client::{CallError, Client};
+use quorate_proto::client::{CallError, Client, LogWatch};
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::pb::v1::watch_log_response::Event;
 use thiserror::Error;
 use tokio::sync::{mpsc, oneshot, watch};
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::backlog::{SHORT, Turns};
 use super::trust::{Advance, Doubted, Growth, Trust, TrustRefused, View};
 use crate::host::clock::{Clock, Steps};
 use crate::journal::{
@@ -70,14 +76,24 @@ pub enum TrustHalt {
 
 /// The channel through which tails deliver log updates.
 #[derive(Clone)]
-pub struct TrustInbox(mpsc::Sender<SourceEvent>);
+pub struct TrustInbox {
+    events: mpsc::Sender<SourceEvent>,
+    /// The wrapper keeps the inbox unwind-safe, as it was released. Turns only order the work.
+    turns: Arc<AssertUnwindSafe<Turns>>,
+}
 
 impl TrustInbox {
     /// Says it and waits for the judgement: the next index to read. `None` if the agent stops.
     async fn say(&self, source: u64, heard: WatchEvent) -> Option<UpdateResult> {
         let (reply, answer) = oneshot::channel();
-        self.0.send(SourceEvent { source, heard, reply }).await.ok()?;
+        self.events.send(SourceEvent { source, heard, reply }).await.ok()?;
         answer.await.ok()
+    }
+
+    /// Starts a coordinator's stream anew, and returns the index of its first leaf.
+    async fn begin(&self, source: u64) -> Result<u64, Box<WatchEnd>> {
+        let judged = self.say(source, WatchEvent::Begin).await.ok_or(WatchEnd::Closed)?;
+        Ok(judged.size.map_err(WatchEnd::Refused)?)
     }
 }
 
@@ -102,10 +118,11 @@ impl TrustKeeper {
         journal: JournalHandle,
         clock: Clock,
     ) -> (Self, TrustInbox, watch::Receiver<View>) {
-        let (inbox, said) = mpsc::channel(16);
+        let (events, said) = mpsc::channel(16);
+        let inbox = TrustInbox { events, turns: Arc::new(AssertUnwindSafe(Turns::new())) };
         let (view, shown) = watch::channel(trust.view());
         let doubt = trust.in_doubt().cloned();
-        (Self { trust, cluster, journal, clock, said, view, doubt }, TrustInbox(inbox), shown)
+        (Self { trust, cluster, journal, clock, said, view, doubt }, inbox, shown)
     }
 
     /// Verifies updates until every inbox is dropped.
@@ -294,71 +311,118 @@ enum WatchEnd {
     Broke(CallError),
 }
 
-async fn read(source: u64, client: &Client, inbox: &TrustInbox) -> WatchEnd {
-    let begun = match inbox.say(source, WatchEvent::Begin).await {
-        Some(UpdateResult { size: Ok(size), .. }) => size,
-        Some(UpdateResult { size: Err(refused), .. }) => return WatchEnd::Refused(refused),
-        None => return WatchEnd::Closed,
+/// One coordinator's log, as a tail reads it.
+#[async_trait]
+trait LogServer: Sync {
+    /// Returns its newest certified head, if it has one.
+    async fn newest_head(&self) -> Result<Option<pb::Head>, CallError>;
+
+    /// Streams its leaves from an index on, and its heads.
+    fn events(&self, from_index: u64) -> BoxStream<'static, Result<Option<Event>, CallError>>;
+
+    /// Returns the proof that a head in doubt follows from what is verified, if it has one.
+    async fn consistency_proof(&self, doubted: Doubted) -> Option<Vec<Hash>>;
+}
+
+async fn read(source: u64, server: &impl LogServer, inbox: &TrustInbox) -> WatchEnd {
+    let mut begun = match inbox.begin(source).await {
+        Ok(size) => size,
+        Err(ended) => return *ended,
     };
+    let mut turn = None;
     // Get the newest head first, so that a long log is verified leaf by leaf instead of being held in memory.
-    let newest = pb::GetCheckpointRequest { size: 0, consistency: pb::Consistency::Stale.into() };
-    match client.get_checkpoint(newest).await {
-        Ok(answer) => {
-            if let Some(head) = answer.head
-                && let Some(ended) =
-                    hear(source, client, inbox, WatchEvent::Head { note: head.note }).await
-            {
-                return ended;
-            }
-        }
-        // A log without a certified head yet is watched like any other.
-        Err(error) if error.problem().is_some() => {}
+    let newest = match server.newest_head().await {
+        Ok(newest) => newest,
         Err(error) => return WatchEnd::Broke(error),
+    };
+    if let Some(head) = newest {
+        if head.size.saturating_sub(begun) > SHORT {
+            turn = inbox.turns.take(head.size).await;
+            // Another tail may have read the backlog meanwhile.
+            begun = match inbox.begin(source).await {
+                Ok(size) => size,
+                Err(ended) => return *ended,
+            };
+            turn.take_if(|turn| turn.size <= begun);
+        }
+        if let Err(ended) = hear(source, server, inbox, WatchEvent::Head { note: head.note }).await
+        {
+            return *ended;
+        }
     }
-    let request = pb::WatchLogRequest { from_index: begun, view: pb::View::Full.into() };
-    let mut watch = client.watch(request);
-    loop {
-        let heard = match watch.next().await {
-            Ok(pb::WatchLogResponse { event: Some(Event::Leaf(leaf)) }) => {
-                WatchEvent::Leaf { index: leaf.index, bytes: leaf.content }
+    let mut events = server.events(begun);
+    while let Some(event) = events.next().await {
+        let (heard, index) = match event {
+            Ok(Some(Event::Leaf(leaf))) => {
+                (WatchEvent::Leaf { index: leaf.index, bytes: leaf.content }, Some(leaf.index))
             }
-            Ok(pb::WatchLogResponse { event: Some(Event::Head(head)) }) => {
-                WatchEvent::Head { note: head.note }
-            }
-            Ok(pb::WatchLogResponse { event: Some(Event::Heartbeat(_)) | None }) => continue,
+            Ok(Some(Event::Head(head))) => (WatchEvent::Head { note: head.note }, None),
+            Ok(Some(Event::Heartbeat(_)) | None) => continue,
             Err(error) => return WatchEnd::Broke(error),
         };
-        if let Some(ended) = hear(source, client, inbox, heard).await {
-            return ended;
+        let (verified, took) = match hear(source, server, inbox, heard).await {
+            Ok(judged) => judged,
+            Err(ended) => return *ended,
+        };
+        turn.take_if(|turn| turn.size <= verified);
+        if let (Some(turn), Some(index)) = (&turn, index) {
+            turn.extend(index, took);
         }
     }
+    WatchEnd::Closed
 }
 
-/// Hands it in, and lets the coordinator account for a head that is in doubt.
+/// Hands it in, and lets the coordinator account for a head that is in doubt. Returns the verified size,
+/// and the time that the verification took.
 async fn hear(
     source: u64,
-    client: &Client,
+    server: &impl LogServer,
     inbox: &TrustInbox,
     heard: WatchEvent,
-) -> Option<WatchEnd> {
-    let Some(judged) = inbox.say(source, heard).await else { return Some(WatchEnd::Closed) };
+) -> Result<(u64, Duration), Box<WatchEnd>> {
+    let begun = Instant::now();
+    let judged = inbox.say(source, heard).await.ok_or(WatchEnd::Closed)?;
+    let took = begun.elapsed();
     if let Some(doubted) = judged.doubted
-        && let Some(hashes) = account(client, doubted).await
-        && inbox.say(source, WatchEvent::Account { hashes }).await.is_none()
+        && let Some(hashes) = server.consistency_proof(doubted).await
     {
-        return Some(WatchEnd::Closed);
+        inbox.say(source, WatchEvent::Account { hashes }).await.ok_or(WatchEnd::Closed)?;
     }
-    judged.size.err().map(WatchEnd::Refused)
+    Ok((judged.size.map_err(WatchEnd::Refused)?, took))
 }
 
-/// The proof that a head in doubt follows from what is verified, if this coordinator has one.
-async fn account(client: &Client, doubted: Doubted) -> Option<Vec<Hash>> {
-    let request = pb::GetConsistencyProofRequest {
-        from_size: doubted.from.get(),
-        to_size: doubted.to.get(),
-        consistency: pb::Consistency::Stale.into(),
-    };
-    let answer = client.get_consistency_proof(request).await.ok()?;
-    let hash = |bytes: Vec<u8>| <[u8; 32]>::try_from(bytes).ok().map(Hash::from_bytes);
-    answer.hashes.into_iter().take(MAX_PROOF + 1).map(hash).collect()
+#[async_trait]
+impl LogServer for Client {
+    async fn newest_head(&self) -> Result<Option<pb::Head>, CallError> {
+        let consistency = pb::Consistency::Stale.into();
+        match self.get_checkpoint(pb::GetCheckpointRequest { size: 0, consistency }).await {
+            Ok(answer) => Ok(answer.head),
+            // A log without a certified head yet is watched like any other.
+            Err(error) if error.problem().is_some() => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    fn events(&self, from_index: u64) -> BoxStream<'static, Result<Option<Event>, CallError>> {
+        let watch = self.watch(pb::WatchLogRequest { from_index, view: pb::View::Full.into() });
+        let events = stream::unfold(watch, |mut watch: LogWatch| async move {
+            let event = watch.next().await.map(|response| response.event);
+            Some((event, watch))
+        });
+        events.boxed()
+    }
+
+    async fn consistency_proof(&self, doubted: Doubted) -> Option<Vec<Hash>> {
+        let request = pb::GetConsistencyProofRequest {
+            from_size: doubted.from.get(),
+            to_size: doubted.to.get(),
+            consistency: pb::Consistency::Stale.into(),
+        };
+        let answer = self.get_consistency_proof(request).await.ok()?;
+        let hash = |bytes: Vec<u8>| <[u8; 32]>::try_from(bytes).ok().map(Hash::from_bytes);
+        answer.hashes.into_iter().take(MAX_PROOF + 1).map(hash).collect()
+    }
 }
+
+#[cfg(test)]
+mod tests;
