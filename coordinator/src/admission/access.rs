@@ -151,6 +151,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.v1.Readings/CheckInWithReading", Admits::Roles(AGENTS), Lane::Agents),
     ("/quorate.v1.Readings/ListClusterReadings", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Readings/ListReadings", Admits::Roles(READERS), Lane::Questions),
+    ("/quorate.v1.Readings/StreamCheckIns", Admits::Roles(AGENTS), Lane::Agents),
     ("/quorate.v1.Status/GetStatus", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Votes/SubmitVote", Admits::Roles(PROPOSERS), Lane::Texts),
     ("/leaderz", Admits::Anyone, Lane::Free),

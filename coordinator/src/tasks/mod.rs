@@ -1,5 +1,6 @@
 //! Background tasks: the leader's duties, leadership handover, alarms, agent check-ins and verdicts.
 
+pub(crate) mod activity;
 pub(crate) mod alarms;
 pub(crate) mod handover;
 pub(crate) mod hosts;

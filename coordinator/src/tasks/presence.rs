@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use quorate_attest::{
     agent_statement::Observe,
     charter::Charter,
-    id::{KeyName, ProposalId},
+    id::{ClusterId, KeyName, ProposalId},
     log_time::LogTime,
     position::Position,
     preflight::Preflight,
@@ -18,7 +18,7 @@ use quorate_attest::{
     signed::Signed,
 };
 use quorate_core::{Body, Machine};
-use quorate_proto::pb::v1::AgentState;
+use quorate_proto::{pace, pb::v1::AgentState};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -26,9 +26,10 @@ use super::readings::HeldReadings;
 use crate::replica::handle::{Handle, Submission};
 use crate::storage::positions;
 
-/// An agent is silent after this time without a check-in.
+/// An agent is silent after this time without a check-in. A slow host extends it, so that its own
+/// backlog silences nobody.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
-/// A position is replicated after this time without a newer one. Agents renew theirs every 5 s.
+/// A position is replicated after this time without a newer one. Agents renew theirs within 7 s.
 const REPLICATE_AFTER: Duration = Duration::from_secs(10);
 /// The interval between two looks for positions to replicate.
 const LOOK_EVERY: Duration = Duration::from_secs(2);
@@ -174,9 +175,11 @@ impl Presence {
         must_check_in: bool,
     ) -> (AgentState, Option<LogTime>) {
         match self.memory.borrow().agents.get(agent) {
-            Some(last) if last.at.elapsed() < SILENT_AFTER => (AgentState::Live, Some(last.time)),
+            Some(last) if last.at.elapsed() < pace::extend(SILENT_AFTER) => {
+                (AgentState::Live, Some(last.time))
+            }
             Some(last) => (AgentState::Silent, Some(last.time)),
-            None if must_check_in && self.started.elapsed() >= SILENT_AFTER => {
+            None if must_check_in && self.started.elapsed() >= pace::extend(SILENT_AFTER) => {
                 (AgentState::Silent, None)
             }
             None => (AgentState::Unspecified, None),
@@ -224,7 +227,7 @@ impl Presence {
             let run = dry_runs.entry(id).or_insert_with(new);
             run.requested = requested;
             results = run.results.clone();
-            dry_runs.retain(|_, run| run.requested.elapsed() < DRY_RUN_KEPT);
+            dry_runs.retain(|_, run| run.requested.elapsed() < pace::extend(DRY_RUN_KEPT));
             let others = dry_runs.iter().filter(|(other, _)| **other != id);
             let oldest = others.min_by_key(|(_, run)| run.requested).map(|(id, _)| *id);
             if let Some(oldest) = oldest.filter(|_| dry_runs.len() > DRY_RUNS_MAX) {
@@ -234,11 +237,21 @@ impl Presence {
         results
     }
 
+    /// Returns the cluster of each dry run that a client is waiting for.
+    pub(crate) fn clusters_with_dry_runs(&self) -> Vec<ClusterId> {
+        let memory = self.memory.borrow();
+        let waiting = memory
+            .dry_runs
+            .values()
+            .filter(|run| run.requested.elapsed() < pace::extend(DRY_RUN_KEPT));
+        waiting.map(|run| run.proposal.cluster.clone()).collect()
+    }
+
     /// Returns the proposals whose dry run is waiting for `agent`.
     pub(crate) fn dry_runs_for(&self, agent: &KeyName) -> Vec<Proposal> {
         let memory = self.memory.borrow();
         let waiting = memory.dry_runs.values().filter(|run| {
-            run.requested.elapsed() < DRY_RUN_KEPT
+            run.requested.elapsed() < pace::extend(DRY_RUN_KEPT)
                 && run.proposal.executor.contains(agent)
                 && !run.results.contains_key(agent)
         });

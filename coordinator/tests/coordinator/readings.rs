@@ -11,12 +11,16 @@ use quorate_attest::{
 };
 use quorate_coordinator::storage::readings;
 use quorate_proto::{
-    client::{Client, Route},
+    client::{CheckIns, Client, Route},
     identity::Role,
     pb::v1 as pb,
 };
 
-use crate::support::{CLUSTER, Deployment, cluster, now, steps::stop_all, until};
+use crate::support::{
+    CLUSTER, Deployment, cluster, now,
+    steps::{open_request, stop_all},
+    until,
+};
 
 /// The reading of a member that participates.
 fn note(site: &Deployment, member: &str, role: MemberRole, position: u64) -> ReadingNote {
@@ -168,4 +172,39 @@ fn the_frozen_file_of_version_1_is_read_and_verifies() {
     let saved = readings::read(&folder).unwrap();
     let members = saved.iter().map(|note| note.verified_member(&charter).unwrap().as_str());
     assert_eq!(members.collect::<Vec<_>>(), ["n1", "n2", "n3"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_of_check_ins_carries_readings_and_tells_when_the_cluster_is_busy() {
+    let site = Deployment::new(3, 0);
+    let running = site.start_all().await;
+    let check_ins = CheckIns::new(site.client(Role::Agent, "n1"));
+    let (answers, _) = tokio::sync::mpsc::channel(1);
+    let stream = tokio::spawn(check_ins.clone().run(1, answers));
+    let quiet = |wanted: bool| std::future::ready((check_ins.is_quiet() == wanted).then_some(()));
+    until("the cluster is quiet", || quiet(true)).await;
+
+    for position in [7, 8] {
+        let note = note(&site, "n1", MemberRole::Writer, position);
+        check_ins.update(|next| {
+            next.reading = site.agents["n1"].signed(note).to_bytes();
+            true
+        });
+        until("the reading arrives", || async {
+            (positions(&site).await[0] == Some(position)).then_some(())
+        })
+        .await;
+    }
+
+    let request = pb::InspectRequest { agents_only: true, ..Default::default() };
+    reader(&site).inspect(Route::Only(1), request).await.unwrap();
+    until("the inspection is asked for", || quiet(false)).await;
+    until("that request lapses", || quiet(true)).await;
+
+    let request = open_request(&site.proposal("ana", "n1", 1));
+    site.client(Role::Operator, "ana").open_proposal(request).await.unwrap();
+    until("the proposal is announced", || quiet(false)).await;
+    // An open stream does not hold up a shutdown.
+    stop_all(running).await;
+    stream.abort();
 }

@@ -38,7 +38,7 @@ pub(crate) async fn vote(around: Surroundings, signer: Arc<NoteSigner>) {
         let view = around.view.borrow().clone();
         let history = view.history().filter(|it| it.charter().is_v2() && view.alarm().is_none());
         let mut votes = Vec::new();
-        if let Some(history) = history {
+        if let Some(history) = history.filter(|_| !around.quorum.is_quiet()) {
             let (charter, now) = (history.charter(), around.clock.now());
             let others = around.others(charter, ASK_FACT).await;
             let asked = others.iter().filter_map(Rehearsal::of);

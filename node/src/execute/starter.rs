@@ -119,7 +119,10 @@ impl Starter {
             self.unneeded = None;
             return Ok(());
         }
-        let Ok(open) = self.readings.quorum.proposals(cluster).await else { return Ok(()) };
+        let quorum = &self.readings.quorum;
+        let is_idle = hold.is_none() && quorum.is_quiet();
+        let open = if is_idle { Ok(Vec::new()) } else { quorum.proposals(cluster).await };
+        let Ok(open) = open else { return Ok(()) };
         // The newest comes first.
         let cited = open.iter().find_map(|open| self.cited_stop(history, &open.proposal));
         match (standing, cited) {

@@ -18,13 +18,12 @@ use quorate_attest::signed::Signed;
 use quorate_attest::start::UNSTARTED_FACT;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Vote;
-use quorate_proto::client::{CallError, Client, Route};
+use quorate_proto::client::{CallError, CheckIns, Client, Route};
 use quorate_proto::error_code::{ErrorCode, Retry};
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::problem::Problem;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
-use tokio::time::Instant;
 
 use super::quorum::{
     Asked, ClaimRefused, Claimed, Declined, Offered, OpenProposal, Quorum, Sightings, Stage, Taken,
@@ -47,9 +46,6 @@ const AGE_MAX: Duration = Duration::from_secs(5);
 /// The time that the other coordinators get to list their positions once a majority has.
 const STRAGGLERS: Duration = Duration::from_millis(250);
 
-/// The time after which a coordinator that did not know readings is asked again, since it may be upgraded.
-const UPGRADE_LOOK: Duration = Duration::from_secs(30);
-
 /// Longest progress text of a check-in, in bytes.
 const PROGRESS_BYTES_MAX: usize = 1_024;
 
@@ -58,12 +54,7 @@ const PROGRESS_BYTES_MAX: usize = 1_024;
 pub struct Link {
     client: Client,
     quick: Client,
-    /// The progress that the next check-in carries.
-    progress: Arc<watch::Sender<Option<pb::Progress>>>,
-    /// The state of the member's backups, which the check-ins carry.
-    backups: Arc<watch::Sender<Option<pb::BackupStatus>>>,
-    /// The coordinators that do not know readings, and when each said so.
-    outdated: Arc<watch::Sender<BTreeMap<u64, Instant>>>,
+    pub(crate) check_ins: CheckIns,
     /// The coordinators that are waiting for an inspection of this host.
     pub(crate) inspection_requests: Arc<watch::Sender<BTreeSet<u64>>>,
     /// The number of submissions, by kind and by whether a coordinator accepted them.
@@ -75,8 +66,9 @@ impl Link {
     #[must_use]
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
-        let (progress, backups, outdated, inspection_requests, submitted) = Default::default();
-        Self { client, quick, progress, backups, outdated, inspection_requests, submitted }
+        let check_ins = CheckIns::new(client.clone());
+        let (inspection_requests, submitted) = Default::default();
+        Self { client, quick, check_ins, inspection_requests, submitted }
     }
 
     /// Returns how many submissions of a kind were accepted, or were not.
@@ -105,46 +97,35 @@ impl Link {
         &self.client
     }
 
-    /// Sets the state of the member's backups, for the next check-ins.
+    /// Sets the state of the member's backups, which the check-ins carry.
     pub(crate) fn set_backups(&self, status: pb::BackupStatus) {
-        self.backups.send_replace(Some(status));
+        self.check_ins.update(|next| next.backups.replace(status) != next.backups);
     }
 
-    /// Checks in with one coordinator, and returns the preflights that it asks for; none if it does
-    /// not answer. `position` and `reading` are signed notes, or empty.
-    pub(crate) async fn check_in(
+    /// Sets the signed notes that the check-ins carry; a missing one is empty. News is sent at once.
+    pub(crate) fn set_notes(&self, (position, reading): (Vec<u8>, Vec<u8>), is_news: bool) {
+        self.check_ins.update(|next| {
+            next.check_in.get_or_insert_default().position = position;
+            next.reading = reading;
+            is_news
+        });
+    }
+
+    /// Notes the answer of coordinator `from` to a check-in, and returns the preflights that it asks for.
+    pub(crate) fn take_answer(
         &self,
-        to: u64,
-        (position, reading): (Vec<u8>, Vec<u8>),
+        from: u64,
+        answer: Result<pb::CheckInResponse, CallError>,
     ) -> Vec<(Proposal, Purpose)> {
-        let request = pb::CheckInRequest { position, progress: self.progress.borrow().clone() };
-        let backups = self.backups.borrow().clone();
-        let is_outdated =
-            self.outdated.borrow().get(&to).is_some_and(|at| at.elapsed() < UPGRADE_LOOK);
-        let mut answer = None;
-        if !is_outdated && (backups.is_some() || !reading.is_empty()) {
-            let whole =
-                pb::CheckInWithReadingRequest { check_in: Some(request.clone()), reading, backups };
-            match self.quick.check_in_with_reading(Route::Only(to), whole).await {
-                Err(error) if is_unknown_method(&error) => {
-                    self.outdated.send_modify(|all| _ = all.insert(to, Instant::now()));
-                }
-                answered => answer = Some(answered.map(|it| it.check_in.unwrap_or_default())),
-            }
-        }
-        let answer = match answer {
-            Some(answer) => answer,
-            None => self.quick.check_in(Route::Only(to), request).await,
-        };
-        let answer = answer.inspect_err(|error| tracing::debug!(to, %error, "a check-in failed"));
+        let answer = answer.inspect_err(|error| tracing::debug!(from, %error, "a check-in failed"));
+        let answer = answer.unwrap_or_default();
         let task = |task: &pb::PreflightTask| {
             let proposal = Proposal::parse(std::str::from_utf8(&task.proposal).ok()?).ok()?;
             Some((proposal, if task.dry_run { Purpose::DryRun } else { Purpose::Opened }))
         };
-        let answer = answer.unwrap_or_default();
         self.inspection_requests.send_if_modified(|waiting| match answer.inspect {
-            true => waiting.insert(to),
-            false => waiting.remove(&to),
+            true => waiting.insert(from),
+            false => waiting.remove(&from),
         });
         answer.tasks.iter().filter_map(task).collect()
     }
@@ -407,6 +388,10 @@ impl Quorum for Link {
         Ok(open)
     }
 
+    fn is_quiet(&self) -> bool {
+        self.check_ins.is_quiet()
+    }
+
     async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
         self.facts_about(cluster, &[]).await
     }
@@ -501,7 +486,10 @@ impl Quorum for Link {
 
     fn explain(&self, number: DecisionNumber, detail: &str) {
         let detail = printable(detail, PROGRESS_BYTES_MAX);
-        self.progress.send_replace(Some(pb::Progress { number: number.get(), detail }));
+        self.check_ins.update(|next| {
+            let progress = &mut next.check_in.get_or_insert_default().progress;
+            progress.replace(pb::Progress { number: number.get(), detail }) != *progress
+        });
     }
 }
 

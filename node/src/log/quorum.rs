@@ -176,6 +176,12 @@ pub trait Quorum: Send + Sync + fmt::Debug {
     /// Returns the open and approved proposals of a cluster.
     async fn proposals(&self, cluster: &ClusterId) -> Result<Vec<OpenProposal>, Asked>;
 
+    /// Returns whether the coordinators have just said that this agent's cluster has no open proposal
+    /// and no drill. They say so at once when that ends, so a periodic request may be left out.
+    fn is_quiet(&self) -> bool {
+        false
+    }
+
     /// Returns the newest facts of the cluster's agents about its members.
     async fn facts(&self, cluster: &ClusterId) -> Result<Vec<PeerFact>, Asked>;
 

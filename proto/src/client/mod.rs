@@ -6,6 +6,7 @@
 //! first.
 
 mod channel;
+mod check_ins;
 mod deadline;
 mod directory;
 mod error;
@@ -33,6 +34,7 @@ pub use channel::{
     BadAddress, ChannelOptions, Dial, DialError, Dialing, Endpoint, Io, REMEMBER_GIVEN_UP,
     Transport, WrongPeer, channel, tcp,
 };
+pub use check_ins::CheckIns;
 pub use directory::Directory;
 pub use error::{Attempt, Attempts, CallError};
 pub use methods::{Answer, request_id};
@@ -182,8 +184,8 @@ impl Client {
         let mut attempts = Attempts::default();
         let (mut unknown, mut is_retry) = (false, false);
         loop {
-            let (begun, limit) =
-                (Instant::now(), deadline.left().min(self.options.attempt_timeout));
+            let attempt = crate::pace::extend(self.options.attempt_timeout);
+            let (begun, limit) = (Instant::now(), deadline.left().min(attempt));
             at = match self.next_listed(at, route) {
                 Some(listed) => listed,
                 None => return Err(self.none_listed(at, attempts, unknown.then_some(request_id))),

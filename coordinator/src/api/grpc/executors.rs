@@ -26,7 +26,7 @@ use super::{Context, caller, explain::DETAIL_BYTES_MAX, own_text, parse, proposa
 use crate::replica::{authority, verify};
 
 /// A coordinator that has been cut off for longer hands out no preflights of open proposals.
-const AGE_MAX: Duration = Duration::from_secs(5);
+pub(super) const AGE_MAX: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
 impl Executors for Context {
@@ -35,7 +35,8 @@ impl Executors for Context {
         request: Request<CheckInRequest>,
     ) -> Result<Response<CheckInResponse>, Status> {
         let caller = caller(&request)?;
-        self.take_check_in(&caller, request.into_inner(), None, None).await.map(Response::new)
+        self.take_check_in(&caller, request.into_inner(), None, None).await?;
+        self.tasks_of(&caller.key_name()).map(Response::new)
     }
 
     async fn submit_preflight(
@@ -69,6 +70,7 @@ impl Executors for Context {
         verify::proposal_reason(&self.handle, &proposal)?;
         let is_v2 = verify::in_force(&self.handle)?.charter.is_v2();
         let results = self.presence.dry_run(&proposal);
+        self.activity.look_now();
         let accepted = AcceptedLoss::of(&proposal);
         let run = |agent: &KeyName| {
             let (state, heard) = self.presence.liveness(agent, is_v2);
@@ -91,6 +93,7 @@ impl Executors for Context {
         let request = request.into_inner();
         let max_age = request.max_age.and_then(|age| age.try_into().ok()).unwrap_or_default();
         let agents = self.inspections.of_agents(max_age, &request.known_agents);
+        self.activity.look_now();
         let own = if request.agents_only { None } else { self.inspections.own().await };
         let coordinator = own.map(|mut own| {
             own.checks.extend(self.machine(super::survivors::check).ok().flatten());
@@ -150,14 +153,14 @@ fn awaiting_preflight(machine: &Machine, agent: &KeyName) -> Vec<Proposal> {
 }
 
 impl Context {
-    /// Records a check-in, and returns the agent's tasks. `reading` is verified and the caller's own.
+    /// Records a check-in. `reading` is verified and the caller's own.
     pub(super) async fn take_check_in(
         &self,
         caller: &Identity,
         request: CheckInRequest,
         reading: Option<Signed<ReadingNote>>,
         backups: Option<pb::BackupStatus>,
-    ) -> Result<CheckInResponse, Status> {
+    ) -> Result<(), Status> {
         let agent = caller.key_name();
         authority::check_caller(&self.handle, &agent, None).map_err(|refused| *refused)?;
         let held = self.presence.position(&agent).map(|held| held.to_bytes());
@@ -176,19 +179,24 @@ impl Context {
             self.presence.readings.record(reading, horizon);
         }
         self.presence.readings.record_backups(&agent, backups);
-        self.presence.check_in(agent.clone(), self.now(), position, progress);
+        self.presence.check_in(agent, self.now(), position, progress);
+        Ok(())
+    }
+
+    /// Returns what this coordinator asks of `agent`.
+    pub(super) fn tasks_of(&self, agent: &KeyName) -> Result<CheckInResponse, Status> {
         let task = |proposal: &Proposal, dry_run| pb::PreflightTask {
             proposal: proposal.text().into_bytes(),
             dry_run,
         };
         let mut tasks = Vec::new();
         if self.handle.age() <= AGE_MAX {
-            let open = self.machine(|machine| awaiting_preflight(machine, &agent))?;
+            let open = self.machine(|machine| awaiting_preflight(machine, agent))?;
             tasks.extend(open.iter().map(|proposal| task(proposal, false)));
         }
-        let dry_runs = self.presence.dry_runs_for(&agent);
+        let dry_runs = self.presence.dry_runs_for(agent);
         tasks.extend(dry_runs.iter().map(|proposal| task(proposal, true)));
-        Ok(CheckInResponse { tasks, inspect: self.inspections.awaits(&agent) })
+        Ok(CheckInResponse { tasks, inspect: self.inspections.awaits(agent) })
     }
 
     /// Adds each member's current health, its agent's liveness and its last known position.

@@ -9,6 +9,7 @@ pub(crate) mod amendments;
 mod automation;
 mod bans;
 pub(crate) mod charters;
+mod check_ins;
 mod clock_alarms;
 mod decisions;
 mod evidence;
@@ -108,6 +109,8 @@ pub struct Context {
     pub presence: Presence,
     /// The inspections of this host and of the agents' hosts.
     pub(crate) inspections: crate::tasks::inspections::Inspections,
+    /// Whether each cluster is busy, for the agents' streams of check-ins.
+    pub(crate) activity: crate::tasks::activity::Activity,
     /// The clusters' verdicts, halts and isolations.
     pub(crate) verdicts: crate::tasks::verdicts::Verdicts,
     /// The sinks and the outbox.

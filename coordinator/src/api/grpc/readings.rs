@@ -1,17 +1,19 @@
 //! The `Readings` service: check-ins with a reading, and the last known readings. It needs no quorum.
 
+use futures::stream::BoxStream;
 use quorate_attest::{id::ClusterId, log_time::LogTime, reading::ReadingNote, signed::Signed};
 use quorate_core::Machine;
 use quorate_proto::{
     blocking,
+    identity::Identity,
     page::Page,
     pb::v1::{self as pb, readings_server::Readings},
     wkt::{Duration, Timestamp},
 };
-use tonic::{Request, Response, Status};
+use tonic::{Request, Response, Status, Streaming};
 
 use super::{
-    Context, caller, own_text, parse, parse_optional,
+    Context, caller, check_ins, own_text, parse, parse_optional,
     size_limit::{self, Room},
 };
 use crate::{api::readings, notify, replica::verify, tasks::verdicts};
@@ -28,17 +30,19 @@ impl Readings for Context {
         request: Request<pb::CheckInWithReadingRequest>,
     ) -> Result<Response<pb::CheckInWithReadingResponse>, Status> {
         let caller = caller(&request)?;
-        let pb::CheckInWithReadingRequest { check_in, reading, backups } = request.into_inner();
-        let (held, mut new) = (&self.presence.readings, None);
-        if !reading.is_empty() && !held.holds(&caller.key_name(), &reading) {
-            let signed: Signed<ReadingNote> =
-                verify::verified(&self.handle, &self.verifiers, &reading).await?;
-            own_text(&caller, &signed.statement.agent)?;
-            new = Some(signed);
-        }
-        let backups = backups.map(bounded);
-        let answer = self.take_check_in(&caller, check_in.unwrap_or_default(), new, backups).await;
-        Ok(Response::new(pb::CheckInWithReadingResponse { check_in: Some(answer?) }))
+        self.take_reading(&caller, request.into_inner()).await?;
+        let check_in = Some(self.tasks_of(&caller.key_name())?);
+        Ok(Response::new(pb::CheckInWithReadingResponse { check_in }))
+    }
+
+    type StreamCheckInsStream = BoxStream<'static, Result<pb::StreamCheckInsResponse, Status>>;
+
+    async fn stream_check_ins(
+        &self,
+        request: Request<Streaming<pb::StreamCheckInsRequest>>,
+    ) -> Result<Response<Self::StreamCheckInsStream>, Status> {
+        let caller = caller(&request)?;
+        check_ins::open(self.clone(), caller, request.into_inner()).await.map(Response::new)
     }
 
     async fn list_readings(
@@ -83,6 +87,23 @@ impl Readings for Context {
 }
 
 impl Context {
+    /// Verifies and records a check-in with its reading.
+    pub(super) async fn take_reading(
+        &self,
+        caller: &Identity,
+        request: pb::CheckInWithReadingRequest,
+    ) -> Result<(), Status> {
+        let pb::CheckInWithReadingRequest { check_in, reading, backups } = request;
+        let (held, mut new) = (&self.presence.readings, None);
+        if !reading.is_empty() && !held.holds(&caller.key_name(), &reading) {
+            let signed: Signed<ReadingNote> =
+                verify::verified(&self.handle, &self.verifiers, &reading).await?;
+            own_text(caller, &signed.statement.agent)?;
+            new = Some(signed);
+        }
+        self.take_check_in(caller, check_in.unwrap_or_default(), new, backups.map(bounded)).await
+    }
+
     /// Describes the readings of every cluster, or of the one that is named.
     pub(crate) async fn cluster_readings(
         &self,

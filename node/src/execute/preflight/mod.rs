@@ -1,6 +1,6 @@
 //! The agent's check-ins and preflights.
 //!
-//! Once a second the agent checks in with every coordinator, with the signed reading of its member.
+//! The agent keeps checking in with every coordinator, with the signed reading of its member.
 //! The answer lists the preflights that the coordinator is waiting for: operators' dry runs, and open
 //! proposals that this agent would execute. A preflight changes nothing in the guarded system, so it
 //! runs beside the worker.
@@ -18,10 +18,11 @@ use quorate_attest::id::{ClusterId, ProposalId};
 use quorate_attest::preflight::{Preflight, Purpose};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
+use tokio_util::task::AbortOnDropHandle;
 
 use self::measure::Measurer;
 pub use self::measure::left_behind;
@@ -35,7 +36,7 @@ use crate::offline::Statements;
 use crate::reading::{Memory, Readings};
 pub use crate::reading::{is_superseded, loss_of_surviving};
 
-/// The interval between two check-ins, and between two readings of the member.
+/// The interval between two readings of the member, and between two looks for new coordinators.
 const INTERVAL: Duration = Duration::from_secs(1);
 /// The shortest pause before a preflight is repeated. A slow one pauses as long as it ran.
 const RETRY_AFTER: Duration = Duration::from_secs(3);
@@ -54,7 +55,6 @@ enum Job {
 
 /// The result of a call that ran beside the loop.
 enum Event {
-    CheckedIn { coordinator: u64, tasks: Vec<(Proposal, Purpose)> },
     Measured(Box<Signed<Preflight>>),
     Submitted,
 }
@@ -114,45 +114,43 @@ impl Preflighter {
         stop.run_until_cancelled(both).await;
     }
 
-    /// Calls each coordinator on its own, so that one that hangs delays no other.
+    /// Checks in with each coordinator on its own, so that one that hangs delays no other.
     async fn check_in(&self, mut notes: watch::Receiver<Notes>) {
         let mut tick = tokio::time::interval(INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut calls, mut jobs) = (JoinSet::<Event>::new(), BTreeMap::<Key, Job>::new());
-        let mut busy = BTreeSet::<u64>::new();
+        let (answered, mut answers) = mpsc::channel(16);
+        let mut streams = BTreeMap::<u64, AbortOnDropHandle<()>>::new();
+        let mut standing = self.standing();
         loop {
             tokio::select! {
                 _ = tick.tick() => {
-                    let now = Instant::now();
-                    jobs.retain(|_, job| !matches!(job, Job::Done { until, .. } if *until <= now));
-                    let standing = self.standing();
-                    if !standing.is_current() {
-                        continue;
+                    let before = std::mem::replace(&mut standing, self.standing());
+                    if before != standing {
+                        self.set_notes(&notes.borrow(), true);
                     }
-                    // A note under a rotated key would have the whole check-in refused.
-                    let note = Some(notes.borrow().to_bytes());
-                    let note = note.filter(|_| standing == KeyStanding::Listed).unwrap_or_default();
-                    let listed = self.link.coordinators().into_iter();
-                    for coordinator in listed.filter(|id| busy.insert(*id)) {
-                        let (link, note) = (self.link.clone(), note.clone());
-                        calls.spawn(async move {
-                            let tasks = link.check_in(coordinator, note).await;
-                            Event::CheckedIn { coordinator, tasks }
+                    let mut listed = self.link.coordinators();
+                    listed.retain(|_| standing.is_current());
+                    streams.retain(|id, _| listed.contains(id));
+                    for id in listed {
+                        streams.entry(id).or_insert_with(|| {
+                            let stream = self.link.check_ins.clone().run(id, answered.clone());
+                            AbortOnDropHandle::new(tokio::spawn(stream))
                         });
                     }
                 }
                 Ok(()) = notes.changed() => {
-                    if notes.borrow().is_urgent {
-                        tick.reset_immediately();
+                    let notes = notes.borrow();
+                    self.set_notes(&notes, notes.is_urgent);
+                }
+                Some((coordinator, answer)) = answers.recv() => {
+                    let now = Instant::now();
+                    jobs.retain(|_, job| !matches!(job, Job::Done { until, .. } if *until <= now));
+                    for task in self.link.take_answer(coordinator, answer) {
+                        self.start(task, coordinator, &mut jobs, &mut calls);
                     }
                 }
                 Some(joined) = calls.join_next() => match joined {
-                    Ok(Event::CheckedIn { coordinator, tasks }) => {
-                        busy.remove(&coordinator);
-                        for task in tasks {
-                            self.start(task, coordinator, &mut jobs, &mut calls);
-                        }
-                    }
                     Ok(Event::Measured(result)) => self.finish(result, &mut jobs, &mut calls),
                     Ok(Event::Submitted) => {}
                     // An adapter panicked. The agent stops, as it does for the worker's panic.
@@ -163,6 +161,13 @@ impl Preflighter {
                 },
             }
         }
+    }
+
+    fn set_notes(&self, notes: &Notes, is_news: bool) {
+        // A note under a rotated key would have the whole check-in refused.
+        let is_listed = self.standing() == KeyStanding::Listed;
+        let notes = if is_listed { notes.to_bytes() } else { Default::default() };
+        self.link.set_notes(notes, is_news);
     }
 
     /// Starts a preflight that `coordinator` asks for, unless it runs or has just run.

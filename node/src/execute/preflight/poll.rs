@@ -13,7 +13,7 @@ use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::DISK_PENDING;
-use quorate_proto::resolve::timeout;
+use quorate_proto::pace;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -21,10 +21,13 @@ use tokio::time::{Instant, MissedTickBehavior};
 use super::INTERVAL;
 use crate::action::{Adapter, DISK_UNREADABLE, NO_DISK_READING};
 use crate::adapters::Adapters;
-use crate::reading::{Attempt, Memory, Readings};
+use crate::host::patience::timeout;
+use crate::reading::{Attempt, Doubt, Memory, Readings};
 
-/// An unchanged reading is signed again after this time.
-const RENEW_AFTER: Span = Span::from_secs(5);
+/// An unchanged reading is signed again after this time, so that every check-in of a quiet agent renews it.
+const RENEW_AFTER: Span = Span::from_millis(1_500);
+/// A position that only moves is saved after this time.
+const SAVE_AFTER: Span = Span::from_secs(5);
 /// The time that the reading of a stopped member's disk may take.
 const DISK_MAX: Duration = Duration::from_secs(600);
 /// The pause after a disk could not be read.
@@ -35,7 +38,7 @@ const DISK_RETRY: Duration = Duration::from_secs(60);
 pub(super) struct Notes {
     pub(super) reading: Option<Signed<ReadingNote>>,
     pub(super) position: Option<Signed<Position>>,
-    /// Whether an executor may be waiting for them, or the alarms have changed.
+    /// Whether the reading has changed, or an executor may be waiting for it.
     pub(super) is_urgent: bool,
 }
 
@@ -90,6 +93,7 @@ impl Poller {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut disk, mut was_acting) = (Disk::Unread, false);
         let mut saved = self.memory.borrow().clone();
+        let mut doubt = Doubt::default();
         loop {
             tick.tick().await;
             // Taken before the reading, so that no decision is dated before data that precedes it.
@@ -101,7 +105,11 @@ impl Poller {
                 disk = Disk::Unread;
             }
             was_acting = is_acting;
+            let began = Instant::now();
             let attempt = self.read(&sources, &mut disk, is_acting).await;
+            if doubt.drops(&attempt, pace::starved_since(began)) {
+                continue;
+            }
             self.memory.send_modify(|it| it.record(attempt, (history, cluster, name), now));
             let memory = self.memory.borrow().clone();
             if let Some(note) = memory.note() {
@@ -219,11 +227,12 @@ impl Poller {
 
     /// Signs `note` if it has changed or is due, which it always is while a decision holds the slot.
     fn sign(&self, note: &ReadingNote, is_urgent: bool, notes: &mut Notes) -> bool {
-        let is_signed = notes.reading.as_ref().is_some_and(|Signed { statement: last, .. }| {
+        let signed = notes.reading.as_ref().map(|signed| &signed.statement);
+        let unchanged = signed.filter(|last| {
             (&last.origin, last.source, &last.reading) == (&note.origin, note.source, &note.reading)
-                && note.observed.distance(last.observed) < RENEW_AFTER
         });
-        if is_signed && !is_urgent {
+        let age = unchanged.map(|last| note.observed.distance(last.observed));
+        if age.is_some_and(|age| age < RENEW_AFTER) && !is_urgent {
             return false;
         }
         // A note of an earlier incarnation would have every check-in refused.
@@ -237,18 +246,17 @@ impl Poller {
             let statement = Position { origin, cluster, agent, observed, position };
             notes.position = Some(self.signer.signed(statement));
         }
-        let alarms = notes.reading.as_ref().map(|last| last.statement.reading.alarms.as_slice());
-        notes.is_urgent = is_urgent || alarms.unwrap_or_default() != note.reading.alarms.as_slice();
+        notes.is_urgent = is_urgent || age.is_none();
         notes.reading = Some(self.signer.signed(note.clone()));
         true
     }
 }
 
-/// A position that only moves is saved as often as it is renewed, and an idle member's never.
+/// A position that only moves is saved every few seconds, and an idle member's never.
 fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
     let has_moved = memory.note().zip(saved.note()).is_some_and(|(new, old)| {
         new.reading.position != old.reading.position
-            && new.observed.distance(old.observed) >= RENEW_AFTER
+            && new.observed.distance(old.observed) >= SAVE_AFTER
     });
     has_moved || !memory.is_like(saved)
 }

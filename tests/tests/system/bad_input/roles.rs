@@ -126,6 +126,7 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Readings/CheckInWithReading", Agents(messages::reading)),
     ("quorate.v1.Readings/ListClusterReadings", Read),
     ("quorate.v1.Readings/ListReadings", Read),
+    ("quorate.v1.Readings/StreamCheckIns", Agents(messages::reading)),
     ("quorate.v1.Status/GetStatus", Read),
     ("quorate.v1.Votes/SubmitVote", Validators(messages::vote)),
 ];

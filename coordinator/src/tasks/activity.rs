@@ -1,0 +1,190 @@
+//! Tracks which clusters are busy, and tells their agents, so that those of quiet ones need not poll.
+//!
+//! One task looks at the state for all agents. A change wakes only those whose cluster it concerns.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
+
+use quorate_attest::{
+    drill::ASK_FACT,
+    id::{ClusterId, KeyName},
+    log_time::{LogTime, Span},
+};
+use quorate_core::Machine;
+use tokio::{
+    sync::{Notify, watch},
+    time::{Instant, sleep, sleep_until},
+};
+use tokio_util::sync::CancellationToken;
+
+use super::{inspections::Inspections, presence::Presence};
+use crate::replica::handle::Handle;
+
+/// The interval between two looks for drills, and for requests that have lapsed.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The shortest pause between two looks.
+const PAUSE: Duration = Duration::from_millis(10);
+/// The age at which a drill's request gets no more votes.
+const DRILL_LASTS: Span = Span::from_secs(600);
+/// The most streams of one agent. A broken one counts until it has been silent for some seconds.
+pub(crate) const STREAMS_MAX: usize = 16;
+
+/// The clusters whose agents have something to do.
+#[derive(Debug, Default, PartialEq, Eq)]
+struct Busy {
+    is_everywhere: bool,
+    clusters: BTreeSet<ClusterId>,
+}
+
+impl Busy {
+    fn has(&self, cluster: &ClusterId) -> bool {
+        self.is_everywhere || self.clusters.contains(cluster)
+    }
+}
+
+#[derive(Debug, Default)]
+struct Memory {
+    busy: Busy,
+    agents: BTreeMap<KeyName, (ClusterId, watch::Sender<bool>)>,
+}
+
+/// The source of each cluster's state. Cheap to clone.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Activity {
+    memory: Arc<watch::Sender<Memory>>,
+    asked: Arc<Notify>,
+}
+
+impl Activity {
+    /// Follows the replicated state and the operators' requests until `stop`.
+    pub(crate) fn start(
+        handle: Handle,
+        requests: (Presence, Inspections),
+        stop: CancellationToken,
+    ) -> Self {
+        let activity = Self::default();
+        let following = activity.clone().follow(handle, requests);
+        tokio::spawn(async move { stop.run_until_cancelled(following).await });
+        activity
+    }
+
+    /// Has the task look at once, after a request for a dry run or for inspections.
+    pub(crate) fn look_now(&self) {
+        self.asked.notify_one();
+    }
+
+    /// Returns whether `cluster` is busy, now and later; `None` if `agent` has too many streams.
+    pub(crate) fn subscribe(
+        &self,
+        agent: &KeyName,
+        cluster: &ClusterId,
+    ) -> Option<watch::Receiver<bool>> {
+        let mut subscribed = None;
+        self.memory.send_modify(|Memory { busy, agents }| {
+            let new = || (cluster.clone(), watch::Sender::new(busy.has(cluster)));
+            let known = agents.entry(agent.clone()).or_insert_with(new);
+            if known.0 != *cluster {
+                *known = new();
+            }
+            subscribed = (known.1.receiver_count() < STREAMS_MAX).then(|| known.1.subscribe());
+        });
+        subscribed
+    }
+
+    async fn follow(self, handle: Handle, (presence, inspections): (Presence, Inspections)) {
+        let mut applied = handle.applied();
+        let (mut drilling, mut look_at) = (BTreeSet::new(), Instant::now());
+        loop {
+            // Finding drills reads every agent's facts, which is too much for each entry.
+            if look_at <= Instant::now() {
+                let now = handle.clock().now();
+                drilling = handle.machine(|machine| in_drill(machine, now)).unwrap_or_default();
+                look_at = Instant::now() + LOOK_EVERY;
+            }
+            let mut clusters = handle.machine(deciding).unwrap_or_default();
+            clusters.extend(drilling.iter().cloned());
+            clusters.extend(presence.clusters_with_dry_runs());
+            self.publish(Busy { is_everywhere: inspections.is_asking(), clusters });
+            tokio::select! {
+                Ok(()) = applied.changed() => sleep(PAUSE).await,
+                () = self.asked.notified() => {}
+                () = sleep_until(look_at) => {}
+            }
+        }
+    }
+
+    fn publish(&self, new: Busy) {
+        self.memory.send_modify(|Memory { busy, agents }| {
+            if *busy == new {
+                return;
+            }
+            agents.retain(|_, (_, told)| !told.is_closed());
+            for (cluster, told) in agents.values() {
+                if new.has(cluster) != busy.has(cluster) {
+                    told.send_replace(new.has(cluster));
+                }
+            }
+            *busy = new;
+        });
+    }
+}
+
+/// Returns the clusters with an open proposal, or with a decision in their slot.
+fn deciding(machine: &Machine) -> BTreeSet<ClusterId> {
+    let Some(ledger) = machine.state().ledger() else { return BTreeSet::new() };
+    let names = ledger.charter().cluster.iter().map(|line| &line.name);
+    let open = machine.state().open().values().map(|open| &open.proposal().cluster);
+    names.filter(|name| ledger.slot(name).is_some()).chain(open).cloned().collect()
+}
+
+/// Returns the clusters in which an agent asks for votes on its drill.
+fn in_drill(machine: &Machine, now: LogTime) -> BTreeSet<ClusterId> {
+    let mut clusters = BTreeSet::new();
+    for signed in machine.state().observations().signed() {
+        let seen = &signed.statement;
+        if now.since(seen.observed) <= DRILL_LASTS
+            && seen.fact.iter().any(|fact| fact.key.as_str() == ASK_FACT)
+        {
+            clusters.insert(seen.cluster.clone());
+        }
+    }
+    clusters
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn subscribe(activity: &Activity, cluster: &str) -> Option<watch::Receiver<bool>> {
+        let agent = format!("net/agent/{cluster}").parse().unwrap();
+        activity.subscribe(&agent, &cluster.parse().unwrap())
+    }
+
+    #[test]
+    fn a_change_wakes_only_the_agents_that_it_concerns() {
+        let activity = Activity::default();
+        let [mut a, mut b] = ["a", "b"].map(|cluster| subscribe(&activity, cluster).unwrap());
+        let mut told = |is_everywhere, clusters: &[&str]| {
+            let clusters = clusters.iter().map(|name| name.parse().unwrap()).collect();
+            activity.publish(Busy { is_everywhere, clusters });
+            [&mut a, &mut b].map(|it| it.has_changed().unwrap().then(|| *it.borrow_and_update()))
+        };
+        assert_eq!(told(false, &["a"]), [Some(true), None]);
+        assert_eq!(told(true, &["a"]), [None, Some(true)]);
+        assert_eq!(told(false, &["b", "c"]), [Some(false), None]);
+        assert!(*subscribe(&activity, "c").unwrap().borrow(), "a later agent is told too");
+    }
+
+    #[test]
+    fn an_agent_has_a_limited_number_of_streams() {
+        let activity = Activity::default();
+        let mut open: Vec<_> =
+            (0..=STREAMS_MAX).filter_map(|_| subscribe(&activity, "a")).collect();
+        assert_eq!(open.len(), STREAMS_MAX);
+        open.pop();
+        assert!(subscribe(&activity, "a").is_some());
+    }
+}
