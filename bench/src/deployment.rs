@@ -202,6 +202,17 @@ impl Deployment {
         Ok(TlsConnector::from(std::sync::Arc::new(config)))
     }
 
+    /// Returns the page of metrics of coordinator `id`.
+    pub(crate) async fn metrics(&self, id: u64) -> Result<String> {
+        let stream = TcpStream::connect(self.endpoint(id)?.address).await?;
+        let mut stream = self.http()?.connect(coordinator_server_name(id), stream).await?;
+        stream.write_all(b"GET /metrics HTTP/1.0\r\nHost: coordinator\r\n\r\n").await?;
+        let mut page = String::new();
+        stream.read_to_string(&mut page).await?;
+        ensure!(page.split(' ').nth(1) == Some("200"), "coordinator {id} answered {page}");
+        Ok(page)
+    }
+
     /// The memory of coordinator `id` as it is.
     pub fn memory_now(&self, id: u64) -> Result<Memory> {
         Ok(Memory::of(self.process(id)?.pid())?)

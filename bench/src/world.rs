@@ -19,7 +19,7 @@ use quorate_attest::reading::{self, ReadingNote};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_proto::key_file;
-use quorate_proto::pb::v1::{CheckInRequest, CheckInWithReadingRequest};
+use quorate_proto::pb::v1::{CheckInRequest, StreamCheckInsRequest};
 use zeroize::Zeroizing;
 
 /// The members of the guarded cluster; one agent is beside each.
@@ -150,14 +150,14 @@ impl Agent {
         charter: &Charter,
         cluster: &ClusterId,
         observed: LogTime,
-    ) -> CheckInWithReadingRequest {
+    ) -> StreamCheckInsRequest {
         let (origin, cluster, agent) = (charter.origin.clone(), cluster.clone(), self.name.clone());
         let position = Position { origin, cluster, agent, observed, position: observed.get() };
         let mut note = ReadingNote::from(&position);
         (note.decided, note.reading.participating) = (0, Some(true));
         (note.reading.role, note.reading.serving) = (Some(reading::Role::Follower), Some(false));
         let position = self.signer.signed(position).to_bytes();
-        CheckInWithReadingRequest {
+        StreamCheckInsRequest {
             check_in: Some(CheckInRequest { position, progress: None }),
             reading: self.signer.signed(note).to_bytes(),
             backups: None,

@@ -1,12 +1,13 @@
-//! A scripted agent. Like a real one it watches the log at every coordinator, sends each its reading once a second,
-//! polls for proposals once a second, and reports changed facts. It verifies nothing, because real agents have their own CPUs.
+//! A scripted agent. It checks in through the real agent's code, which also tells it when to poll for proposals. Like a real one
+//! it watches the log at every coordinator, and reports changed facts. It verifies nothing, because real agents have their own CPUs.
+//!
+//! The test `an_idle_agent_only_checks_in` shows that a real agent makes no other calls while it is idle.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use futures::future::join_all;
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
@@ -18,23 +19,23 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_proto::authority::Authority;
-use quorate_proto::client::{Client, ClientOptions, Route, Transport};
+use quorate_proto::client::{CheckIns, Client, ClientOptions, Transport};
 use quorate_proto::identity::{Identity, Role};
 use quorate_proto::pb::v1::watch_log_response::Event;
 use quorate_proto::pb::v1::{self as pb, Consistency, ProposalState, View};
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
-use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep};
+use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at, sleep, sleep_until};
 
 use crate::deployment::{Deployment, WITHIN};
 use crate::halt::{Parties, halt};
 use crate::history::{claim, report};
 use crate::world::{Agent, last, now};
 
-/// The interval of an agent's check-ins and polls.
-pub(super) const EVERY: Duration = Duration::from_secs(1);
-/// An agent renews its reading every 5 s.
-const CHECK_INS_PER_READING: usize = 5;
+/// The interval of an agent's rounds. It polls in each, unless its cluster is quiet.
+const EVERY: Duration = Duration::from_secs(1);
+/// The interval at which an agent signs an unchanged reading again.
+const RENEW_EVERY: Duration = Duration::from_secs(2);
 const OPEN_FOR: Span = Span::from_secs(600);
 
 /// One guarded cluster. Only its first member fails, and only once.
@@ -64,6 +65,7 @@ pub(super) struct ScriptedAgent {
     /// Whether it is beside the member that fails.
     is_executor: bool,
     client: Client,
+    check_ins: CheckIns,
     /// One for each coordinator.
     watchers: Vec<Client>,
     heard: watch::Sender<LogProgress>,
@@ -85,11 +87,13 @@ impl ScriptedAgent {
             Ok(Client::new(endpoints.collect::<Result<Vec<_>>>()?, &transport, options)?)
         };
         let first = cluster.charter.members(&cluster.name).next().context("a member")?;
+        let of_all = client(deployment.ids().collect())?;
         Ok(Self {
             cluster: Arc::clone(cluster),
             is_executor: first.member == agent.member,
             agent,
-            client: client(deployment.ids().collect())?,
+            check_ins: CheckIns::new(of_all.clone()),
+            client: of_all,
             watchers: deployment.ids().map(|id| client(vec![id])).collect::<Result<_>>()?,
             heard: watch::Sender::default(),
         })
@@ -109,20 +113,18 @@ impl ScriptedAgent {
         Ok(())
     }
 
-    /// Starts the agent's tasks. Its periodic calls begin at `first`, and its watches at leaf `size`.
+    /// Starts the agent's tasks, with its watches at leaf `size`. Its periodic work is spread as that
+    /// of agent number `turn` of `agents`.
     pub(super) fn run(
         self: &Arc<Self>,
-        first: Instant,
+        (begun, turn, agents): (Instant, u32, u32),
         size: u64,
         tasks: &mut JoinSet<Result<()>>,
     ) {
-        let every_second = || {
-            let mut ticks = interval_at(first, EVERY);
-            ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
-            ticks
-        };
-        tasks.spawn(Arc::clone(self).check_in(every_second()));
-        tasks.spawn(Arc::clone(self).vote(every_second()));
+        let mut ticks = interval_at(begun + EVERY * turn / agents, EVERY);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        tasks.spawn(Arc::clone(self).check_in(begun + CheckIns::QUIET_EVERY * turn / agents));
+        tasks.spawn(Arc::clone(self).vote(ticks));
         tasks.spawn(Arc::clone(self).probe());
         for watcher in &self.watchers {
             tasks.spawn(Arc::clone(self).follow(watcher.clone(), size));
@@ -184,17 +186,28 @@ impl ScriptedAgent {
         }
     }
 
-    async fn check_in(self: Arc<Self>, mut ticks: Interval) -> Result<()> {
-        let ids: Vec<u64> = self.client.endpoints().map(|it| it.id).collect();
+    /// Renews the reading, and checks in with every coordinator from `first` on.
+    async fn check_in(self: Arc<Self>, first: Instant) -> Result<()> {
+        sleep_until(first).await;
+        let Cluster { charter, name, .. } = &*self.cluster;
+        let renew = || -> Result<()> {
+            let renewed = self.agent.check_in(charter, name, now()?);
+            self.check_ins.update(|next| {
+                *next = renewed;
+                false
+            });
+            Ok(())
+        };
+        renew()?;
+        // The restarts here need no preflight, so the answers are not read.
+        let (answers, _) = mpsc::channel(1);
+        let mut streams = JoinSet::new();
+        for endpoint in self.client.endpoints() {
+            streams.spawn(self.check_ins.clone().run(endpoint.id, answers.clone()));
+        }
         loop {
-            let request = self.agent.check_in(&self.cluster.charter, &self.cluster.name, now()?);
-            for _ in 0..CHECK_INS_PER_READING {
-                ticks.tick().await;
-                let call =
-                    |id: &u64| self.client.check_in_with_reading(Route::Only(*id), request.clone());
-                // As for a real agent, the next check-in replaces one that failed.
-                join_all(ids.iter().map(call)).await;
-            }
+            sleep(RENEW_EVERY).await;
+            renew()?;
         }
     }
 
@@ -211,7 +224,11 @@ impl ScriptedAgent {
         let mut voted = BTreeSet::new();
         loop {
             ticks.tick().await;
-            let proposals = self.client.list_proposals(open.clone()).await?.proposals;
+            let proposals = if self.check_ins.is_quiet() {
+                Vec::new()
+            } else {
+                self.client.list_proposals(open.clone()).await?.proposals
+            };
             let is_failing = *self.cluster.is_failing.borrow();
             if is_failing {
                 self.client.list_facts(facts.clone()).await?;

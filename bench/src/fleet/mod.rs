@@ -1,4 +1,4 @@
-//! Measures simultaneous recoveries in a fifth of a fleet's clusters, against one recovery alone.
+//! Measures the calls of an idle fleet, and simultaneous recoveries in a fifth of its clusters against one alone.
 //!
 //! The charter has the settings of `quorate init`, and the global budget that `quorate join` gives so many clusters. The
 //! agents are scripted, and make the calls of real ones at the same intervals. A recovery lasts from a member's detected
@@ -10,19 +10,21 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use futures::future::try_join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use quorate_attest::charter::{AgentLine, AgentMode, Charter, ClusterLine, MemberLine};
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::signed::Signed;
+use quorate_harness::calls;
 use quorate_ops::amendment::scale_global_budget;
+use quorate_proto::client::CheckIns;
 use serde::Serialize;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use self::agent::{Cluster, EVERY, ScriptedAgent};
+use self::agent::{Cluster, ScriptedAgent};
 use crate::deployment::Deployment;
 use crate::leader::certified;
 use crate::place::open_many_files;
@@ -39,6 +41,8 @@ const ALONE: usize = 3;
 const CONNECTING: usize = 64;
 /// The pause before each measurement.
 const SETTLE: Duration = Duration::from_secs(2);
+/// The rounds of check-ins over which the idle calls are counted.
+const IDLE_ROUNDS: u32 = 4;
 /// The time after which a recovery fails the run.
 const WITHIN: Duration = Duration::from_secs(60);
 
@@ -49,6 +53,8 @@ const WITHIN: Duration = Duration::from_secs(60);
 pub struct Report {
     pub clusters: usize,
     pub agents: usize,
+    /// The calls that all coordinators answered while the fleet was idle. Each check-in is one.
+    pub idle_calls_per_second: f64,
     /// Recoveries one at a time, in milliseconds.
     pub alone_ms: Vec<f64>,
     /// Recoveries that began together, in milliseconds.
@@ -77,6 +83,10 @@ pub async fn run(binary: &Path, directory: &Path, count: usize) -> Result<Report
     let (mut tasks, charter) = (JoinSet::new(), Arc::new(world.charter.statement));
     let executors = start(&deployment, &charter, &mut tasks).await?;
     eprintln!("{agents} agents are connected");
+    // Every agent has checked in by then.
+    sleep(CheckIns::QUIET_EVERY + SETTLE).await;
+    let rates = try_join_all(deployment.ids().map(|id| calls_per_second(&deployment, id))).await?;
+    let idle_calls_per_second = rates.into_iter().sum();
     let (alone, together) = executors.split_at_checked(1 + ALONE).context("too few clusters")?;
     let mut alone_ms = Vec::new();
     for executor in alone {
@@ -91,7 +101,25 @@ pub async fn run(binary: &Path, directory: &Path, count: usize) -> Result<Report
     if let Some(ended) = tasks.try_join_next() {
         ended?.context("an agent has stopped")?;
     }
-    Ok(Report { clusters: count, agents, alone_ms, together_ms, peak_bytes, machine })
+    Ok(Report {
+        clusters: count,
+        agents,
+        idle_calls_per_second,
+        alone_ms,
+        together_ms,
+        peak_bytes,
+        machine,
+    })
+}
+
+/// Measures the rate of the public API's calls at coordinator `id`, by its own metrics.
+async fn calls_per_second(deployment: &Deployment, id: u64) -> Result<f64> {
+    let count = |page: String| calls::by_method(&page).into_values().sum::<u64>();
+    let (before, begun) = (count(deployment.metrics(id).await?), Instant::now());
+    sleep(CheckIns::QUIET_EVERY * IDLE_ROUNDS).await;
+    let answered = count(deployment.metrics(id).await?).saturating_sub(before);
+    ensure!(answered > 0, "the metrics of coordinator {id} count no call");
+    Ok(f64::from(u32::try_from(answered)?) / begun.elapsed().as_secs_f64())
 }
 
 /// Fails the members of `executors` at once, and returns the time of each recovery.
@@ -127,7 +155,7 @@ async fn start(
     let (begun, clusters) = (Instant::now(), u32::try_from(charter.cluster.len())?);
     for (at, agent) in (0..).zip(&all) {
         let turn = at % MEMBERS * clusters + at / MEMBERS;
-        agent.run(begun + EVERY * turn / (MEMBERS * clusters), size, tasks);
+        agent.run((begun, turn, MEMBERS * clusters), size, tasks);
     }
     stream::iter(&all).for_each(|agent| agent.follows_the_log()).await;
     Ok(all.into_iter().step_by(MEMBERS as usize).collect())

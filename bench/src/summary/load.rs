@@ -54,7 +54,17 @@ pub fn fleet_bars(report: &fleet::Report) -> Vec<Bar> {
         Some((ratio, format!("{raw}; {size}{warning}")))
     });
     let name = format!("slowest of {} simultaneous recoveries ÷ one alone", together_ms.len());
-    vec![Bar::new(name, Bound::AtMost(2.0)).less(*clusters < CLUSTERS || is_saturated).seen(seen)]
+    let is_less = *clusters < CLUSTERS || is_saturated;
+    let rate = report.idle_calls_per_second;
+    let calls = u32::try_from(*agents).ok().map(|count| {
+        (rate * 1_000.0 / f64::from(count), format!("{rate:.0} a second by {agents} agents"))
+    });
+    vec![
+        Bar::new(name, Bound::AtMost(2.0)).less(is_less).seen(seen),
+        Bar::new("calls a second of 1,000 idle agents", Bound::AtMost(1_000.0))
+            .less(is_less)
+            .seen(calls),
+    ]
 }
 
 #[cfg(test)]
@@ -68,6 +78,7 @@ mod tests {
             let report = fleet::Report {
                 clusters: CLUSTERS,
                 agents: 1_000,
+                idle_calls_per_second: 920.0,
                 alone_ms: vec![alone; 3],
                 together_ms: vec![together; 20],
                 peak_bytes: 0,

@@ -4,6 +4,7 @@
 //! * [`process`]: child processes. [`wait`]: polling with a deadline.
 //! * [`ports`]: free ports. [`namespaces`]: hosts with addresses of their own. [`topology`]: these or loopback.
 //! * [`browser`]: headless Chromium. [`board`]: a running `quorate board`.
+//! * [`calls`]: a coordinator's count of its calls.
 //! * [`etcd`]: the members of a real etcd.
 //! * [`neo`]: real neo-go validators and full nodes, alone or guarded by Quorate.
 //! * [`nostr`]: a fake Nostr relay.
@@ -16,6 +17,7 @@
 
 pub mod board;
 pub mod browser;
+pub mod calls;
 pub mod deployment;
 pub mod etcd;
 pub mod launcher;

@@ -1,5 +1,10 @@
 //! The metrics and health endpoints of the daemons that `init` configures.
 
+use std::time::Instant;
+
+use quorate_harness::calls;
+use quorate_proto::client::CheckIns;
+
 use super::{Site, eventually, read, shipped};
 
 /// Returns the value of the first series of `name` that has all `labels`.
@@ -91,4 +96,35 @@ fn an_idle_agent_counts_as_seen() {
         last =
             eventually(|| seen().and_then(|now| (now > last).then_some(now).ok_or("idle".into())));
     }
+}
+
+/// The scripted agents of the `fleet` benchmark share the code of check-ins, and make no other idle call.
+#[test]
+fn an_idle_agent_only_checks_in() {
+    const METHOD: &str = "Readings/StreamCheckIns";
+    let site = Site::start();
+    let counts = || {
+        let pages = (1..=3).map(|id| site.get(id, "/metrics"));
+        let each = pages.map(|page| page.map(|(_, page)| calls::by_method(&page)));
+        each.collect::<Result<Vec<_>, String>>()
+    };
+    // A start and a loaded machine cause more calls, so it takes one quiet period.
+    eventually(|| {
+        let (begun, before) = (Instant::now(), counts()?);
+        std::thread::sleep(CheckIns::QUIET_EVERY * 3);
+        let after = counts()?;
+        let rounds = begun.elapsed().div_duration_f64(CheckIns::QUIET_EVERY).ceil();
+        for (before, mut made) in before.into_iter().zip(after) {
+            made.retain(|method, count| {
+                *count -= before.get(method).copied().unwrap_or(0);
+                *count > 0
+            });
+            let check_ins = made.remove(METHOD).unwrap_or(0);
+            let of_each = f64::from(u32::try_from(check_ins).expect("a few")) / 3.0;
+            if !made.is_empty() || !(2.0..=rounds).contains(&of_each) {
+                return Err(format!("{of_each} check-ins in {rounds} rounds, and {made:?}"));
+            }
+        }
+        Ok(())
+    });
 }
