@@ -6,6 +6,7 @@
 //! * [`recovery`]: the rules of version 2 in combination: waits, cancellation, starts without coordinators.
 //! * [`hosts`]: coordinators on the members' hosts, and the return of the old majority after a recovery.
 //! * [`lifecycle`]: the rules of version 3: replaced hosts, changed keys, restores, and a second choice of survivor.
+//! * [`power`]: a declaration that does not wait for a host that is off, and that host's boot.
 //! * [`start`]: the first start and cold starts, after which the other members come back with their data.
 //! * [`commit`]: a dBFT validator's Commit, the freeze before its restart, and the evidence that agents withhold.
 //!
@@ -16,6 +17,7 @@ pub mod commit;
 pub mod declaration;
 pub mod hosts;
 pub mod lifecycle;
+pub mod power;
 pub mod recovery;
 pub mod remediation;
 pub mod start;

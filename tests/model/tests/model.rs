@@ -8,6 +8,7 @@ use quorate_model::commit::{self, Commits};
 use quorate_model::declaration::{self, Declaration};
 use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::lifecycle::{self, Lifecycle};
+use quorate_model::power::{self, PowerOff};
 use quorate_model::recovery::{self, Recovery};
 use quorate_model::remediation::{self, Agents, Remediation};
 use quorate_model::start::{self, Starts};
@@ -262,5 +263,33 @@ fn removing_any_lifecycle_rule_breaks_a_guarantee() {
         [(Guard::NumberAboveSigners, "token-monotone"), (Guard::RestoreFences, "one-writer")]
     {
         assert!(breaks(Lifecycle { without: Some(guard), ..lifecycle(2, 2) }, broken), "{guard:?}");
+    }
+}
+
+#[test]
+fn a_host_without_power_is_not_waited_for_in_any_order_of_events() {
+    explore("power-off", PowerOff { without: None }).assert_properties();
+}
+
+#[test]
+fn every_weaker_rule_for_a_host_without_power_breaks_a_guarantee() {
+    use power::Guard;
+    for guard in [
+        Guard::OnlyNewAttestation,
+        Guard::FormerHostsCount,
+        Guard::StaysOff,
+        Guard::ProofAfterCertification,
+        Guard::ProofComesLast,
+        Guard::HearAfterBoot,
+        Guard::HearUnderThisCharter,
+        Guard::Served,
+        Guard::ServedDurably,
+        Guard::OutlastAmendment,
+    ] {
+        let checker = PowerOff { without: Some(guard) }.checker();
+        let broken = HasDiscoveries::AnyOf([power::ALONE].into());
+        let found = checker.finish_when(broken).spawn_bfs().join().discovery(power::ALONE);
+        let path = found.unwrap_or_else(|| panic!("without {guard:?} one-writer still holds"));
+        eprintln!("without {guard:?}: {:?}", path.into_actions());
     }
 }
