@@ -256,10 +256,18 @@ function checkTimes(decision, charter, approvers) {
   const outlives = keepsWindow ? time >= proposal.expires : expires > proposal.expires;
   demand(decision.continues > 0n || !outlives, "the decision outlives its proposal");
   const work = (keepsWindow ? u63(proposal.word("work-ms")) : null) ?? 0n;
-  demand(expires <= notBefore + policy.start + (work <= WORK_MS_MAX ? work : 0n), "the start window is too long");
-  const isStopped = proposal.ended.every(({ extra }) => extra.startsWith("stop:"));
-  if (proposal.declares && !(charter.isV2 && (isStopped || decision.continues > 0n))) {
-    const delay = larger(charter.fields["max-age"], u63(charter.rule(cluster, "lease")) ?? 0n) + charter.skew;
+  const former = charter.isV3 ? proposal.all("former") : [];
+  const attestsFormer = former.some(({ extra }) => matches("attest:.+", extra));
+  const isStopped = !attestsFormer && proposal.ended.every(({ extra }) => extra.startsWith("stop:"));
+  const waits = proposal.declares && !(charter.isV2 && isStopped);
+  const staysOff = ({ extra }) => extra === "attest:stays-off";
+  const isOff = (param) => staysOff(param) || !param.extra.startsWith("attest:");
+  // The survivor's agent decides whether to skip the wait, so the start window covers it.
+  const maySkip = waits && charter.isV3 && proposal.ended.every(isOff) && former.every(staysOff);
+  const delay = larger(charter.fields["max-age"], u63(charter.rule(cluster, "lease")) ?? 0n) + charter.skew;
+  const longest = policy.start + (work <= WORK_MS_MAX ? work : 0n) + (maySkip ? delay : 0n);
+  demand(expires <= notBefore + longest, "the start window is too long");
+  if (waits && !maySkip && !(charter.isV2 && decision.continues > 0n)) {
     demand(notBefore >= time + delay, "the declaration starts too early");
   }
 }

@@ -7,6 +7,7 @@ use quorate_attest::{
     checkpoint::Checkpoint,
     failpoint::Failpoint,
     head::CosignedHead,
+    history::History,
     id::ProposalId,
     log_time::{CosignTime, LogTime, Span},
     merkle::{Hash, Head, root_at},
@@ -23,7 +24,7 @@ use super::{
 use crate::runtime::clock::SKEW_MS_MAX;
 
 impl Task {
-    pub(super) fn certify(&mut self, view: &LeavesView) {
+    pub(super) async fn certify(&mut self, view: &LeavesView) {
         let judged = self.judged();
         let latest = self.latest();
         let root = |size: u64| if size <= judged { own_root(view, size) } else { None };
@@ -35,7 +36,16 @@ impl Task {
             // k coordinators certified them: no void can name them any more.
             self.refused.forget_below(certified.size);
             self.forget_vetoes();
-            self.certified.send_replace(Some(certified));
+            let history = self.verifier.as_ref().and_then(Verifier::history);
+            let may_rely = history.is_some_and(History::relies_on_served_heads);
+            match self.head_cache.admit(&certified.head, may_rely).await {
+                Ok(true) => drop(self.certified.send_replace(Some(certified))),
+                Ok(false) => {}
+                Err(error) => tracing::error!(
+                    %error,
+                    "cannot save a head with a declaration, so it is not served; check the disk"
+                ),
+            }
             Failpoint::HeadCertified.reach();
         }
         self.check_against_certified(view);
@@ -220,7 +230,7 @@ impl Task {
                 self.send_out();
                 Failpoint::HeadReleased.reach();
                 if let Ok(view) = self.handle.leaves().view() {
-                    self.certify(&view);
+                    self.certify(&view).await;
                 }
             }
             Err(SignRefused::Diverged { size, signed, own }) => {

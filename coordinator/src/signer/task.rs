@@ -290,7 +290,7 @@ impl Task {
         let Ok(view) = self.handle.leaves().view() else { return false };
         let (view, more) = self.verify_next(view).await;
         let Some(view) = view else { return false };
-        self.certify(&view);
+        self.certify(&view).await;
         let has_examined = self.has_examined(more);
         self.watch_windows().await;
         // A restored disk replays its log before the rollback check, and must sign nothing until

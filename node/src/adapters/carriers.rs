@@ -20,6 +20,7 @@ use crate::host::program::Program;
 use crate::log::trust::View;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::declare::readmit::ReadmitAdapter;
+use crate::remediations::failover::PowerProofs;
 use crate::remediations::restart::JudgedRestart;
 use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::guarded::GuardedSystems;
@@ -44,6 +45,8 @@ pub struct Adapters {
     evidence: Option<Arc<EvidenceCheck>>,
     /// The table `[adapter.data]`.
     pub(super) data: Option<Arc<Data>>,
+    /// The devices of `[adapter.fence]`.
+    pub(super) power_proofs: Option<PowerProofs>,
     /// The system's own adapters, and their connection to the running agent.
     pub(super) guarded: GuardedSystems,
     /// The signs of life of this agent's member.
@@ -75,6 +78,11 @@ impl Adapters {
         let of_data = self.data.as_ref().and_then(|data| data.roles().reader);
         let any = || self.by_kind.values().find_map(|listed| listed.adapter.roles().reader);
         of_data.or_else(|| self.guarded.reader()).or_else(any)
+    }
+
+    /// Returns the devices that can prove that another member's host is off.
+    pub(crate) const fn power_proofs(&self) -> Option<&PowerProofs> {
+        self.power_proofs.as_ref()
     }
 
     /// Returns the chain, if the guarded system is one.

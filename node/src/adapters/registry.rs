@@ -152,6 +152,9 @@ pub(crate) fn build_for(
         if name == data::NAME {
             adapters = adapters.with_data(data::Data::new(site, &table)?);
         }
+        if name == "fence" {
+            adapters.power_proofs = Some(failover::PowerProofs::new(site, &table)?);
+        }
         let adapter = build(site, table)?;
         if let ("fence", Ok(system)) = (name.as_str(), adapters.of(Kind::IsolateMember)) {
             let (cluster, agent) = (site.cluster.clone(), guarded.agent.clone());

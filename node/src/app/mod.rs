@@ -9,6 +9,7 @@
 mod backups;
 mod checks;
 mod coordinators;
+mod fences;
 mod first_start;
 mod hindrances;
 mod inspect;
@@ -23,13 +24,13 @@ mod signals;
 mod steps;
 mod upkeep;
 
-use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
+use quorate_attest::id::{ClusterId, KeyName, MemberId};
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::SignedError;
 use quorate_proto::client::{BadAddress, Transport};
 use quorate_proto::key_file::{self, KeyFileError};
@@ -40,6 +41,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::coordinators::Coordinators;
+use self::fences::Fenced;
 use self::first_start::FirstStart;
 use self::offline::OfflineTasks;
 use self::parts::{can_hold, identify, pinned_charter, shelf, stopper, tell_gaps};
@@ -48,6 +50,7 @@ pub use self::pulse::Pulse;
 pub use self::reload::{CheckError, Reloader};
 use self::shared::{AgentHandles, kept_trust};
 use crate::action::Permits;
+use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::execute::preflight::Preflighter;
 use crate::execute::record::{self, Records, Uploader};
@@ -66,6 +69,7 @@ use crate::log::tail::TrustKeeper;
 use crate::log::trust::View;
 use crate::playbook::PlaybookRefused;
 use crate::probe::Probe;
+use crate::telemetry::Readings;
 use crate::toolkit::table::AdapterConfigError;
 
 /// The reason why an agent did not start, or stopped.
@@ -247,13 +251,13 @@ impl Agent {
         let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.keep_up(&config);
         running.answer_inspections(&config, &shared, link.clone());
-        let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed);
+        let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed.clone());
         let probe = config.probe.own.clone();
         running.work(shared.executor(&config, nonce), (stopper, probe), link.clone(), identity);
         running.schedule_backups(&config, &shared, link);
         let monitor = {
-            let fenced = running.fences(&config);
-            offline.start(&mut running, &shared, fenced.clone(), telemetry);
+            let (cut_off, fenced) = running.fences(&config, &shared.adapters, &probed);
+            offline.start(&mut running, &shared, cut_off, telemetry);
             shared.monitor(config, shelf, standstill, tells, fenced)
         };
         let stop = running.stop.clone();
@@ -313,28 +317,45 @@ impl Running {
     }
 
     /// One task per fencing device. An answer counts until the next one, and only while it is given.
-    fn fences(&mut self, config: &Config) -> watch::Receiver<BTreeMap<MemberId, Digest>> {
-        let (says, fenced) = watch::channel(BTreeMap::new());
+    ///
+    /// Returns the answers of the `[[fence]]` probes, and those together with the power devices'. Only the
+    /// former refuse a peer statement: a host that asks for one has power again.
+    fn fences(
+        &mut self,
+        config: &Config,
+        adapters: &Adapters,
+        probed: &Readings,
+    ) -> (watch::Receiver<Fenced>, watch::Receiver<Fenced>) {
+        let (probes_say, cut_off) = watch::channel(Fenced::new());
+        let (says, fenced) = watch::channel(Fenced::new());
+        // Only a declaration cites a proof.
+        if let Some(devices) = adapters.power_proofs()
+            && adapters.of(Kind::DeclareDead).is_ok()
+        {
+            let has_probe = |member: &MemberId| config.fence.iter().any(|it| it.member == *member);
+            for member in devices.members().filter(|member| !has_probe(member)).cloned() {
+                let (devices, probed, says) = (devices.clone(), probed.clone(), says.clone());
+                self.spawn("fence", fences::watch_power(member, devices, probed, says));
+            }
+        }
         for fence in config.fence.iter().cloned() {
-            let (says, interval, timeout) =
-                (says.clone(), config.probe.interval, config.probe.timeout);
+            let (probes_say, says) = (probes_say.clone(), says.clone());
+            let (interval, timeout) = (config.probe.interval, config.probe.timeout);
             self.spawn("fence", async move {
                 let mut tick = tokio::time::interval(interval);
                 tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
                 loop {
                     tick.tick().await;
                     let answer = fence.read(timeout).await;
-                    says.send_if_modified(|known| match answer {
-                        Some(digest) => known.insert(fence.member.clone(), digest) != answer,
-                        None => known.remove(&fence.member).is_some(),
-                    });
+                    fences::publish(&probes_say, &fence.member, answer);
+                    fences::publish(&says, &fence.member, answer);
                     if says.is_closed() {
                         return Ok(());
                     }
                 }
             });
         }
-        fenced
+        (cut_off, fenced)
     }
 
     fn work(

@@ -12,7 +12,7 @@ use quorate_attest::log_time::Span;
 
 use super::act::PrepareError;
 use super::claim::RECOVERED;
-use super::{Executor, Settled, VerifiedDecision, orders_of};
+use super::{Executor, GateWait, Settled, VerifiedDecision, orders_of};
 use crate::action::plan;
 use crate::action::{Prepared, fencing, plan_of};
 use crate::journal::Entry;
@@ -100,15 +100,23 @@ impl Executor {
             return StartCheck::Never(Answer::RefusedPrecondition, why);
         }
         // 11: the window, by this machine's clock.
-        let window = judge_window(history.charter(), decision, now)
-            .and_then(|()| view.check_outdated(history, &order.certificate, now));
+        let window =
+            judge_window(history.charter(), decision, now).and_then(|()| match order.wait {
+                GateWait::Skipped(_) => Ok(()),
+                GateWait::AsDecided | GateWait::Kept(_) => {
+                    view.check_outdated(history, &order.certificate, now)
+                }
+            });
         match window {
             Ok(()) => match self.by_survivor(history, order) {
                 Some(may) => may,
                 None => self.by_plan(history.charter(), order),
             },
             Err(early @ OutsideWindow::NotYet { .. }) => {
-                StartCheck::NotNow(Settled::Waits(early.to_string()))
+                StartCheck::NotNow(Settled::Waits(match &order.wait {
+                    GateWait::Kept(why) => format!("{early}; the wait is not skipped: {why}"),
+                    GateWait::AsDecided | GateWait::Skipped(_) => early.to_string(),
+                }))
             }
             Err(late @ (OutsideWindow::Expired { .. } | OutsideWindow::OtherEpoch { .. })) => {
                 StartCheck::Never(Answer::RefusedPrecondition, format!("OUTSIDE_WINDOW: {late}"))
@@ -120,8 +128,17 @@ impl Executor {
     ///
     /// Under version 1 a decline spends the budget, so the agent tries until the decision expires.
     pub(super) fn may_prepare_again(&self, order: &VerifiedDecision) -> bool {
-        let is_v2 = self.view.borrow().history().is_some_and(|history| history.charter().is_v2());
-        !is_v2 || self.clock.now() < order.decision().not_before.saturating_add(PREPARE_WITHIN)
+        let (view, decision) = (self.view.borrow().clone(), order.decision());
+        let Some(history) = view.history().filter(|log| log.charter().is_v2()) else { return true };
+        let mut from = decision.not_before;
+        // The not-before does not include a wait that could have been skipped.
+        if history.may_skip_wait(&decision.proposal) && !matches!(order.wait, GateWait::Skipped(_))
+        {
+            let charter = history.charter();
+            from =
+                from.saturating_add(charter.outdated(&self.cluster)).saturating_add(charter.skew);
+        }
+        self.clock.now() < from.saturating_add(PREPARE_WITHIN)
     }
 
     /// Prepares an order. An agent that comes to it late still gets a few attempts before it declines.

@@ -15,6 +15,7 @@
 mod act;
 mod before;
 mod claim;
+mod hosts_off;
 mod judge;
 mod original;
 pub mod preflight;
@@ -44,11 +45,12 @@ use tokio::sync::watch;
 
 use self::act::PrepareError;
 use self::claim::ClaimResult;
+pub use self::hosts_off::judge_hosts_off;
 use self::judge::StartCheck;
 pub use self::original::{nonce_under, process_nonce};
 use self::record::Records;
-use self::report::Outcome;
-use crate::action::{Action, Permits, Witness};
+use self::report::{NO_WAIT, Outcome};
+use crate::action::{Action, Measure, Permits, Witness};
 use crate::adapters::Adapters;
 use crate::host::clock::Clock;
 use crate::journal::fence::{Admission, FenceRefused, Fenced, admit};
@@ -138,6 +140,17 @@ pub struct Executor {
     pub records: Records,
 }
 
+/// The state of the wait for the other members' gates.
+#[derive(Debug, Clone, PartialEq, Eq)]
+enum GateWait {
+    /// It applies as the decision says, if at all.
+    AsDecided,
+    /// It is skipped, on these grounds.
+    Skipped(String),
+    /// The decision allows skipping it, but this is missing.
+    Kept(String),
+}
+
 /// A decision with a verified certificate, and the action that it orders.
 #[derive(Debug, Clone)]
 pub(crate) struct VerifiedDecision {
@@ -146,6 +159,7 @@ pub(crate) struct VerifiedDecision {
     pub(crate) certificate: Certificate,
     pub(crate) action: Action,
     pub(crate) orders: Orders,
+    wait: GateWait,
 }
 
 impl VerifiedDecision {
@@ -188,6 +202,12 @@ impl Executor {
             return self.resume(&order, *entry).await;
         }
         let begun = self.begun(&order).await?;
+        let wait = if begun.is_none() {
+            Box::pin(self.gate_wait(&order)).await
+        } else {
+            GateWait::AsDecided
+        };
+        let order = VerifiedDecision { wait, ..order };
         // 7 again, 10 and 11: plan and adapter; freshness, later leaves, pause; the window.
         let may = self.may_start(&order, begun.as_ref());
         if let StartCheck::NotNow(settled) = may {
@@ -203,7 +223,7 @@ impl Executor {
             return self.refuse(&order, answer, &why).await;
         }
         // Witness and preconditions, taken before; then the claim, confirmed by the quorum.
-        let prepared = match self.prepare_with_retries(&order).await {
+        let mut prepared = match self.prepare_with_retries(&order).await {
             Ok(prepared) => prepared,
             Err(PrepareError::Waits(why)) if self.may_prepare_again(&order) => {
                 return Ok(Settled::Waits(why));
@@ -213,6 +233,9 @@ impl Executor {
                 return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
             }
         };
+        if let GateWait::Skipped(grounds) = &order.wait {
+            prepared.witness = prepared.witness.with(NO_WAIT, Measure::Value(grounds.clone()));
+        }
         match self.claim(&order, Some(prepared.clone())).await? {
             ClaimResult::Start => {}
             ClaimResult::Unknown(first) => return self.claimed_before(&order, first).await,
@@ -251,7 +274,13 @@ impl Executor {
             })?;
         let action = Action::of(&certificate.decision.proposal);
         let orders = orders_of(history, &certificate.decision);
-        Ok(VerifiedDecision { bytes: bytes.to_vec(), certificate, action, orders })
+        Ok(VerifiedDecision {
+            bytes: bytes.to_vec(),
+            certificate,
+            action,
+            orders,
+            wait: GateWait::AsDecided,
+        })
     }
 
     fn is_mine(&self, order: &VerifiedDecision) -> bool {

@@ -19,6 +19,9 @@ use crate::journal::{Delivery, Entry, JournalClosed, JournalError, JournalHandle
 use crate::log::quorum::{Asked, Quorum};
 use crate::log::trust::{DecisionStatus, View};
 
+/// The name of the witness's line that says why the survivor did not wait.
+pub(super) const NO_WAIT: &str = "no-wait";
+
 /// The outcome of an order.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Outcome {
@@ -92,10 +95,11 @@ impl Outcome {
         let after = verdict.map(|verdict| verdict.after.digest());
         let detail = format!("execute: {}", execution.detail);
         let difference = verdict.map(|verdict| format!("verify: {}", verdict.difference));
+        let no_wait = witness.get(NO_WAIT).value().map(|grounds| format!("no wait: {grounds}"));
         let told = OutcomeTexts {
             before: Some(witness.text()),
             after: verdict.map(|verdict| verdict.after.text()),
-            notes: std::iter::once(detail).chain(difference).collect(),
+            notes: std::iter::once(detail).chain(difference).chain(no_wait).collect(),
         };
         Self { answer, effect, witness: witness.digest(), after, started, told }
     }

@@ -187,7 +187,12 @@ pub fn judge_alone(
     // 11: the window.
     if !mutant::is("starts-before-its-time") {
         judge_window(charter, decision, now)?;
-        view.check_outdated(history, &found, now)?;
+        if history.may_skip_wait(&decision.proposal) {
+            // Only the agent can check the rest, and it offers no permission before that holds.
+            view.check_amended(history, &found, now)?;
+        } else {
+            view.check_outdated(history, &found, now)?;
+        }
     }
     match view.standing(decision, found.leaf, &who.agent, now) {
         DecisionStatus::InForce if is_survivor(history, who, token) => Ok(token),

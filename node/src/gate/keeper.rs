@@ -210,7 +210,8 @@ impl Gatekeeper {
         };
         if view.is_heard() {
             self.heard = Boot::current();
-        } else if view.is_dated_ahead(self.context.clock.now()) {
+        } else if history.charter().is_v3() || view.is_dated_ahead(self.context.clock.now()) {
+            // Under version 3 a survivor may not wait for cached heads, so only this process's word counts.
             self.heard = None;
         }
         let now = StateFileSummary {

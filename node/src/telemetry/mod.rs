@@ -48,6 +48,11 @@ struct LastReading {
 }
 
 impl Readings {
+    /// Returns whether the newest probe of `member` has failed.
+    pub(crate) fn is_failing(&self, member: &MemberId) -> bool {
+        self.0.borrow().newest.get(member).is_some_and(|last| last.reading != Reading::Up)
+    }
+
     /// Records one probe. `has_warning` says that the member is alive but could not be checked.
     pub(crate) fn record(
         &self,

@@ -14,6 +14,10 @@ use crate::proposal::{Param, Proposal};
 use crate::remediation::Kind;
 use crate::start::StartKind;
 
+/// The attestation `attest:stays-off`: the host is powered off, and stays off until the survivor has
+/// started. See [`Charter::may_skip_wait`].
+pub const STAYS_OFF: &str = "stays-off";
+
 /// The evidence that a member has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub enum How {

@@ -37,6 +37,7 @@ mod flood;
 mod forgery;
 mod former_host;
 mod gates;
+mod hosts_off;
 mod interrupted;
 mod joining;
 mod lagging;
@@ -151,6 +152,7 @@ pub const ALL: &[Scene] = &[
     scene("lost-flags", "a member's command has lost its data directory", stops::lost_flags),
     scene("gates", "every member starts again after a declaration", gates::play),
     scene("one-stop", "one dead member has a signed stop, and another a cached head", cached_heads::one_stop),
+    scene("hosts-off", "a survivor does not wait, and a host boots among lagging coordinators", hosts_off::play),
     scene("late-certificate", "a declaration is certified late, and a gate is cut off", cached_heads::late_certificate),
     scene("former-age", "max-age is shortened, and a gate knows only the former charter", cached_heads::former_age),
     scene("false-exemptions",

@@ -46,7 +46,8 @@ impl FormerAgeEnds {
         now: LogTime,
     ) -> (LogTime, LogTime) {
         let earliest = history.earliest_start(proposal, now);
-        let former = self.of.get(&proposal.cluster).filter(|_| earliest > now);
+        let waits = earliest > now || history.may_skip_wait(proposal);
+        let former = self.of.get(&proposal.cluster).filter(|_| waits);
         let not_before = former.map_or(earliest, |end| earliest.max(*end));
         (not_before, not_before.saturating_add(history.charter().start_window(proposal)))
     }

@@ -27,6 +27,9 @@ pub(super) struct LogWatch {
     feed: Listener,
     next: u64,
     view: View,
+    /// The certified size when the watch was opened. The feed may lag behind it, and an agent that has
+    /// just booted takes the first head for the newest (*one-writer*).
+    least: u64,
     /// The last head sent.
     told: Option<Arc<pb::Head>>,
     ready: VecDeque<Event>,
@@ -50,7 +53,8 @@ impl LogWatch {
         });
         let feed = context.feed.of(&name, cluster.ok().flatten());
         let (told, ready) = (None, VecDeque::new());
-        Ok(Self { context, _watching: watching, feed, next, view, told, ready })
+        let least = context.certified_size();
+        Ok(Self { context, _watching: watching, feed, next, view, least, told, ready })
     }
 
     /// Streams until the process stops or the watcher leaves.
@@ -95,7 +99,7 @@ impl LogWatch {
         let is_told =
             |head: &Arc<pb::Head>| self.told.as_ref().is_some_and(|it| Arc::ptr_eq(it, head));
         if let Some(head) = &newest.head
-            && head.size <= self.next
+            && (self.least..=self.next).contains(&head.size)
             && !is_told(head)
         {
             self.ready.push_back(Event::Head(pb::Head::clone(head)));

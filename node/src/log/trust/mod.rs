@@ -191,7 +191,7 @@ impl Trust {
         let log =
             self.trusted.as_ref().map(|it| (&it.registers, it.verified.as_of().to_log_time()));
         let recall = Recall::new(log, self.remembered.clone());
-        View::new(self.trusted.as_ref(), alarm, self.hearing.is_enough(), &self.amendments, recall)
+        View::new(self.trusted.as_ref(), alarm, &self.hearing, &self.amendments, recall)
     }
 
     /// Returns the state to journal, if any is verified.
@@ -314,7 +314,7 @@ impl Trust {
             return Ok(Advance::default());
         }
         let mut grew = Growth::None;
-        if self.hearing.note(source, trusted.history.charter()) {
+        if self.hearing.note(source, (&trusted.history, &verified), now) {
             grew = Growth::Fresher;
         }
         if is_ahead || verified.as_of() > trusted.verified.as_of() {
@@ -352,7 +352,7 @@ impl Trust {
         self.check_pin(&reached.history, &reached.registers)?;
         self.has_pin = true;
         self.roots.extend(reached.roots);
-        self.hearing.note(id, reached.history.charter());
+        self.hearing.note(id, (&reached.history, &verified), now);
         let (history, head, bans) = (reached.history, reached.head, reached.bans);
         let (isolations, registers) = (reached.isolations, reached.registers);
         self.remembered.take_if(|it| it.is_part_of(&history, &registers));

@@ -4,7 +4,7 @@ use std::fmt;
 use std::sync::Arc;
 
 use quorate_attest::certificate::{
-    Certificate, OutsideWindow, judge_freshness, judge_outdated_since,
+    Certificate, OutsideWindow, judge_amended_since, judge_freshness, judge_outdated_since,
 };
 use quorate_attest::head::{CosignedHead, VerifiedHead};
 use quorate_attest::history::{History, Slot};
@@ -12,9 +12,9 @@ use quorate_attest::id::{ClusterId, KeyName, ProposalId};
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::merkle::Hash;
-use quorate_attest::number::FencingToken;
+use quorate_attest::number::{FencingToken, TreeSize};
 
-use super::{Amendments, Bans, Isolations, Recall, VerifiedLog, is_dated_ahead};
+use super::{Amendments, Bans, HeadConfirmations, Isolations, Recall, VerifiedLog, is_dated_ahead};
 use crate::journal::{Entry, Pinned};
 
 /// The rule that operators can lift for one proposal.
@@ -92,6 +92,7 @@ pub struct View {
     note: Option<Arc<[u8]>>,
     alarm: Option<Arc<Alarm>>,
     is_heard: bool,
+    served: Option<TreeSize>,
     amendments: Amendments,
     bans: Bans,
     isolations: Isolations,
@@ -102,7 +103,7 @@ impl View {
     pub(super) fn new(
         trusted: Option<&VerifiedLog>,
         alarm: Option<Alarm>,
-        is_heard: bool,
+        hearing: &HeadConfirmations,
         amendments: &Amendments,
         recall: Recall,
     ) -> Self {
@@ -111,7 +112,8 @@ impl View {
             amendments: amendments.clone(),
             bans: trusted.map(|trusted| trusted.bans.clone()).unwrap_or_default(),
             isolations: trusted.map(|trusted| trusted.isolations.clone()).unwrap_or_default(),
-            is_heard,
+            is_heard: hearing.is_enough(),
+            served: hearing.served(),
             history: trusted.map(|trusted| Arc::new(trusted.history.clone())),
             head: trusted.map(|trusted| Arc::new(trusted.verified.clone())),
             note: trusted.map(|trusted| trusted.head.to_bytes().into()),
@@ -141,6 +143,26 @@ impl View {
         now: LogTime,
     ) -> Result<(), OutsideWindow> {
         judge_outdated_since(history, certificate, |leaf| self.amendments.certified(leaf), now)
+    }
+
+    /// Checks that no gate can still act on a head from before the newest amendment.
+    ///
+    /// # Errors
+    /// [`OutsideWindow::NotYet`] with the time at which that holds.
+    pub(crate) fn check_amended(
+        &self,
+        history: &History,
+        certificate: &Certificate,
+        now: LogTime,
+    ) -> Result<(), OutsideWindow> {
+        let (amended, certified) = (self.amendments.newest(), |at| self.amendments.certified(at));
+        judge_amended_since(history, certificate, amended, certified, now)
+    }
+
+    /// Returns the number of leaves that k coordinators have shown as certified to this process. It is
+    /// tracked only while a declaration holds a slot.
+    pub(crate) fn served(&self) -> TreeSize {
+        self.served.unwrap_or(TreeSize::MIN)
     }
 
     /// Returns the history of the verified leaves.

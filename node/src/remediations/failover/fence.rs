@@ -35,7 +35,7 @@ pub(super) struct Fence {
     cluster: ClusterId,
     pub(super) own: MemberId,
     pub(super) agent: AgentState,
-    devices: BTreeMap<MemberId, Device>,
+    pub(super) devices: BTreeMap<MemberId, Device>,
     peers: Peers,
 }
 

@@ -10,6 +10,7 @@ use crate::charter::Charter;
 use crate::checkpoint::Checkpoint;
 use crate::head::{HeadRefused, VerifiedHead};
 use crate::history::{History, Orders};
+use crate::id::ClusterId;
 use crate::leaf::Decision;
 use crate::log_time::{CosignTime, LogTime, Span};
 use crate::mutant;
@@ -106,6 +107,39 @@ pub fn judge_outdated_since(
     if mutant::is("wait-counts-from-the-leaf") {
         known = certificate.decision.time;
     }
+    judge_stale(history, cluster, known, certified, now)
+}
+
+/// Checks that no gate can still act on a head of an earlier charter. A survivor that
+/// [skips the wait](Charter::may_skip_wait) still waits for this: such a head may come from
+/// coordinators that have left, and an agent of an earlier release reads no later one.
+///
+/// `amended` is [`VerifiedHead::known_by`] of the earliest head that the verifier saw under the present
+/// charter, and `certified` is as in [`judge_outdated_since`].
+pub fn judge_amended_since(
+    history: &History,
+    certificate: &Certificate,
+    amended: Option<CosignTime>,
+    certified: impl Fn(LeafIndex) -> Option<CosignTime>,
+    now: LogTime,
+) -> Result<(), OutsideWindow> {
+    if history.epoch() == Epoch::MIN || mutant::is("skips-right-after-an-amendment") {
+        return Ok(());
+    }
+    let known = certificate.verified.known_by();
+    let since = amended.map_or(known, |at| at.min(known)).to_log_time();
+    judge_stale(history, &certificate.decision.cluster, since, certified, now)
+}
+
+/// Checks that every head that was signed by `known` is stale for the gates of `cluster`.
+fn judge_stale(
+    history: &History,
+    cluster: &ClusterId,
+    known: LogTime,
+    certified: impl Fn(LeafIndex) -> Option<CosignTime>,
+    now: LogTime,
+) -> Result<(), OutsideWindow> {
+    let charter = history.charter();
     let age = if charter.is_v2() { charter.outdated(cluster) } else { history.outdated(cluster) };
     let former = history.former_ages(cluster).iter().filter(|_| !mutant::is("former-age-ignored"));
     let fresh_until = former.fold(known.saturating_add(age), |until, former| {

@@ -49,12 +49,15 @@ impl Charter {
         proposal.kind.class() == Class::Irreversible && self.is_v2()
     }
 
-    /// Returns how long after its not-before a decision on `proposal` may start at most.
+    /// Returns how long after its not-before a decision on `proposal` may start at most. One that may
+    /// skip its wait gets the wait's time too, since it may have to wait after all.
     pub fn start_window(&self, proposal: &Proposal) -> Span {
         let policy = self.policy(&proposal.cluster, proposal.kind.class());
         let window = policy.map_or(Span::ZERO, |policy| policy.start);
         let work = proposal.work().filter(|_| self.keeps_start_window(proposal));
-        Span::from_millis(window.get().saturating_add(work.map_or(0, Span::get)))
+        let wait = self.outdated(&proposal.cluster).saturating_add(self.skew);
+        let wait = if self.may_skip_wait(proposal) { wait } else { Span::ZERO };
+        window.saturating_add(work.unwrap_or(Span::ZERO)).saturating_add(wait)
     }
 
     fn span(&self, cluster: &ClusterId, rule: &str) -> Option<Span> {

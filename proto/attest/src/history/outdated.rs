@@ -17,6 +17,7 @@ use crate::id::ClusterId;
 use crate::log_time::{LogTime, Span};
 use crate::number::LeafIndex;
 use crate::proposal::Proposal;
+use crate::remediation::Kind;
 use crate::shared::Shared;
 
 /// The longest such time for each cluster, over all charters.
@@ -95,13 +96,30 @@ impl History {
             return time;
         }
         if self.charter.is_v2() {
-            let slot = self.cluster(&proposal.cluster).and_then(|cluster| cluster.slot());
-            let rolls_back = slot.is_some_and(|slot| {
-                (slot.orders == Orders::Rollback || slot.is_rollback_due())
-                    && slot.proposal == proposal.id()
-            });
+            let rolls_back = self.rolls_back(proposal);
             return if rolls_back { time } else { self.charter.earliest_start(proposal, time) };
         }
         time.saturating_add(self.outdated(&proposal.cluster)).saturating_add(self.charter.skew)
+    }
+
+    /// Returns [`Charter::may_skip_wait`], except for a rollback, which has no wait.
+    pub fn may_skip_wait(&self, proposal: &Proposal) -> bool {
+        self.charter.may_skip_wait(proposal) && !self.rolls_back(proposal)
+    }
+
+    /// Returns whether a slot holds a decision of a kind that may skip the wait. Its survivor relies on
+    /// the heads that coordinators have shown it.
+    pub fn relies_on_served_heads(&self) -> bool {
+        let mut slots = self.clusters.values().filter_map(|cluster| cluster.slot());
+        self.charter.is_v3()
+            && slots.any(|slot| matches!(slot.kind, Kind::DeclareDead | Kind::RestoreBackup))
+    }
+
+    fn rolls_back(&self, proposal: &Proposal) -> bool {
+        let slot = self.cluster(&proposal.cluster).and_then(|cluster| cluster.slot());
+        slot.is_some_and(|slot| {
+            (slot.orders == Orders::Rollback || slot.is_rollback_due())
+                && slot.proposal == proposal.id()
+        })
     }
 }

@@ -1,0 +1,152 @@
+//! Lets a survivor start without the wait when every other host is off (rules version 3).
+//!
+//! A gate's permission does not survive a boot: its agent must first hear n - k + 1 + f coordinators.
+//! Those may lag, so the hosts must be off at some moment *after* no such set can show a fresh head
+//! without the declaration (*one-writer*). `tests/model/src/power.rs` checks this order.
+
+use std::time::Duration;
+
+use quorate_attest::certificate::{Certificate, OutsideWindow};
+use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::history::Orders;
+use quorate_attest::id::MemberId;
+use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
+
+use super::judge::StartCheck;
+use super::{Executor, GateWait, VerifiedDecision};
+use crate::adapters::Adapters;
+use crate::log::trust::View;
+
+/// The pause before a device is asked again. Some lock an account after a few failed logins.
+const ASK_AGAIN: Duration = Duration::from_secs(5);
+
+/// Checks that the hosts of a declaration are off and cannot start their members after a boot.
+/// Returns the grounds for not waiting.
+///
+/// # Errors
+/// The reason why the survivor waits. It may pass before the wait ends.
+pub async fn judge_hosts_off(
+    view: &View,
+    adapters: &Adapters,
+    certificate: &Certificate,
+    now: LogTime,
+) -> Result<String, String> {
+    judge_boots(view, certificate, now)?;
+    take_proofs(adapters, certificate).await
+}
+
+/// Checks that a host which boots from now on finds no fresh head without the declaration.
+fn judge_boots(view: &View, certificate: &Certificate, now: LogTime) -> Result<(), String> {
+    let history = view.history().ok_or("no log head is verified yet")?;
+    if !history.may_skip_wait(&certificate.decision.proposal) {
+        return Err("the declaration does not say that every other host stays off".to_owned());
+    }
+    if let Err(OutsideWindow::NotYet { from }) = view.check_amended(history, certificate, now) {
+        return Err(format!(
+            "until {}, a host that boots could use a head from before the last amendment",
+            from.utc()
+        ));
+    }
+    if view.served().get() <= certificate.index.get() && !mutant::is("skips-before-it-is-served") {
+        let threshold = history.charter().threshold;
+        return Err(format!("fewer than {threshold} coordinators have shown it to this agent"));
+    }
+    Ok(())
+}
+
+/// Asks the device of each member that the declaration cites a proof for.
+async fn take_proofs(adapters: &Adapters, certificate: &Certificate) -> Result<String, String> {
+    let proposal = &certificate.decision.proposal;
+    let (mut stopped, mut attested) = (0, proposal.attested_hosts().count());
+    let mut proven: Vec<MemberId> = Vec::new();
+    for (member, how) in Declaration::hows(proposal) {
+        match how {
+            How::Stop(_) => stopped += 1,
+            How::Attest(_) => attested += 1,
+            How::Proof(_) => proven.push(member),
+        }
+    }
+    if !proven.is_empty() {
+        let devices = adapters.power_proofs().ok_or("this agent has no [adapter.fence]")?;
+        futures::future::try_join_all(proven.iter().map(|member| devices.read(member))).await?;
+    }
+    let grounds = [
+        (proven.len(), "reported off by a fence device after certification"),
+        (attested, "attested to stay off until the survivor has started"),
+        (stopped, "with a signed stop"),
+    ];
+    let grounds = grounds
+        .into_iter()
+        .filter(|(count, _)| *count > 0)
+        .map(|(count, how)| format!("{count} {} {how}", if count == 1 { "host" } else { "hosts" }));
+    Ok(grounds.collect::<Vec<_>>().join(", "))
+}
+
+impl Executor {
+    /// Finds out whether a declaration that only its wait holds back may start now.
+    pub(super) async fn gate_wait(&self, order: &VerifiedDecision) -> GateWait {
+        let (view, now) = (self.view.borrow().clone(), self.clock.now());
+        let may_skip = view.history().filter(|history| {
+            order.orders == Orders::Action && history.may_skip_wait(&order.decision().proposal)
+        });
+        let waits = may_skip.map(|log| view.check_outdated(log, &order.certificate, now));
+        let Some(Err(OutsideWindow::NotYet { from })) = waits else { return GateWait::AsDecided };
+        let unhindered =
+            VerifiedDecision { wait: GateWait::Skipped(String::new()), ..order.clone() };
+        if self.may_start(&unhindered, None) != StartCheck::Start {
+            return GateWait::AsDecided;
+        }
+        if let Err(why) = judge_boots(&view, &order.certificate, now) {
+            return GateWait::Kept(why);
+        }
+        // No device delays the survivor beyond the end of the wait.
+        let end = tokio::time::Instant::now() + Duration::from_millis(from.since(now).get());
+        let proofs = take_proofs(&self.adapters, &order.certificate);
+        match tokio::time::timeout_at(end, proofs).await {
+            Ok(Ok(grounds)) => GateWait::Skipped(grounds),
+            Ok(Err(why)) => {
+                tokio::time::sleep_until(end.min(tokio::time::Instant::now() + ASK_AGAIN)).await;
+                GateWait::Kept(why)
+            }
+            Err(_) => GateWait::Kept("a fence device does not answer".to_owned()),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::charter::Version;
+    use quorate_attest::id::Digest;
+    use quorate_attest::remediation::Kind;
+    use quorate_world::World;
+
+    /// Returns whether a declaration with `params` may skip its wait, and the milliseconds from its
+    /// decision to its earliest and to its latest start.
+    fn window(version: Version, params: &[&str]) -> (bool, u64, u64) {
+        let mut world = World::new();
+        world.amend_to(version);
+        let proposal = world.proposal(Kind::DeclareDead, "cluster:demo", &["n1"], params);
+        let charter = world.history.charter();
+        let first = charter.earliest_start(&proposal, world.now).since(world.now).get();
+        (charter.may_skip_wait(&proposal), first, first + charter.start_window(&proposal).get())
+    }
+
+    #[test]
+    fn only_evidence_that_every_host_is_off_may_skip_the_wait_and_the_expiry_stays() {
+        let cited = ["stop", "proof"].map(|how| format!("dead n3 {how}:{}", Digest::of(b"it")));
+        let [stop, proof] = cited.each_ref().map(String::as_str);
+        let (off, earlier) = ("dead n2 attest:stays-off", "dead n2 attest:power-off");
+        let waits = window(Version::V3, &[earlier]);
+        assert_eq!((waits.0, waits.1), (false, 602_000));
+        let former = "former n2/0a0b0c0d attest:stays-off";
+        for params in [&[off][..], &[off, stop], &[off, proof], &[proof], &[stop, former]] {
+            assert_eq!(window(Version::V3, params), (true, 0, waits.2), "{params:?}");
+        }
+        for params in [&[earlier, proof][..], &[off, "former n2/0a0b0c0d attest:off"]] {
+            assert_eq!(window(Version::V3, params), waits, "{params:?}");
+        }
+        assert_eq!(window(Version::V2, &[off, proof]), waits);
+        assert_eq!(window(Version::V3, &[stop]), (false, 0, waits.2 - waits.1));
+    }
+}

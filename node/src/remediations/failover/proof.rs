@@ -1,0 +1,35 @@
+//! Asks the devices of `[adapter.fence]` whether a member's host is off. Nothing is switched.
+
+use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::mutant;
+
+use super::device::Power;
+use super::fence::Fence;
+use crate::toolkit::table::{AdapterConfigError, Site, Table};
+
+/// The power devices of the other members' hosts.
+#[derive(Debug, Clone)]
+pub(crate) struct PowerProofs(Fence);
+
+impl PowerProofs {
+    pub(crate) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
+        Fence::new(site, table).map(Self)
+    }
+
+    /// Lists the other members that have a device.
+    pub(crate) fn members(&self) -> impl Iterator<Item = &MemberId> {
+        self.0.devices.keys().filter(|member| **member != self.0.own)
+    }
+
+    /// Asks the device of `member` now. Returns the digest that a declaration cites, which is the
+    /// same at every agent, or else why nothing is proven.
+    pub(crate) async fn read(&self, member: &MemberId) -> Result<Digest, String> {
+        let missing = |_| format!("this agent has no [adapter.fence.devices.{member}]");
+        let device = self.0.device(member).map_err(missing)?;
+        if device.status().await? == Power::On && !mutant::is("proof-is-not-taken-again") {
+            return Err(format!("{} reports {member} as on", device.name()));
+        }
+        self.0.is_gone(member).await?;
+        Ok(Digest::of(format!("the host of {member} is powered off\n").as_bytes()))
+    }
+}
