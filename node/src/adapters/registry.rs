@@ -19,6 +19,7 @@ use crate::systems;
 use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::guarded::GuardedSystems;
 use crate::toolkit::peers::Peers;
+use crate::toolkit::programs::Programs;
 use crate::toolkit::remains::Remains;
 use crate::toolkit::service::Service;
 use crate::toolkit::table::{AdapterConfigError, AgentSettings, Site, Table};
@@ -153,6 +154,9 @@ pub(crate) fn build_for(
             adapters = adapters.with_data(data::Data::new(site, &table)?);
         }
         if name == "fence" {
+            // The adapter registers the same programs.
+            let apart = GuardedSystems { programs: Programs::default(), ..guarded.clone() };
+            let table = Table::new(name, site, &shared, &apart, agent);
             adapters.power_proofs = Some(failover::PowerProofs::new(site, &table)?);
         }
         let adapter = build(site, table)?;
