@@ -170,7 +170,7 @@ impl Scenario<'_> {
         }
         self.status().await?;
         members.iter().try_for_each(|name| self.cluster.start_agent(name))?;
-        // Idle agents repeat their member's height every second, so this survives a leader change.
+        // Idle agents repeat their member's height to every coordinator, so this survives a leader change.
         self.until("the agents to report their members' heights", async || {
             let request =
                 ListPositionsRequest { cluster: CLUSTER.to_owned(), ..Default::default() };

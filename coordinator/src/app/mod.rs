@@ -224,12 +224,6 @@ impl ServerInputs<'_> {
                 stop.clone(),
             ),
         );
-        let inspections = check::inspections(config.clone(), files.tls.clone());
-        let activity = crate::tasks::activity::Activity::start(
-            replica.handle.clone(),
-            (presence.clone(), inspections.clone()),
-            stop.clone(),
-        );
         let context = Context {
             handle: replica.handle.clone(),
             feed: Feed::start(replica.handle.clone(), &signer, place, stop.clone()),
@@ -243,8 +237,8 @@ impl ServerInputs<'_> {
                 .map_err(|source| io_error(config.data_dir.display().to_string(), source))?,
             presence,
             verdicts,
-            inspections,
-            activity,
+            inspections: check::inspections(config.clone(), files.tls.clone()),
+            activity: crate::tasks::activity::Activity::start(replica.handle.clone(), stop.clone()),
             notifier: Notifier::new(replica.handle.clone(), notify, &config.data_dir),
             readiness: readiness.clone(),
             news: Arc::clone(&news),

@@ -20,13 +20,14 @@ use tokio::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{inspections::Inspections, presence::Presence};
 use crate::replica::handle::Handle;
 
 /// The interval between two looks for drills, and for requests that have lapsed.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 /// The shortest pause between two looks.
 const PAUSE: Duration = Duration::from_millis(10);
+/// The time for which a roused cluster is busy.
+const ROUSED_FOR: Duration = Duration::from_secs(5);
 /// The age at which a drill's request gets no more votes.
 const DRILL_LASTS: Span = Span::from_secs(600);
 /// The most streams of one agent. A broken one counts until it has been silent for some seconds.
@@ -48,6 +49,8 @@ impl Busy {
 #[derive(Debug, Default)]
 struct Memory {
     busy: Busy,
+    /// When each cluster was last roused; `None` stands for all.
+    roused: BTreeMap<Option<ClusterId>, Instant>,
     agents: BTreeMap<KeyName, (ClusterId, watch::Sender<bool>)>,
 }
 
@@ -59,20 +62,23 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
-    /// Follows the replicated state and the operators' requests until `stop`.
-    pub(crate) fn start(
-        handle: Handle,
-        requests: (Presence, Inspections),
-        stop: CancellationToken,
-    ) -> Self {
+    /// Follows the replicated state until `stop`.
+    pub(crate) fn start(handle: Handle, stop: CancellationToken) -> Self {
         let activity = Self::default();
-        let following = activity.clone().follow(handle, requests);
+        let following = activity.clone().follow(handle);
         tokio::spawn(async move { stop.run_until_cancelled(following).await });
         activity
     }
 
-    /// Has the task look at once, after a request for a dry run or for inspections.
-    pub(crate) fn look_now(&self) {
+    /// Makes a cluster of the charter busy for a few seconds, or all if none is named. A caller that waits
+    /// for the agents' next check-in then gets it within a second.
+    pub(crate) fn rouse(&self, cluster: Option<&ClusterId>) {
+        self.memory.send_modify(|memory| {
+            // A name without an agent takes no memory.
+            if cluster.is_none_or(|name| memory.agents.values().any(|(of, _)| of == name)) {
+                memory.roused.insert(cluster.cloned(), Instant::now());
+            }
+        });
         self.asked.notify_one();
     }
 
@@ -83,7 +89,7 @@ impl Activity {
         cluster: &ClusterId,
     ) -> Option<watch::Receiver<bool>> {
         let mut subscribed = None;
-        self.memory.send_modify(|Memory { busy, agents }| {
+        self.memory.send_modify(|Memory { busy, agents, .. }| {
             let new = || (cluster.clone(), watch::Sender::new(busy.has(cluster)));
             let known = agents.entry(agent.clone()).or_insert_with(new);
             if known.0 != *cluster {
@@ -94,7 +100,7 @@ impl Activity {
         subscribed
     }
 
-    async fn follow(self, handle: Handle, (presence, inspections): (Presence, Inspections)) {
+    async fn follow(self, handle: Handle) {
         let mut applied = handle.applied();
         let (mut drilling, mut look_at) = (BTreeSet::new(), Instant::now());
         loop {
@@ -106,8 +112,7 @@ impl Activity {
             }
             let mut clusters = handle.machine(deciding).unwrap_or_default();
             clusters.extend(drilling.iter().cloned());
-            clusters.extend(presence.clusters_with_dry_runs());
-            self.publish(Busy { is_everywhere: inspections.is_asking(), clusters });
+            self.publish(clusters);
             tokio::select! {
                 Ok(()) = applied.changed() => sleep(PAUSE).await,
                 () = self.asked.notified() => {}
@@ -116,8 +121,12 @@ impl Activity {
         }
     }
 
-    fn publish(&self, new: Busy) {
-        self.memory.send_modify(|Memory { busy, agents }| {
+    /// Tells the agents that `clusters` and the roused ones are busy, and no others.
+    fn publish(&self, mut clusters: BTreeSet<ClusterId>) {
+        self.memory.send_modify(|Memory { busy, roused, agents }| {
+            roused.retain(|_, at| at.elapsed() < ROUSED_FOR);
+            clusters.extend(roused.keys().flatten().cloned());
+            let new = Busy { is_everywhere: roused.contains_key(&None), clusters };
             if *busy == new {
                 return;
             }
@@ -163,18 +172,20 @@ mod tests {
         activity.subscribe(&agent, &cluster.parse().unwrap())
     }
 
-    #[test]
-    fn a_change_wakes_only_the_agents_that_it_concerns() {
+    #[tokio::test(start_paused = true)]
+    async fn a_change_wakes_only_the_agents_that_it_concerns() {
         let activity = Activity::default();
         let [mut a, mut b] = ["a", "b"].map(|cluster| subscribe(&activity, cluster).unwrap());
-        let mut told = |is_everywhere, clusters: &[&str]| {
-            let clusters = clusters.iter().map(|name| name.parse().unwrap()).collect();
-            activity.publish(Busy { is_everywhere, clusters });
+        let mut told = |clusters: &[&str]| {
+            activity.publish(clusters.iter().map(|name| name.parse().unwrap()).collect());
             [&mut a, &mut b].map(|it| it.has_changed().unwrap().then(|| *it.borrow_and_update()))
         };
-        assert_eq!(told(false, &["a"]), [Some(true), None]);
-        assert_eq!(told(true, &["a"]), [None, Some(true)]);
-        assert_eq!(told(false, &["b", "c"]), [Some(false), None]);
+        assert_eq!(told(&["a"]), [Some(true), None]);
+        activity.rouse(None);
+        assert_eq!(told(&["a"]), [None, Some(true)]);
+        sleep(ROUSED_FOR).await;
+        activity.rouse(Some(&"b".parse().unwrap()));
+        assert_eq!(told(&["c"]), [Some(false), None]);
         assert!(*subscribe(&activity, "c").unwrap().borrow(), "a later agent is told too");
     }
 

@@ -68,11 +68,6 @@ impl Inspections {
         fitting.cloned().collect()
     }
 
-    /// Returns whether a caller has just asked for the agents' inspections.
-    pub(crate) fn is_asking(&self) -> bool {
-        self.memory.borrow().wanted.is_some_and(|(asked, _)| asked.elapsed() < ASK_FOR)
-    }
-
     /// Returns whether a caller is waiting for an inspection by `agent`.
     pub(crate) fn awaits(&self, agent: &KeyName) -> bool {
         let memory = self.memory.borrow();

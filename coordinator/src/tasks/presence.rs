@@ -10,7 +10,7 @@ use std::{collections::BTreeMap, path::PathBuf, sync::Arc, time::Duration};
 use quorate_attest::{
     agent_statement::Observe,
     charter::Charter,
-    id::{ClusterId, KeyName, ProposalId},
+    id::{KeyName, ProposalId},
     log_time::LogTime,
     position::Position,
     preflight::Preflight,
@@ -235,16 +235,6 @@ impl Presence {
             }
         });
         results
-    }
-
-    /// Returns the cluster of each dry run that a client is waiting for.
-    pub(crate) fn clusters_with_dry_runs(&self) -> Vec<ClusterId> {
-        let memory = self.memory.borrow();
-        let waiting = memory
-            .dry_runs
-            .values()
-            .filter(|run| run.requested.elapsed() < pace::extend(DRY_RUN_KEPT));
-        waiting.map(|run| run.proposal.cluster.clone()).collect()
     }
 
     /// Returns the proposals whose dry run is waiting for `agent`.

@@ -17,7 +17,7 @@ use tokio::{sync::watch, time::Instant};
 
 use crate::{replica::handle::Handle, storage::readings};
 
-/// A reading is saved after this time without a newer one. Agents renew theirs every 5 s.
+/// A reading is saved after this time without a newer one. Agents renew theirs within 7 s.
 const SAVE_AFTER: Duration = Duration::from_secs(10);
 /// An agent has no store after this time without a report. One that starts sends none at first.
 const NO_STORE_AFTER: Duration = Duration::from_secs(60);

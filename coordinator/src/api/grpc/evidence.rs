@@ -39,7 +39,7 @@ use crate::replica::{
 
 /// How long the proposal collects votes.
 const OPEN_FOR: Span = Span::from_secs(600);
-/// How long to wait for the agents' next check-in. They check in once a second.
+/// How long to wait for the agents' next check-in. Once roused, they check in every second.
 const CHECK_IN_WITHIN: Duration = Duration::from_millis(2_500);
 /// The interval between two looks at the check-ins.
 const LOOK_EVERY: Duration = Duration::from_millis(25);
@@ -151,6 +151,7 @@ impl Context {
             chosen.unwrap_or_default()
         };
         let asked = self.now();
+        self.activity.rouse(Some(&ban.cluster));
         let all_checked_in = async {
             while choose(asked) != choose(LogTime::MIN) {
                 sleep(LOOK_EVERY).await;

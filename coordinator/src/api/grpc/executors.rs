@@ -70,7 +70,7 @@ impl Executors for Context {
         verify::proposal_reason(&self.handle, &proposal)?;
         let is_v2 = verify::in_force(&self.handle)?.charter.is_v2();
         let results = self.presence.dry_run(&proposal);
-        self.activity.look_now();
+        self.activity.rouse(Some(&proposal.cluster));
         let accepted = AcceptedLoss::of(&proposal);
         let run = |agent: &KeyName| {
             let (state, heard) = self.presence.liveness(agent, is_v2);
@@ -93,7 +93,7 @@ impl Executors for Context {
         let request = request.into_inner();
         let max_age = request.max_age.and_then(|age| age.try_into().ok()).unwrap_or_default();
         let agents = self.inspections.of_agents(max_age, &request.known_agents);
-        self.activity.look_now();
+        self.activity.rouse(None);
         let own = if request.agents_only { None } else { self.inspections.own().await };
         let coordinator = own.map(|mut own| {
             own.checks.extend(self.machine(super::survivors::check).ok().flatten());

@@ -281,7 +281,7 @@ fn ended(
 }
 
 /// Returns whether the request includes ended proposals, which requires searching the log. Agents
-/// poll for open ones every second.
+/// of a busy cluster poll for open ones every second.
 fn may_have_ended(request: &ListProposalsRequest) -> bool {
     let lives = |state: &i32| {
         matches!(ProposalState::try_from(*state), Ok(ProposalState::Open | ProposalState::Approved))

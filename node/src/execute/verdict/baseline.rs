@@ -8,7 +8,7 @@ use quorate_attest::reading::{ClusterReadings, Reading};
 use crate::action::{Measure, Witness};
 use crate::reading::{Forecast, Readings};
 
-/// A reading of at most this age is from a live agent, which renews it every 5 s.
+/// A reading of at most this age is from a live agent, which renews it within 7 s.
 pub(super) const LIVE: Span = Span::from_secs(8);
 
 pub(super) const WRITERS: &str = "cluster.writers";

@@ -10,7 +10,7 @@ use crate::preflight::{PROSE_BYTES_MAX, printable};
 use crate::signed::Signed;
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word, unless, words};
 
-/// The age up to which a reading describes the present. Agents renew theirs every 5 s.
+/// The age up to which a reading describes the present. Agents renew theirs within 7 s.
 pub const FRESH: Span = Span::from_secs(15);
 
 const UNKNOWN: &str = "unknown";
