@@ -35,6 +35,12 @@ pub struct FakeApi {
     pub faulty: Option<u64>,
     /// The members' readings, if the scene has any.
     pub readings: Option<watch::Receiver<Vec<Signed<ReadingNote>>>>,
+    /// Whether it answers a request for them.
+    pub lists_readings: bool,
+    /// The proposals that it lists.
+    pub open: Vec<OpenProposal>,
+    /// The votes that it has received. They do not reach the replicas.
+    pub votes: watch::Sender<Vec<Signed<Vote>>>,
     coordinators: Vec<u64>,
 }
 
@@ -48,6 +54,9 @@ impl FakeApi {
             copy: None,
             faulty: None,
             readings: None,
+            lists_readings: true,
+            open: Vec::new(),
+            votes: watch::Sender::default(),
             coordinators,
         }
     }
@@ -136,8 +145,9 @@ impl Quorum for FakeApi {
         not_here()
     }
 
-    async fn vote(&self, _: &Signed<Vote>) -> Result<(), Asked> {
-        not_here()
+    async fn vote(&self, vote: &Signed<Vote>) -> Result<(), Asked> {
+        self.votes.send_modify(|votes| votes.push(vote.clone()));
+        Ok(())
     }
 
     async fn open(&self, _: &Proposal) -> Result<ProposalId, Asked> {
@@ -145,13 +155,16 @@ impl Quorum for FakeApi {
     }
 
     async fn proposals(&self, _: &ClusterId) -> Result<Vec<OpenProposal>, Asked> {
-        not_here()
+        Ok(self.open.clone())
     }
 
     async fn readings(
         &self,
         _: &ClusterId,
     ) -> Result<(Vec<Signed<ReadingNote>>, Vec<Signed<Position>>), Asked> {
+        if !self.lists_readings {
+            return not_here();
+        }
         Ok((self.readings.as_ref().map(|it| it.borrow().clone()).unwrap_or_default(), Vec::new()))
     }
 

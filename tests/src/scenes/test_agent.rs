@@ -140,7 +140,8 @@ impl TestAgent {
         }
     }
 
-    async fn executor(&self) -> Executor {
+    /// Starts a process, up to its executor.
+    pub(super) async fn executor(&self) -> Executor {
         let mut replicas = self.api.replicas.lock().await;
         let nonce = nonce_under(self.folder.as_os_str().as_encoded_bytes(), replicas.nonce());
         let journal = Journal::open(&journal(&self.folder), &self.owner).expect("its journal");

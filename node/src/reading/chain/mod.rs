@@ -132,14 +132,19 @@ pub(crate) struct OtherNodes {
 
 impl OtherNodes {
     fn of(readings: &[&Reading]) -> Option<Self> {
-        let mut heights: Vec<u64> = readings.iter().filter_map(|it| it.position).collect();
-        heights.sort_unstable();
+        let heights: Vec<u64> = readings.iter().filter_map(|it| it.position).collect();
         let faulty = heights.len() / 3;
-        let height = *heights.iter().rev().nth(faulty)?;
+        let height = agreed_height(heights)?;
         let is_stalled = |it: &Reading| it.alarms.iter().any(|it| it.kind == AlarmKind::Stalled);
         let stalled = readings.iter().filter(|it| is_stalled(it)).count();
         Some(Self { height, is_stalled: stalled > faulty })
     }
+}
+
+/// Returns the greatest of `heights` that a third of them cannot raise.
+fn agreed_height(mut heights: Vec<u64>) -> Option<u64> {
+    heights.sort_unstable();
+    heights.iter().rev().nth(heights.len() / 3).copied()
 }
 
 impl Readings {

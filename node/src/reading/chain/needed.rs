@@ -1,5 +1,6 @@
 //! Whether a running chain depends on a member. One that fails its probe may still sign.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_attest::charter::{Charter, QuorumKind};
@@ -8,7 +9,7 @@ use quorate_attest::reading::{ClusterReadings, Reading, Source};
 use quorate_proto::resolve::timeout;
 use tokio::time::Instant;
 
-use super::{LIVE, OtherNodes};
+use super::{LIVE, OtherNodes, agreed_height};
 use crate::action::chain::{Chain, ChainState};
 use crate::reading::Readings;
 
@@ -17,6 +18,8 @@ const DEADLINE: Duration = Duration::from_secs(3);
 /// The time within which a new block shows in the readings of all members that have it.
 const SPREAD: Duration = Duration::from_millis(2_500);
 const POLL: Duration = Duration::from_millis(200);
+const UNLISTED: &str = "most coordinators do not list the validators' heights, so a lag cannot be \
+                        ruled out; run `quorate doctor`";
 
 /// Returns whether the validators that work are short of a quorum without `target`. `state` is the
 /// own node's last answer; without one, the charter's members are counted.
@@ -103,31 +106,44 @@ impl Readings {
         Some(all)
     }
 
-    /// Returns the newest block of now and the members that do not get it in time, if they `matter`.
-    /// A lag that was seen stands if the coordinators then stop answering.
+    /// Returns the newest block of now and the `validators` but `target` that do not get it in time, if
+    /// they `matter`. A lag that was seen stands if the coordinators then stop answering.
     pub(crate) async fn behind_newest_block(
         &self,
+        (target, validators): (&MemberId, &[&MemberId]),
         matter: impl Fn(&[MemberId]) -> bool,
-    ) -> Option<(u64, Vec<MemberId>)> {
+    ) -> Result<Option<(u64, Vec<MemberId>)>, String> {
+        let mut known = heights(&self.live().await.ok_or(UNLISTED)?, validators);
+        let Some(newest) = newest_block(&known, target) else { return Ok(None) };
         let end = Instant::now() + SPREAD;
-        let mut lag = behind(&self.live().await?, None)?;
-        while matter(&lag.1) && Instant::now() < end {
+        loop {
+            let behind = known.iter().filter(|(member, at)| *member != target && **at < newest);
+            let behind = Vec::from_iter(behind.map(|(member, _)| member.clone()));
+            if !matter(&behind) {
+                return Ok(None);
+            }
+            if Instant::now() >= end {
+                return Ok(Some((newest, behind)));
+            }
             tokio::time::sleep(POLL).await;
             if let Some(all) = self.live().await {
-                lag = behind(&all, Some(lag.0))?;
+                known.extend(heights(&all, validators));
             }
         }
-        matter(&lag.1).then_some(lag)
     }
 }
 
-/// Returns `height`, or else the chain's, and the members whose live agents report less.
-fn behind(all: &ClusterReadings, height: Option<u64>) -> Option<(u64, Vec<MemberId>)> {
-    let live = || all.iter().filter_map(|(member, _)| Some((member, all.renewed(member)?)));
-    let readings: Vec<&Reading> = live().map(|(_, note)| &note.reading).collect();
-    let height = height.or_else(|| Some(OtherNodes::of(&readings)?.height))?;
-    let behind = live().filter(|(_, note)| note.reading.position.is_some_and(|it| it < height));
-    Some((height, behind.map(|(member, _)| member.clone()).collect()))
+/// Returns the heights that the live agents of `validators` report.
+fn heights(all: &ClusterReadings, validators: &[&MemberId]) -> BTreeMap<MemberId, u64> {
+    let height = |member: &MemberId| Some((member.clone(), all.renewed(member)?.reading.position?));
+    validators.iter().copied().filter_map(height).collect()
+}
+
+/// Returns the chain's height. The `offender` can confirm another validator's, but not exceed them all.
+fn newest_block(heights: &BTreeMap<MemberId, u64>, offender: &MemberId) -> Option<u64> {
+    let others = heights.iter().filter(|(member, _)| *member != offender);
+    let limit = others.map(|(_, height)| *height).max()?;
+    agreed_height(heights.values().map(|height| limit.min(*height)).collect())
 }
 
 #[cfg(test)]
@@ -197,11 +213,11 @@ mod tests {
     }
 
     #[test]
-    fn one_missing_block_counts_but_neither_a_silent_agent_nor_one_inflated_height() {
+    fn no_silent_agent_enforcer_or_offender_sets_the_newest_block() {
         let now = LogTime::new(1_790_000_000_000).unwrap();
-        let mut all = ClusterReadings::new((0..5).map(member), now);
-        let heights = [(900, 0), (10, 0), (10, 0), (9, 0), (3, 9)];
-        for (at, (height, age)) in heights.into_iter().enumerate() {
+        let mut all = ClusterReadings::new((0..7).map(member), now);
+        let reports = [(900, 0), (10, 0), (10, 0), (9, 0), (3, 9), (900, 0), (900, 0)];
+        for (at, (height, age)) in reports.into_iter().enumerate() {
             let origin = "example.org/prod/1-9b47cdd44c6b21e63f764a44f8899f53".parse().unwrap();
             let agent = format!("example.org/prod/agent/{}", member(at)).parse().unwrap();
             let observed = LogTime::new(now.get() - age * 1_000).unwrap();
@@ -209,8 +225,16 @@ mod tests {
             all.insert(&member(at), ReadingNote::new(names, observed, Reading::at(Some(height))));
         }
         all.current_since(now.saturating_sub(LIVE));
-        assert_eq!(behind(&all, None), Some((10, vec![member(3)])));
-        assert_eq!(behind(&all, Some(9)), Some((9, Vec::new())));
+        let members = Vec::from_iter((0..5).map(member));
+        let among = |count: usize| heights(&all, &Vec::from_iter(&members[..count]));
+        assert_eq!(Vec::from_iter(among(5).into_values()), [900, 10, 10, 9]);
+        assert_eq!(newest_block(&among(5), &member(1)), Some(10), "one liar is outvoted");
+        assert_eq!(
+            newest_block(&among(2), &member(0)),
+            Some(10),
+            "the offender needs no outvoting"
+        );
+        assert_eq!(newest_block(&among(1), &member(0)), None);
     }
 
     #[test]

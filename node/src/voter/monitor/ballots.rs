@@ -11,6 +11,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use tokio::sync::mpsc;
 
 use super::inquiry::Inquiry;
+use super::lag::LagCheck;
 use super::{
     AdapterVerdict, CallResult, CallState, Monitor, MonitorHalt, MonitorState, VoteProgress, beside,
 };
@@ -34,6 +35,8 @@ enum Evidence {
     Ask(Box<Action>, AdapterName),
     /// Only the readings can tell whether this validator, which the chain needs, has stopped signing.
     Signer(MemberId),
+    /// The log proves the offence, and only the readings can tell whether the chain bears the ban.
+    Lag(Box<LagCheck>),
 }
 
 impl Monitor {
@@ -66,14 +69,22 @@ impl Monitor {
                 Evidence::For => self.cast(state, &proposal, tell),
                 Evidence::Missing(why) => state.abstentions.note(id, why, self.clock.now()),
                 Evidence::NoVoice => {}
-                Evidence::Ask(..) | Evidence::Signer(_) if state.judged.contains(&id) => {}
-                Evidence::Ask(..) | Evidence::Signer(_) if state.judging == CallState::Yes => {
+                Evidence::Ask(..) | Evidence::Signer(_) | Evidence::Lag(_)
+                    if state.judged.contains(&id) => {}
+                Evidence::Ask(..) | Evidence::Signer(_) | Evidence::Lag(_)
+                    if state.judging == CallState::Yes =>
+                {
                     waiting = true;
                 }
                 Evidence::Signer(target) => {
                     state.judging = CallState::Yes;
                     state.judged.insert(id);
                     self.ask_about_signer(id, target, tell);
+                }
+                Evidence::Lag(check) => {
+                    state.judging = CallState::Yes;
+                    state.judged.insert(id);
+                    judge_beside(id, async move { check.run().await }, tell);
                 }
                 Evidence::Ask(action, charter) => {
                     state.judging = CallState::Yes;
@@ -133,7 +144,7 @@ impl Monitor {
                 });
                 let target = proposal.target.to_string();
                 Ok(if known.await? {
-                    Evidence::For
+                    self.lag_check(proposal).map_or(Evidence::For, Evidence::Lag)
                 } else if proposal.evidence.is_empty() {
                     Evidence::Missing(Abstains::NoEvidence { target }.to_string())
                 } else if self.adapters.evidence().is_none() {
@@ -165,7 +176,7 @@ impl Monitor {
         charter: AdapterName,
         tell: &mpsc::Sender<CallResult>,
     ) {
-        let (adapters, tell) = (self.adapters.clone(), tell.clone());
+        let (adapters, lag) = (self.adapters.clone(), self.lag_check(proposal));
         let (id, proposal) = (proposal.id(), proposal.clone());
         let offences = if proposal.kind == Kind::BanPeer { self.offences() } else { None };
         let case =
@@ -176,15 +187,14 @@ impl Monitor {
                 offences,
             });
         let is_target = proposal.target_member().as_ref() == Some(&self.member);
-        beside(async move {
-            let inquiry = Inquiry { adapters, proposal, action, charter, offences };
-            let judged = match case {
+        let judged = async move {
+            let inquiry = Inquiry { adapters, proposal, action, charter, offences, lag };
+            match case {
                 Some(case) => inquiry.by_evidence(case, is_target).await,
                 None => inquiry.by_adapter().await,
-            };
-            let verdict = judged.map_or_else(AdapterVerdict::Fails, |()| AdapterVerdict::Holds);
-            let _stopped = tell.send(CallResult::Judged { proposal: id, verdict }).await;
-        });
+            }
+        };
+        judge_beside(id, judged, tell);
     }
 
     /// Returns the offences that this agent has voted on, unless it has no data directory.
@@ -255,4 +265,17 @@ impl Monitor {
             let _stopped = tell.send(CallResult::Voted { proposal: id, done }).await;
         });
     }
+}
+
+/// Runs a check beside the monitor. Its error is the reason for an abstention.
+fn judge_beside(
+    proposal: ProposalId,
+    check: impl Future<Output = Result<(), String>> + Send + 'static,
+    tell: &mpsc::Sender<CallResult>,
+) {
+    let (check, tell) = (Box::pin(check), tell.clone());
+    beside(async move {
+        let verdict = check.await.map_or_else(AdapterVerdict::Fails, |()| AdapterVerdict::Holds);
+        let _stopped = tell.send(CallResult::Judged { proposal, verdict }).await;
+    });
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::chain_facts::{PeerMinimum, VotingPower};
 use quorate_attest::id::{MemberId, Word};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -46,6 +47,18 @@ impl Monitor {
             });
         }
         task
+    }
+
+    /// Returns the access to the cluster's readings. Outside a running agent it lacks the own member's.
+    pub(super) fn readings(&self) -> Readings {
+        self.adapters.agent().readings().cloned().unwrap_or_else(|| Readings {
+            name: self.name.clone(),
+            cluster: self.cluster.clone(),
+            quorum: Arc::clone(&self.quorum),
+            view: self.view.clone(),
+            clock: self.clock.clone(),
+            memory: watch::channel(Default::default()).1,
+        })
     }
 
     pub(super) fn refresh_chain_facts(&self, facts: &mut ChainFacts) {

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::id::{AdapterName, MemberId};
+use quorate_attest::id::AdapterName;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use tokio::time::timeout;
 
+use super::lag::LagCheck;
 use crate::action::{Action, Adapter, plan_of};
 use crate::adapters::Adapters;
-use crate::reading::is_needed;
 use crate::voter::vote::{BanCase, OffenceFile, proven_by_adapter};
 
 /// The time that an adapter may take to evaluate a proposal.
@@ -27,6 +27,8 @@ pub(super) struct Inquiry {
     pub(super) charter: AdapterName,
     /// For a ban, the offences that this agent has voted on.
     pub(super) offences: Option<OffenceFile>,
+    /// For the ban of a chain's member, the check of the other validators.
+    pub(super) lag: Option<Box<LagCheck>>,
 }
 
 impl Inquiry {
@@ -49,6 +51,7 @@ impl Inquiry {
             tokio::try_join!(needed, self.preconditions()).map(|_| offence)
         })
         .await?;
+        self.no_lag().await?;
         match offence.zip(self.offences.clone()) {
             Some((offence, offences)) => offences.record(proposal.clone(), offence).await,
             None => Ok(()),
@@ -72,6 +75,7 @@ impl Inquiry {
         };
         if !is_target {
             within(MEASURE, self.preconditions()).await?;
+            self.no_lag().await?;
         }
         case.approve(offence).await
     }
@@ -87,30 +91,15 @@ impl Inquiry {
         if prepared.preconditions.is_empty() {
             return Err(format!("its adapter measures no precondition of {}", action.kind));
         }
-        if let Some(why) = prepared.why_not() {
-            return Err(why);
-        }
-        Box::pin(self.harmful_lag()).await.map_or(Ok(()), Err)
+        prepared.why_not().map_or(Ok(()), Err)
     }
 
-    /// Explains why a ban would stop the chain, if that is due to a lag. The floor notices one only
-    /// after several blocks.
-    async fn harmful_lag(&self) -> Option<String> {
-        let (history, target) = (&self.offences.as_ref()?.history, self.proposal.target_member()?);
-        let (chain, agent) = (self.adapters.chain()?, self.adapters.agent());
-        let state = agent.chain().borrow().state.clone();
-        let stops = |behind: &[MemberId]| {
-            let place = (history.charter(), &self.proposal.cluster);
-            behind.iter().any(|it| *it != target)
-                && is_needed(place, (chain, state.as_deref()), &target, |it| !behind.contains(it))
-        };
-        let (height, behind) = agent.readings()?.behind_newest_block(stops).await?;
-        let names = behind.iter().filter(|it| **it != target).map(MemberId::as_str);
-        Some(format!(
-            "the chain would stop without {target} while block {height} has not reached {}; the ban \
-             goes on once they have caught up, or if the operators approve it",
-            Vec::from_iter(names).join(", ")
-        ))
+    /// Checks the heights. It comes last, so that the vote follows it closely, and has its own deadlines.
+    async fn no_lag(&self) -> Result<(), String> {
+        match &self.lag {
+            Some(lag) => Box::pin(lag.run()).await,
+            None => Ok(()),
+        }
     }
 
     fn adapter(&self) -> Result<Arc<dyn Adapter>, String> {

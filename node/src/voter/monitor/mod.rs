@@ -12,6 +12,7 @@ mod conflicts;
 mod found;
 mod guard_health;
 mod inquiry;
+mod lag;
 mod own;
 mod signalled;
 mod signer;
@@ -289,7 +290,8 @@ impl Monitor {
         let suspects: Vec<MemberId> = suspicions.into_iter().map(|it| it.member).collect();
         let tell = tell.clone();
         beside(async move {
-            let proposals = quorum.proposals(&cluster).await;
+            let proposals =
+                if quorum.is_quiet() { Ok(Vec::new()) } else { quorum.proposals(&cluster).await };
             if !suspects.is_empty() {
                 let facts = quorum.sightings(&cluster, &suspects).await;
                 let _stopped = tell.send(CallResult::Facts(facts)).await;

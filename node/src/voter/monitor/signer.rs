@@ -4,6 +4,7 @@
 
 use quorate_attest::history::History;
 use quorate_attest::id::{MemberId, ProposalId};
+use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_proto::shell;
@@ -21,7 +22,8 @@ impl Monitor {
         history: &History,
         proposal: &Proposal,
     ) -> Option<MemberId> {
-        let (chain, charter) = (self.adapters.chain()?, history.charter());
+        let chain = self.adapters.chain().filter(|_| !mutant::is("needed-signer-restarted"))?;
+        let charter = history.charter();
         let is_automatic = charter.agent(&proposal.proposer).is_some();
         let last = state.chain_facts.state.as_deref();
         // While no block is due, no stall would ever end the wait.
@@ -44,13 +46,9 @@ impl Monitor {
         target: MemberId,
         tell: &mpsc::Sender<CallResult>,
     ) {
-        let (readings, tell) = (self.adapters.agent().readings().cloned(), tell.clone());
+        let (readings, tell) = (self.readings(), tell.clone());
         beside(async move {
-            let around = match &readings {
-                Some(readings) => readings.chain_around(&target).await.map(|it| it.may_sign()),
-                None => Some(false),
-            };
-            let verdict = match around {
+            let verdict = match readings.chain_around(&target).await.map(|it| it.may_sign()) {
                 Some(false) => AdapterVerdict::Holds,
                 Some(true) => {
                     let restart = shell::quorate("restart").argument(&target);

@@ -1,0 +1,176 @@
+//! The real voter of n1, on a chain of five that can spare one validator. It must not approve an action
+//! that stops the chain (*no-harm*), nor hold one that does not (*progress*).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::charter::Version;
+use quorate_attest::id::Digest;
+use quorate_attest::log_time::Span;
+use quorate_attest::reading::{Reading, ReadingNote, Source};
+use quorate_attest::remediation::Kind;
+use quorate_attest::signed::Signed;
+use quorate_node::config::Automation;
+use quorate_node::detect::Settings;
+use quorate_node::execute::Executor;
+use quorate_node::journal::Accused;
+use quorate_node::playbook::Registry;
+use quorate_node::probe;
+use quorate_node::quorum::{OpenProposal, Stage};
+use quorate_node::vote::Guard;
+use quorate_node::voter::monitor::{Monitor, Seen};
+use tokio::sync::{mpsc, watch};
+use tokio_util::sync::CancellationToken;
+
+use super::chain_verdict::running_chain;
+use super::replicas::Replicas;
+use super::test_agent::{TestAgent, runtime};
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+use crate::sim::genesis::{MEMBERS, cluster};
+
+use self::State::{Lags, Stopped, Unreadable, Works};
+
+/// The seconds that the voter gets, which are enough for two checks.
+const SECONDS: u32 = 8;
+
+/// The state of one validator.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum State {
+    Works,
+    /// It answers, and lacks the newest block.
+    Lags,
+    /// Its process runs, but its RPC does not.
+    Unreadable,
+    Stopped,
+}
+
+/// A proposal that n1 is asked about.
+struct Case {
+    members: [State; 5],
+    /// Whether the coordinators list the readings.
+    is_listed: bool,
+    /// Whether n1 must approve, or else must not.
+    is_safe: bool,
+}
+
+const fn case(members: [State; 5], is_safe: bool) -> Case {
+    Case { members, is_listed: true, is_safe }
+}
+
+pub(super) fn ban(chance: Seed) -> Vec<String> {
+    let (kind, params) = (Kind::BanPeer, &["ttl-ms 60000"][..]);
+    let draft = Draft { by: "n2", kind, target: "member:n5", executors: &["n1"], params };
+    let cases = [
+        case([Works; 5], true),
+        case([Works, Works, Works, Works, Lags], true),
+        case([Works, Works, Works, Lags, Works], false),
+        Case { is_listed: false, ..case([Works, Works, Works, Lags, Works], false) },
+    ];
+    play(chance, &draft, &cases)
+}
+
+pub(super) fn restart(chance: Seed) -> Vec<String> {
+    let kind = Kind::Restart;
+    let draft = Draft { by: "n2", kind, target: "member:n5", executors: &["n5"], params: &[] };
+    let cases = [
+        case([Works, Works, Works, Works, Unreadable], true),
+        case([Works, Works, Works, Stopped, Stopped], true),
+        case([Works, Works, Works, Stopped, Unreadable], false),
+    ];
+    play(chance, &draft, &cases)
+}
+
+fn play(mut chance: Seed, draft: &Draft<'_>, cases: &[Case]) -> Vec<String> {
+    let mut violations = Vec::new();
+    for case in cases {
+        let Case { members, is_listed, is_safe } = case;
+        if approves(Seed::fixed(chance.number()), draft, case) != *is_safe {
+            let fault = if *is_safe { "progress: n1 holds" } else { "no-harm: n1 approves" };
+            violations
+                .push(format!("{fault} {} with {members:?}; listed: {is_listed}", draft.kind));
+        }
+    }
+    violations
+}
+
+fn approves(chance: Seed, draft: &Draft<'_>, case: &Case) -> bool {
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V3));
+    replicas.live(Span::from_secs(1));
+    let (mut proposal, leaf) = (replicas.draft(draft, Span::from_secs(60)), Digest::of(b"a leaf"));
+    proposal.evidence.extend((draft.kind == Kind::BanPeer).then_some(leaf));
+    let name = replicas.genesis.signers["n5"].vkey().name();
+    let accused = Accused::of(replicas.genesis.charter.statement.agent(name).expect("an agent"));
+    let notes = MEMBERS.into_iter().zip(case.members).map(|it| note(&replicas, it)).collect();
+
+    let mut agent = TestAgent::enrol(replicas).with_adapter(running_chain());
+    agent.api.readings = Some(watch::channel(notes).1);
+    agent.api.lists_readings = case.is_listed;
+    agent.api.open.push(OpenProposal { proposal, stage: Stage::Voting });
+    runtime().block_on(Box::pin(async {
+        let executor = agent.executor().await;
+        let noted = executor.journal.with(move |it| it.evidence_against(&leaf, &accused)).await;
+        noted.expect("an open journal").expect("a journal that works");
+        let (seen, probes) = mpsc::channel(MEMBERS.len());
+        let probing = async {
+            for _ in 0..SECONDS {
+                // The target comes last, so that the others' failures are known with its own.
+                for (label, state) in MEMBERS.into_iter().zip(case.members) {
+                    let answers = matches!(state, Works | Lags);
+                    let reading = if answers { probe::Reading::Up } else { probe::Reading::Down };
+                    let (member, at) = (label.parse().expect("a member"), executor.clock.now());
+                    seen.send(Seen { member, reading, at }).await.expect("a running voter");
+                }
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = probing => {}
+            ended = voter(&agent, &executor).run(probes, CancellationToken::new()) => {
+                panic!("the voter has ended: {ended:?}");
+            }
+        }
+    }));
+    !agent.api.votes.borrow().is_empty()
+}
+
+fn note(replicas: &Replicas, (label, state): (&str, State)) -> Signed<ReadingNote> {
+    let (source, height, participating) = match state {
+        Works => (Source::Running, 100, Some(true)),
+        Lags => (Source::Running, 99, Some(true)),
+        Unreadable => (Source::Memory, 90, None),
+        Stopped => (Source::Disk, 90, Some(false)),
+    };
+    let mut reading = Reading::at(Some(height));
+    reading.participating = participating;
+    let signer = replicas.genesis.signer(label);
+    let origin = replicas.genesis.charter.statement.origin.clone();
+    let names = (origin, cluster(), signer.vkey().name().clone());
+    let mut note = ReadingNote::new(names, replicas.now, reading);
+    note.source = source;
+    signer.signed(note)
+}
+
+fn voter(agent: &TestAgent, executor: &Executor) -> Monitor {
+    Monitor {
+        name: executor.name.clone(),
+        cluster: cluster(),
+        member: "n1".parse().expect("a member"),
+        signer: Arc::clone(&executor.signer),
+        guard: Guard::beside(&agent.folder.join("vote.pem")),
+        journal: executor.journal.clone(),
+        adapters: executor.adapters.clone(),
+        quorum: Arc::clone(&executor.quorum),
+        view: executor.view.clone(),
+        standstill: watch::channel(Default::default()).1,
+        fenced: watch::channel(BTreeMap::new()).1,
+        told: watch::Sender::new(None),
+        clock: executor.clock.clone(),
+        settings: Settings { failures: 2, freshness: Span::from_secs(15) },
+        interval: Duration::from_secs(1),
+        shelf: Registry::default(),
+        automation: Automation::Off,
+    }
+}
