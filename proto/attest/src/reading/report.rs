@@ -203,6 +203,23 @@ impl ClusterReport {
         self.voters().any(|one| one.serving_note(self.now).is_some())
     }
 
+    /// Returns whether `note` is of a chain's node, whose agent raises an alarm if blocks stop.
+    fn is_of_chain(&self, note: &ReadingNote) -> bool {
+        self.quorum == QuorumKind::Bft
+            && !self.declares
+            && note.reading.role == Some(Role::NotApplicable)
+    }
+
+    /// Returns whether `member` is a chain's node that cannot be read, but whose process has not ended.
+    pub(super) fn may_sign(&self, member: &MemberReport) -> bool {
+        let is_unread = |note: &ReadingNote| {
+            note.source == Source::Memory
+                && note.reading.participating.is_none()
+                && self.is_of_chain(note)
+        };
+        member.seat == Seat::Voter && member.live_note(self.now).is_some_and(is_unread)
+    }
+
     /// Returns whether counting members tells if it serves. A primary may serve alone, and a chain may
     /// have validators outside the charter, so their readings decide.
     pub(super) fn needs_quorum(&self) -> bool {
@@ -210,7 +227,8 @@ impl ClusterReport {
         let tells = |note: &ReadingNote| {
             matches!(note.reading.role, Some(Role::Writer | Role::Follower))
                 || note.source == Source::Running
-                    && note.reading.participating.or(note.reading.serving).is_some()
+                    && (note.reading.participating.or(note.reading.serving).is_some()
+                        || self.is_of_chain(note))
         };
         let follower_serves = |note: &ReadingNote| {
             note.reading.role == Some(Role::Follower) && note.reading.serving == Some(true)

@@ -192,6 +192,9 @@ impl ClusterReport {
                 _ if one.seat == Seat::Joining => ["is joining", "are joining"],
                 Condition::Gone if one.is_unstarted => ["has yet to start", "have yet to start"],
                 Condition::Gone if is_stopped => ["is stopped", "are stopped"],
+                Condition::Gone if self.may_sign(one) => {
+                    ["does not answer, but may still sign", "do not answer, but may still sign"]
+                }
                 Condition::Gone => ["does not answer", "do not answer"],
                 Condition::Idle => ["does not participate", "do not participate"],
                 Condition::Unknown => ["is not heard of", "are not heard of"],
@@ -334,7 +337,8 @@ impl ClusterReport {
     fn outage(&self) -> Option<Outage> {
         let (now, spare, needs_quorum) = (self.now, self.spare(), self.needs_quorum());
         let idle = Vec::from_iter(self.voters_that(Condition::Idle));
-        let mut gone = Vec::from_iter(self.voters_that(Condition::Gone));
+        let gone = self.voters_that(Condition::Gone).filter(|one| !self.may_sign(one));
+        let mut gone = Vec::from_iter(gone);
         // A member that does not participate confirms the loss of those that nobody probes.
         gone.extend(self.voters().filter(|one| one.is_unheard(now) && !idle.is_empty()));
         let lost = |since, details: &[String], is_young| Outage {
@@ -361,7 +365,7 @@ impl ClusterReport {
                 self.is_young(since) || idle.iter().any(|one| self.is_young(one.failing_since));
             return Some(lost(since, &self.describe(out.iter().copied()), is_young));
         }
-        (!self.voters().any(|one| one.may_serve(now))).then(|| self.refusal())
+        (!self.voters().any(|one| one.may_serve(now) || self.may_sign(one))).then(|| self.refusal())
     }
 
     /// Describes a cluster in which every voter is out or refuses writes.
@@ -442,7 +446,10 @@ impl ClusterReport {
         let count = working.clone().count();
         if self.missing().next().is_some() {
             let statement = if self.quorum == QuorumKind::Bft && !self.serves() && able < needed {
-                format!("no stall is reported, but only {able} of the {needed} needed members work")
+                format!(
+                    "no stall is reported, but only {able} of the {needed} needed members are known \
+                     to work"
+                )
             } else {
                 format!("it runs with {count} of {total} members")
             };

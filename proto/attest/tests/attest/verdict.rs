@@ -17,13 +17,13 @@ const STATUS: &str = "quorate status";
 /// Builds a member from two letters. The first is its role: `w`riter, `f`ollower, `s`tandby that takes no
 /// writes, `c`hain node, or `p` for one with only a probe. The second is its state: `+` works, `i` is
 /// idle, `r` refuses writes, `s` is stopped, `x` was lost with its host, `?` the same unseen by probes,
-/// `a` has only lost its agent, and `0` has never run.
+/// `a` has only lost its agent, `u` runs but cannot be read, and `0` has never run.
 fn member(index: usize, letters: &str, now: u64) -> MemberReport {
     let (role, state) = letters.split_at(1);
     let (is_heard, is_stopped) = (!"x?a".contains(state), "s0".contains(state));
     let mut one = MemberReport::new(format!("n{}", index + 1).parse().unwrap());
     (one.has_agent, one.has_answered) = (Some(is_heard), state != "0");
-    one.answers = (state != "?").then_some(!is_stopped && state != "x");
+    one.answers = (state != "?").then_some(!is_stopped && !"xu".contains(state));
     one.failing_since = (state != "+").then(|| at(LOSS));
     (one.role_since, one.is_unstarted) = (Some(at(0)), state == "0");
     if role == "p" {
@@ -42,6 +42,9 @@ fn member(index: usize, letters: &str, now: u64) -> MemberReport {
     let names = (charter().origin, "kv".parse().unwrap(), key_name("agent/neo-1"));
     let mut note = ReadingNote::new(names, at(if is_heard { now } else { LOSS }), reading);
     note.source = if is_stopped { Source::Disk } else { Source::Running };
+    if state == "u" {
+        (note.source, note.reading.participating) = (Source::Memory, None);
+    }
     one.note = Some(note);
     one
 }
@@ -154,6 +157,26 @@ fn a_chain_is_out_by_its_alarm_and_a_view_change_is_named_only_if_a_candidate_ex
     let mut banned = chain(all, &[(3, "late")]);
     banned.members[3].is_cut_off = true;
     assert_eq!(outline(&banned), "serving -");
+}
+
+#[test]
+fn a_validator_that_only_cannot_be_read_is_no_lost_quorum() {
+    let mut held = chain("cu c+ c+ cs", &[]);
+    assert_eq!(outline(&held), "degraded member-missing");
+    // After a slow block, a node that reaches no other RPC cannot tell whether it keeps up.
+    for one in &mut held.members[1..3] {
+        one.note.as_mut().unwrap().reading.participating = None;
+    }
+    assert_eq!(outline(&held), "degraded member-missing");
+    assert_eq!(
+        held.verdict().summary,
+        "no stall is reported, but only 2 of the 3 needed members are known to work: n1 does not \
+         answer, but may still sign; n4 is stopped"
+    );
+    assert_eq!(outline(&chain("cu c+ c+ cs", &[(1, "late")])), "not-serving stalled");
+    assert_eq!(outline(&chain("cu cu cu cs", &[])), "unknown no-reports");
+    assert_eq!(outline(&chain("cu cu cs cs", &[])), "not-serving quorum-lost");
+    assert_eq!(outline(&cluster("cu cu cu", 60)), "not-serving quorum-lost", "it is no chain");
 }
 
 #[test]
