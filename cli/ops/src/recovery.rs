@@ -23,7 +23,7 @@ use quorate_proto::pb::v1::{
 use quorate_proto::wkt::Timestamp;
 use serde::Serialize;
 
-use self::advice::{Situation, failover};
+use self::advice::{Situation, chain, failover};
 pub use self::restriction::{Restriction, in_context, restrictions, restrictions_by};
 use crate::failure::Failure;
 use crate::proposal;
@@ -134,8 +134,8 @@ pub struct Step {
     pub arguments: Vec<String>,
 }
 
-/// Returns the advice for `cluster`, or `None` if it needs none or its system has neither a declaration
-/// nor a failover. An open settlement also withholds it.
+/// Returns the advice for `cluster`, or `None` if it needs none or its system is no chain and has neither
+/// a declaration nor a failover. An open settlement also withholds it.
 ///
 /// Suggested commands repeat `context`, and name the cluster if `status` has several.
 pub async fn advise(
@@ -164,7 +164,8 @@ pub async fn advise_by(
     }
     let facts = session.newest_facts(&cluster.name, "").await?;
     let fails_over = failover::fails_over(cluster);
-    if !advice::declares(cluster, &facts) && !fails_over {
+    let declares = advice::declares(cluster, &facts);
+    if !(declares || fails_over || chain::is_chain(cluster) && advice::is_damaged(cluster)) {
         return Ok(None);
     }
     let situation = situation(session, cluster, facts, readings).await?;
@@ -191,8 +192,10 @@ pub async fn advise_by(
     let recovery = if fails_over {
         let isolated = in_force.into_iter().filter(|it| it.state == "isolated");
         failover::advise(&situation, &isolated.map(|it| it.target).collect::<Vec<_>>())
-    } else {
+    } else if declares {
         advice::advise(&situation)
+    } else {
+        chain::advise(&situation)
     };
     Ok(recovery.map(
         |recovery| {

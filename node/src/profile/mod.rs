@@ -71,6 +71,8 @@ pub struct Profile {
     pub(crate) position_unit: Option<&'static str>,
     /// The recovery of a dead cluster from one survivor.
     pub declaration: Option<Declaration>,
+    /// Whether it is a chain, whose stopped members only need to be started.
+    pub is_chain: bool,
     /// Its throw-away members, for `quorate system test`.
     pub test: Option<TestRecipe>,
     /// The same for a chain, which has other checks.

@@ -2,6 +2,7 @@
 //!
 //! The advice binds nothing: every command that it suggests is checked again when it runs.
 
+pub(super) mod chain;
 mod compare;
 pub(super) mod failover;
 mod idle;

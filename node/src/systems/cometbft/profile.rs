@@ -9,6 +9,7 @@ pub(crate) fn profile() -> Profile {
     Profile {
         name: NAME.into(),
         position_unit: Some("blocks"),
+        is_chain: true,
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec![init::HOME, "--unit"].into(),

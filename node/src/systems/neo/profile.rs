@@ -7,6 +7,7 @@ pub(crate) fn profile() -> Profile {
     Profile {
         name: "neo".into(),
         position_unit: Some("blocks"),
+        is_chain: true,
         adapter: Some((super::build, super::PARAMETERS)),
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--neo-config"].into(),

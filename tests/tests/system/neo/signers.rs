@@ -26,7 +26,12 @@ fn a_needed_validator_that_signs_without_rpc_is_restarted_only_by_an_operator() 
     });
     chain.until_printed(&["proposal", "show", &proposal], "n1 may still sign");
     chain.until_printed(&["status"], "its process runs");
-    network.wait_for_blocks(8);
+    for _ in 0..8 {
+        let status = chain.until_printed(&["status"], "n1 does not answer, but may still sign");
+        assert!(!status.contains("lost quorum") && !status.contains("not serving"), "{status}");
+        assert!(status.contains("The agent of n4 is silent"), "{status}");
+        network.wait_for_blocks(1);
+    }
     assert_eq!((chain.decisions(), network.restarts()), (Vec::new(), vec![0; 4]));
 
     // The command fails if it follows the decision to its end.

@@ -725,3 +725,27 @@ fn an_idle_standby_is_restarted_or_copied_unless_it_is_ahead_of_its_primary() {
         assert!(next[1].why.contains(remedy), "{}", next[1].why);
     }
 }
+
+#[test]
+fn a_chains_stopped_validator_is_started_before_one_that_may_sign_is_restarted() {
+    let neo = |members: &[(MemberState, bool, u64)]| ClusterStatus {
+        adapter: "neo".to_owned(),
+        ..cluster(members)
+    };
+    let (up, down) = ((Up, true, 9), (Down, true, 7));
+    assert!(chain::advise(&situation(&neo(&[up; 4]))).is_none());
+    let cluster = neo(&[down, (Unreachable, false, 7), down, up]);
+    assert!(chain::is_chain(&cluster));
+    let readings = readings(&cluster, [7, 7, 7, 9].map(|height| Reading::at(Some(height))));
+    let mut situation = Situation { readings, ..situation(&cluster) };
+    reread(&mut situation, "n1", |note| note.source = Source::Memory);
+    reread(&mut situation, "n3", |note| {
+        (note.source, note.reading.participating) = (Source::Disk, Some(false));
+    });
+    let advice = chain::advise(&situation).expect("advice");
+    let steps = Vec::from_iter(advice.next.iter().map(|it| (it.action, it.member.as_deref())));
+    let expected = [(Action::StartMember, "n3"), (Action::RunAgent, "n2"), (Action::Restart, "n1")];
+    assert_eq!(steps, expected.map(|(action, member)| (action, Some(member))));
+    assert!(advice.next[2].why.starts_with("n1 may still sign"), "{}", advice.next[2].why);
+    assert!(!advice.quorum_lost && advice.survivors.is_empty());
+}
