@@ -16,8 +16,12 @@ use crate::output::time::span;
 pub(super) const STALL_MS: u64 = 25_000;
 /// The longest stall that needs no explanation.
 const SILENCE_MAX_MS: u64 = 45_000;
-/// The time that Quorate gets to notice a fault. Until then no action is blamed for what follows.
+/// The longest time that Quorate gets to notice a fault.
 pub(super) const NOTICE_MS: u64 = 20_000;
+/// The age of the readings behind a decision: a second each to read, to send and to vote.
+const READINGS_MS: u64 = 3_000;
+/// The least time between two blocks.
+const BLOCK_MS: u64 = 1_000;
 /// The time between two blocks with one absent primary, and a second to spare.
 const ROUND_MS: u64 = 7_000;
 /// The time in which a look shows what has just happened.
@@ -37,6 +41,21 @@ pub(super) struct Sample {
     pub impaired: BTreeSet<&'static str>,
     /// Whether `status` explained a stall.
     pub is_explained: bool,
+}
+
+/// Something that the test broke.
+#[derive(Debug, Clone)]
+pub(super) struct Fault {
+    /// The time in which it may have begun.
+    pub time: RangeInclusive<u64>,
+    /// The blocks after which the nodes show it.
+    pub shows_after: u64,
+}
+
+impl Fault {
+    fn is_between(&self, from: u64, to: u64) -> bool {
+        *self.time.start() <= to && from <= *self.time.end()
+    }
 }
 
 /// A decision, with its outcomes.
@@ -65,8 +84,7 @@ impl Action {
 #[derive(Debug, Clone, Default)]
 pub(super) struct Records {
     pub samples: Vec<Sample>,
-    /// The times at which the test broke something.
-    pub faults: Vec<RangeInclusive<u64>>,
+    pub faults: Vec<Fault>,
     /// The validators for which it has signed two Commits, with the first time.
     pub offenders: BTreeMap<&'static str, u64>,
     /// The hashes of blocks, each with its height and the validator that has it.
@@ -117,7 +135,25 @@ impl Records {
 
     /// Returns whether the test broke something between two times.
     fn is_disturbed(&self, from: u64, to: u64) -> bool {
-        self.faults.iter().any(|fault| *fault.start() <= to && from <= *fault.end())
+        self.faults.iter().any(|fault| fault.is_between(from, to))
+    }
+
+    /// Returns whether the readings had shown `fault` by `time`.
+    fn is_known(&self, fault: &Fault, time: u64) -> bool {
+        let read = time.saturating_sub(READINGS_MS);
+        let look = |from: u64| self.samples.iter().find(|it| it.at >= from);
+        // Nobody looks during some steps, and a later look still gives a least height.
+        let least = look(read).map(|it| it.tip.saturating_sub((it.at - read).div_ceil(BLOCK_MS)));
+        let needed = look(*fault.time.end()).map(|it| it.tip + fault.shows_after);
+        needed.is_some() && least.max(self.tip_at(read)) >= needed
+    }
+
+    /// Returns whether a fault up to `until` was unknown when `action` was decided. The log has no times
+    /// of votes, so the decision's stands for them. Only the vote on a ban compares the heights.
+    fn is_excused(&self, action: &Action, until: u64) -> bool {
+        let from = action.decided.saturating_sub(NOTICE_MS);
+        let mut recent = self.faults.iter().filter(|fault| fault.is_between(from, until));
+        recent.any(|fault| action.kind != Kind::BanPeer || !self.is_known(fault, action.decided))
     }
 }
 
@@ -169,8 +205,7 @@ fn running_chain(records: &Records, action: &Action) -> Checked {
     if !was_running || action.effects.is_empty() {
         return Ok(());
     }
-    let is_alone =
-        |until: u64| !records.is_disturbed(action.decided.saturating_sub(NOTICE_MS), until);
+    let is_alone = |until: u64| !records.is_excused(action, until);
     // An action that came between this one and the last block has more to do with a stall.
     let last = records.next_after(action).saturating_sub(1).min(action.finished + ROUND_MS);
     let mut stalls = records.stalls().into_iter();

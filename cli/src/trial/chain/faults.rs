@@ -5,6 +5,7 @@ use std::time::Duration;
 use super::super::printed::{self, gist};
 use super::super::testbed::COMMAND_MAX;
 use super::super::violation::{Checked, Requirement, Violation};
+use super::checker::Fault;
 use super::{Attempt, Trial};
 use crate::lab::{Host, WireFault};
 use crate::output::time::now_ms;
@@ -13,15 +14,33 @@ use crate::output::time::now_ms;
 const LOSS: Duration = Duration::from_secs(8);
 /// The time in which `status` has to show two Commits that the nodes have passed on.
 const REPORT_MAX: Duration = Duration::from_secs(30);
+/// The blocks that the floor lets a validator miss, unless there are more validators.
+const MISSED_MIN: u64 = 5;
+/// The blocks between two of an agent's reports of voting power.
+const REPORT_BLOCKS: u64 = 3;
 const DOUBLE_SIGN: &str = "double-sign";
 const DOUBLE_PROPOSAL: &str = "double-proposal";
 
 impl Trial {
-    /// Runs `fault`, and records its time: the checker blames no action for what follows it closely.
+    /// Runs `fault`, which the next block shows, and records it for the checker.
     pub(super) fn inject(&mut self, fault: impl FnOnce(&mut Self) -> Attempt) -> Attempt {
+        self.inject_slow(1, fault)
+    }
+
+    /// Stops the consensus of `members`. They still get blocks, so only their missing votes show it.
+    pub(super) fn inject_stop(&mut self, members: &[&'static str]) -> Attempt {
+        let missed = MISSED_MIN.max(self.topology.validators as u64) + 1;
+        self.inject_slow(missed + REPORT_BLOCKS, |trial| trial.stop(members))
+    }
+
+    fn inject_slow(
+        &mut self,
+        shows_after: u64,
+        fault: impl FnOnce(&mut Self) -> Attempt,
+    ) -> Attempt {
         let began = now_ms();
         let done = fault(self);
-        self.records.faults.push(began..=now_ms());
+        self.records.faults.push(Fault { time: began..=now_ms(), shows_after });
         done
     }
 
@@ -39,7 +58,7 @@ impl Trial {
         Ok(Ok(()))
     }
 
-    pub(super) fn stop(&mut self, members: &[&'static str]) -> Attempt {
+    fn stop(&mut self, members: &[&'static str]) -> Attempt {
         for member in members.iter().copied() {
             let running =
                 self.process(member).filter(|(_, pid)| self.stopped.get(member) != Some(pid));
@@ -113,7 +132,7 @@ impl Trial {
             return Ok(Err(format!("{member} is banned or out")));
         }
         // Either node may crash on the other's proposal, for as long as both run.
-        self.records.faults.push(now_ms()..=u64::MAX);
+        self.records.faults.push(Fault { time: now_ms()..=u64::MAX, shows_after: 1 });
         self.twins.push(self.lab.add_twin(member, self.topology)?);
         let what = format!("status does not report the second node with the key of {member}");
         self.wait(self.limit, Requirement::DoubleSigner, &what, |trial| {
@@ -176,8 +195,8 @@ impl Trial {
             self.lab.power_off(&std::mem::take(&mut self.twins))?;
         }
         let now = now_ms();
-        for fault in self.records.faults.iter_mut().filter(|fault| *fault.end() > now) {
-            *fault = *fault.start()..=now;
+        for fault in self.records.faults.iter_mut().filter(|fault| *fault.time.end() > now) {
+            fault.time = *fault.time.start()..=now;
         }
         Ok(())
     }

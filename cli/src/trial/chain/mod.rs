@@ -205,7 +205,7 @@ impl Trial {
         match step.verb {
             Verb::Layout(_) => Ok(Ok(())),
             Verb::Crash => self.inject(|trial| trial.crash(&members)),
-            Verb::Stop => self.inject(|trial| trial.stop(&members)),
+            Verb::Stop => self.inject_stop(&members),
             Verb::Lag => self.inject(|trial| trial.lag(&members)),
             Verb::Drop => self.inject(Self::lose_messages),
             Verb::Split => self.inject(Self::split),

@@ -139,7 +139,8 @@ impl Trial {
     /// with no action under way, or for an explained stall.
     pub(super) fn watch(&mut self) -> Checked {
         let now = now_ms();
-        let noticed = self.records.faults.iter().map(|it| now.min(*it.end()) + NOTICE_MS).max();
+        let noticed =
+            self.records.faults.iter().map(|it| now.min(*it.time.end()) + NOTICE_MS).max();
         let (due, mut tip) = (noticed.unwrap_or_default().max(now + WATCH_MS), self.tip.0);
         self.wait(self.limit, Requirement::BoundedTime, "Quorate has not come to rest", |trial| {
             if now_ms() < due {

@@ -34,8 +34,12 @@ impl Records {
         self
     }
 
-    fn with_fault(mut self, second: u64) -> Self {
-        self.faults.push(second * 1_000..=second * 1_000 + 100);
+    fn with_fault(self, second: u64) -> Self {
+        self.with_slow_fault(second, 1)
+    }
+
+    fn with_slow_fault(mut self, second: u64, shows_after: u64) -> Self {
+        self.faults.push(Fault { time: second * 1_000..=second * 1_000 + 100, shows_after });
         self
     }
 
@@ -83,9 +87,9 @@ fn an_action_is_blamed_for_a_stall_unless_a_recent_fault_explains_it() {
     // A validator that has lagged for long is no excuse.
     assert_eq!(stopped().with_fault(20).violates(), Some(Requirement::RunningChain));
     // A recent one excuses the ban, if its outcome does not hide the stall.
-    assert_eq!(stopped().with_fault(40).violates(), Some(Requirement::TrueOutcome));
+    assert_eq!(stopped().with_fault(48).violates(), Some(Requirement::TrueOutcome));
     let admitted = chain(51..80).with(Kind::BanPeer, "n4", 50, &[Harmful]);
-    assert_eq!(admitted.with_fault(40).violates(), None);
+    assert_eq!(admitted.with_fault(48).violates(), None);
     assert_eq!(stopped().with_fault(52).violates(), None);
     // Two absent primaries make no stall, and a declined action has done nothing.
     assert_eq!(chain(51..65).with(Kind::Restart, "n4", 50, &[Effective]).violates(), None);
@@ -113,6 +117,28 @@ fn a_harmful_ban_counts_although_it_was_rolled_back_soon() {
     let harmful = || chain(51..65).with(Kind::BanPeer, "n4", 50, &[Effective, Harmful]);
     assert_eq!(harmful().violates(), Some(Requirement::RunningChain));
     assert_eq!(harmful().with_fault(48).violates(), None);
+}
+
+#[test]
+fn only_a_fault_that_the_readings_could_not_show_excuses_a_harmful_ban() {
+    let blamed = Some(Requirement::RunningChain);
+    for stall in [51..65, 51..80] {
+        let ban = || chain(stall.clone()).with(Kind::BanPeer, "n4", 50, &[Harmful]);
+        for (second, expected) in [(42, blamed), (45, blamed), (46, None), (52, None)] {
+            assert_eq!(ban().with_fault(second).violates(), expected, "{second}");
+        }
+        assert_eq!(ban().with_slow_fault(42, 9).violates(), None);
+        assert_eq!(ban().with_slow_fault(35, 9).violates(), blamed);
+        assert_eq!(ban().with_slow_fault(25, 99).violates(), blamed);
+    }
+    let mut unwatched = chain(51..65).with(Kind::BanPeer, "n4", 50, &[Harmful]).with_fault(42);
+    unwatched.samples.drain(44..49);
+    assert_eq!(unwatched.violates(), blamed);
+    // The absent primary's turn delays the block that shows its lag.
+    let mut late = chain(51..65).with(Kind::BanPeer, "n4", 50, &[Harmful]).with_fault(44);
+    let tip = late.samples[45].tip;
+    late.samples[45..48].iter_mut().for_each(|sample| sample.tip = tip);
+    assert_eq!(late.violates(), None);
 }
 
 #[test]
