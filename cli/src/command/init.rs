@@ -42,6 +42,7 @@ With --system, or --adapter etcd or inferadb-ledger, each agent also gets its ga
 With --adapter neo and --neo-config, it gets what view changes and bans need.
 With --adapter cometbft and --cometbft-home, it gets what readings, restarts and bans need.
 With --adapter postgres, --password-file and --fence-agent, the cluster fails over by itself.
+With etcd or a --system, --fence-agent lets a declaration prove that a lost host is off, and not wait for it.
 With --adapter qfs and --qfs-bridge, it gets what node failures and replays need.
 The network name prefixes every identity; signatures are valid only within one network.
 init validates what it writes. It starts nothing and changes no existing file.")]
@@ -273,7 +274,12 @@ fn draw_recovery_time(time: &RecoveryTime, paper: &mut Paper) {
     );
     paper.facts(&[
         ("attested loss", attested),
+        (
+            "stays-off",
+            format!("{} if operators attest that the hosts stay off", span(time.decision_wait_ms)),
+        ),
         ("signed stops", "no wait if every operator approves".to_owned()),
+        ("fence device", "no wait if every operator approves and the hosts are off".to_owned()),
         ("in addition", "the time to vote and to copy the survivor's data".to_owned()),
     ]);
 }

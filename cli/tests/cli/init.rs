@@ -43,6 +43,28 @@ fn etcd_gets_a_gated_command_an_adapter_playbooks_and_a_recovery_time() {
 }
 
 #[test]
+fn etcd_and_a_system_file_get_the_other_members_fence_devices_and_the_record_keeps_them() {
+    let device =
+        "--fence-agent /usr/sbin/fence_dummy --fence-option plug={member} --fence-option n3:plug=7";
+    for system in ["--adapter=etcd", "--system=consul"] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let prod = directory.path().join("prod");
+        let mut words = vec!["init", text(&prod), "--network", "q.org", "--cluster", "kv", system];
+        words.extend(["--members", MEMBERS, "--data-dir", "/srv/{member}"]);
+        words.extend(device.split(' '));
+        quorate(&words).good();
+        let config = Config::load(&prod.join("agent-n2/agent.toml")).expect("the agent accepts it");
+        let fence: serde_json::Value =
+            config.adapter["fence"].clone().try_deserialize().expect("a table");
+        let plugs = ["n1", "n2", "n3"].map(|it| fence["devices"][it]["options"]["plug"].as_str());
+        assert_eq!(plugs, [Some("n1"), None, Some("7")], "{system}");
+        // `join` configures a new host's agent from this file.
+        let record = fs::read_to_string(prod.join("cluster-kv.toml")).expect("the record");
+        assert!(record.contains("fence_dummy") && record.contains("n3:plug=7"), "{record}");
+    }
+}
+
+#[test]
 fn a_users_own_command_goes_behind_the_gate_once_its_data_directory_is_known() {
     let own = ["--command", "etcd --config-file /srv/{member}.yaml"];
     let (said, config) = configured("etcd", &own);

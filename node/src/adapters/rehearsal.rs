@@ -4,6 +4,7 @@
 
 mod cluster;
 mod failover;
+mod fence;
 mod reading;
 
 use std::time::Duration;
@@ -42,7 +43,7 @@ pub(crate) struct Rehearsal<'a> {
 }
 
 impl Rehearsal<'_> {
-    /// Adds the checks `gate`, `restart`, `declare-dead`, `failover`, `reading`, `disk-reading` and `adapter`.
+    /// Adds the checks `gate`, `restart`, `declare-dead`, `fence`, `failover`, `reading`, `disk-reading` and `adapter`.
     pub(crate) async fn run(&self, inspection: &mut Inspection) {
         inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
         inspection.checks.push(self.gate(inspection.declares).await);
@@ -52,13 +53,17 @@ impl Rehearsal<'_> {
         }));
         let declaration =
             OptionFuture::from(inspection.declares.then(|| Box::pin(self.declaration())));
-        let (restart, failover, readings, declaration) = tokio::join!(
+        let devices = OptionFuture::from(inspection.declares.then(|| Box::pin(self.devices())));
+        let (restart, failover, readings, devices, declaration) = tokio::join!(
             Box::pin(self.restart()),
             Box::pin(self.failover()),
             Box::pin(self.readings()),
+            devices,
             declaration
         );
-        inspection.checks.extend([restart, failover, readings].concat());
+        inspection
+            .checks
+            .extend([restart, failover, readings, devices.unwrap_or_default()].concat());
         if let Some((mut checks, estimate)) = declaration {
             // The operator's own program names its preconditions.
             if self.adapters.carrier(Kind::DeclareDead).is_some_and(|it| it.parameters.hands_on) {

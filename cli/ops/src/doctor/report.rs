@@ -24,6 +24,7 @@ pub const CHECKS: &[&str] = &[
     "disk-reading",
     "drill",
     "failover",
+    "fence",
     "files",
     "floor",
     "former-hosts",

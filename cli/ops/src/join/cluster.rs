@@ -81,6 +81,13 @@ impl Cluster {
         })
     }
 
+    /// Returns whether `init` gives its agents fence devices.
+    pub(super) fn has_devices(&self) -> bool {
+        let files = self.members.iter().filter_map(|one| one.include.as_ref());
+        let mut texts = files.flat_map(|it| [&it.text, &it.agent_tables]);
+        texts.any(|text| text.contains("[adapter.fence.devices."))
+    }
+
     /// Returns a deployment of this cluster alone, with the settings of `init`.
     pub(super) fn deployment(&self, network: &NetworkName) -> Deployment {
         Deployment {

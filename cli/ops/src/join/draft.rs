@@ -370,6 +370,14 @@ impl Editor<'_> {
             }
             self.add_agent(cluster, member, keys)?;
             self.leave_host(cluster, member, role.address.as_ref());
+            // A device that still reads the former host would prove that the new one is off.
+            if !is_new && described.has_devices() {
+                self.warnings.push(format!(
+                    "the other agents' [adapter.fence.devices.{member}], and the fence options in \
+                     cluster-{cluster}.toml, must control the new host of {member}; `quorate doctor` \
+                     checks the devices once it runs"
+                ));
+            }
         }
         if is_new { self.check_new_cluster(&described) } else { Ok(()) }
     }

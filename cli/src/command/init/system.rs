@@ -194,7 +194,7 @@ fn parse_vault(text: &str) -> Result<(u64, u64), String> {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Args, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 struct FenceArgs {
-    /// Fence agent that powers off a member's host, such as /usr/sbin/fence_ipmilan
+    /// Fence agent that reads and switches the power of a member's host, such as /usr/sbin/fence_ipmilan
     #[arg(long, value_name = "FILE")]
     fence_agent: Option<String>,
     /// Option of the fence agent, for all members or for one, repeatable; may contain {member}

@@ -21,6 +21,16 @@ impl PowerProofs {
         self.0.devices.keys().filter(|member| **member != self.0.own)
     }
 
+    /// Checks that the device of `member` answers, and does not report a running member as off.
+    pub(crate) async fn check(&self, member: &MemberId) -> Result<String, String> {
+        let device = self.0.device(member)?;
+        let power = device.status().await?;
+        if power == Power::Off {
+            self.0.is_gone(member).await?;
+        }
+        Ok(format!("{} reports {member} as {power}", device.name()))
+    }
+
     /// Asks the device of `member` now. Returns the digest that a declaration cites, which is the
     /// same at every agent, or else why nothing is proven.
     pub(crate) async fn read(&self, member: &MemberId) -> Result<Digest, String> {

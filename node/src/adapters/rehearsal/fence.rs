@@ -1,0 +1,36 @@
+//! Asks the fence devices with which a declaration would prove that the other hosts are off.
+
+use quorate_attest::id::MemberId;
+use quorate_proto::pb::v1::HostCheck;
+
+use super::Rehearsal;
+
+const NAME: &str = "fence";
+const REPAIR: &str = "repair the device or its options in [adapter.fence.devices]; until then, two \
+                      operators must attest that this host is off";
+
+impl Rehearsal<'_> {
+    /// Checks the device of every other member, if this agent has any. Nothing is switched.
+    pub(super) async fn devices(&self) -> Vec<HostCheck> {
+        let Some(devices) = self.adapters.power_proofs().filter(|it| it.members().next().is_some())
+        else {
+            return Vec::new();
+        };
+        let check = |member: MemberId| async move {
+            if devices.members().all(|it| *it != member) {
+                let fact = format!("this agent has no fence device for {member}");
+                let fix = format!("add [adapter.fence.devices.{member}], and restart the agent");
+                return HostCheck::warning(NAME, fact, fix);
+            }
+            match devices.check(&member).await {
+                Ok(fact) => HostCheck::passed(NAME, fact),
+                Err(why) => {
+                    HostCheck::failed(NAME, format!("the device of {member}: {why}"), REPAIR)
+                }
+            }
+        };
+        let members = self.charter.members(self.site.cluster).map(|line| line.member.clone());
+        let others: Vec<MemberId> = members.filter(|it| it != self.site.member).collect();
+        futures::future::join_all(others.into_iter().map(check)).await
+    }
+}
