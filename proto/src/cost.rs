@@ -1,5 +1,6 @@
 //! The cost of a vote, in the words that the prompt, the notifications and the board share.
 
+use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use quorate_attest::proposal::{Param, Proposal};
@@ -198,6 +199,9 @@ fn with_evidence(param: &Param) -> String {
     let evidence = match param.extra.as_ref().and_then(|how| how.as_str().split_once(':')) {
         Some(("stop", _)) => "signed stop".to_owned(),
         Some(("proof", _)) => "fencing proof".to_owned(),
+        Some(("attest", STAYS_OFF)) => {
+            "attested: stays off until the survivor has started".to_owned()
+        }
         Some(("attest", how)) => format!("attested: {how}"),
         _ => "no evidence".to_owned(),
     };
@@ -239,6 +243,12 @@ mod tests {
     use super::*;
 
     const NOW_MS: u64 = 1_790_000_200_000;
+    #[test]
+    fn the_attestation_that_a_host_stays_off_is_spelled_out() {
+        let said = with_evidence(&"dead n2 attest:stays-off".parse().unwrap());
+        assert_eq!(said, "n2 (attested: stays off until the survivor has started)");
+    }
+
     const DECLARED: [&str; 3] = ["survivor n1", "dead n2 attest:burnt", "fenced n3 stop:sha256:00"];
 
     fn proposal(kind: &str, target: &str, params: &[&str]) -> pb::Proposal {

@@ -12,6 +12,7 @@ pub mod place;
 pub mod preflight;
 pub mod restart;
 pub mod stall;
+pub mod start_wait;
 pub mod step;
 pub mod successor;
 

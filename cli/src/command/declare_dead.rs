@@ -3,6 +3,7 @@
 //! Each turn derives the stage from the deployment and from the files in the current directory, and
 //! does what this machine and these keys can do. A run can therefore be interrupted and repeated.
 
+mod attested;
 mod consent;
 mod coordinators;
 mod decisions;
@@ -27,6 +28,7 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::identity::Role;
 use tokio::time::Instant;
 
+use self::attested::Attested;
 use self::report::{Next, Place, Reporter, Turn};
 use self::survivor::Survivor;
 use super::join::approve::DeploymentArg;
@@ -60,15 +62,23 @@ is safe to interrupt and to repeat. If the coordinators have lost their quorum t
 first. Once the cluster serves, it joins new hosts and rejoins their members. Its files are in the
 current directory, and hold no secret.
 
---confirm, --powered-off and --suspend answer only what is due when a run begins, and the rejoins of
-the members that are dead then. For anything that comes up while it waits, it asks again.")]
+A host that a fence device reports as off needs no attestation; this command powers nothing off. For
+any other, the survivor waits until an old permission to start has expired (64 s by default), unless
+both operators attest with --stays-off, or at the prompt, that nothing can boot it in the meantime.
+
+--confirm, --powered-off, --stays-off and --suspend answer only what is due when a run begins, and the
+rejoins of the members that are dead then. For anything that comes up while it waits, it asks again.")]
 pub(crate) struct Args {
     /// The guarded cluster; optional if there is only one
     cluster: Option<ClusterId>,
-    /// Attest that these members' hosts are powered off, and stay off until the survivor has
-    /// restarted; a paused or disconnected host is not off
+    /// Attest that these members' hosts are powered off, and that their members do not run until the
+    /// survivor has restarted; a paused or disconnected host is not off
     #[arg(long, value_delimiter = ',', value_name = "MEMBER,…")]
     powered_off: Vec<String>,
+    /// Attest that these members' hosts, former ones too, are powered off and STAY off until the survivor
+    /// has started. If that holds for all, the survivor does not wait; if one boots, two clusters may take writes
+    #[arg(long, value_delimiter = ',', value_name = "MEMBER,…")]
+    stays_off: Vec<String>,
     #[command(flatten)]
     confirmation: Confirmation,
     /// An operator's key; repeat it to sign for several [default: key.pem of the identity]
@@ -302,7 +312,8 @@ impl Guide<'_> {
         if self.session.context.contexts.iter().any(|context| context == name) {
             line = line.option("--context", name);
         }
-        Next::new(Place::Operator, Some(name), why, &line).answered(self.reporter.answers(&[]))
+        Next::new(Place::Operator, Some(name), why, &line)
+            .answered(self.reporter.answers(&Attested::NONE))
     }
 
     /// Returns the step in which the caller runs this command again, and is asked again.
@@ -312,7 +323,8 @@ impl Guide<'_> {
         let line = self.args.keys.iter().fold(line, |line, it| line.option("--key", it.display()));
         let name = self.own_name();
         let name = name.as_ref().map(|it| last(it.as_str()));
-        Next::new(Place::Operator, name, why, &line).answered(self.reporter.answers(&[]))
+        Next::new(Place::Operator, name, why, &line)
+            .answered(self.reporter.answers(&Attested::NONE))
     }
 
     /// Returns a step for each of the operators `names`, of whom the first `needed` must run it.

@@ -132,7 +132,8 @@ pub(crate) struct DeclareArgs {
     #[arg(long, value_name = "MEMBER", help_heading = "Declaration")]
     survivor: Option<MemberId>,
     /// A dead member, and the evidence that it has stopped: attest:TEXT, stop (its agent's current
-    /// signed stop), stop:DIGEST, proof (an agent's current fencing proof) or proof:DIGEST
+    /// signed stop), stop:DIGEST, proof (an agent's current fencing proof) or proof:DIGEST. With
+    /// attest:stays-off, its host stays powered off until the survivor has started, which does not wait for it
     #[arg(long, value_name = "MEMBER=HOW", requires = "survivor", help_heading = "Declaration")]
     dead: Vec<String>,
     /// A live member other than the survivor, and how it was stopped

@@ -44,9 +44,12 @@ pub(super) struct DeclarationArgs {
     /// A parameter of the declaration: bump-revision=N for clients such as Kubernetes, or work-ms=N
     #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_param, help_heading = "Declaration")]
     params: Vec<Param>,
+    /// Attest that the lost hosts also stay off until the survivor has started, which then does not wait for them
+    #[arg(long, help_heading = "Declaration")]
+    stays_off: bool,
     /// Recover only the coordinators
-    #[arg(long, conflicts_with_all = ["survivor", "cluster", "accept_loss", "expires", "params"],
-        help_heading = "Declaration")]
+    #[arg(long, help_heading = "Declaration",
+        conflicts_with_all = ["survivor", "cluster", "accept_loss", "expires", "params", "stays_off"])]
     no_declaration: bool,
 }
 
@@ -66,8 +69,12 @@ pub(super) fn parse_param(text: &str) -> Result<Param, String> {
 
 impl DeclarationArgs {
     /// Returns the options that leave the clusters and their survivors to the plan.
-    pub(super) fn with(accept_loss: Option<AcceptedLoss>, params: Vec<Param>) -> Self {
-        Self { accept_loss, params, ..Self::default() }
+    pub(super) fn with(
+        accept_loss: Option<AcceptedLoss>,
+        params: Vec<Param>,
+        stays_off: bool,
+    ) -> Self {
+        Self { accept_loss, params, stays_off, ..Self::default() }
     }
 
     /// Adds the declarations to `plan`. Their proposer owns `key`, or else the context's identity.
@@ -86,6 +93,7 @@ impl DeclarationArgs {
         choices.survivor.clone_from(&self.survivor);
         choices.accept_loss = self.accept_loss;
         choices.valid_for = self.expires;
+        choices.stays_off = self.stays_off;
         choices.params.clone_from(&self.params);
         recover::declare(plan, &choices, reason, || {
             let own = env.context()?.identity.map(|folder| folder.join("key.pem"));

@@ -1,7 +1,9 @@
 //! A declaration in a recovery plan, as operators review it before they sign.
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::STAYS_OFF;
 use quorate_ops::proposal::bundle::Bundle;
+use quorate_ops::proposal::start_wait::attest_staying_off;
 use quorate_proto::pb::v1::MemberPosition;
 use serde::Serialize;
 
@@ -78,6 +80,10 @@ impl BundleView {
             self.params.iter().filter_map(|it| it.strip_prefix("former ")?.split(' ').next());
         lines
             .extend(former.map(|host| format!("You attest that the replaced host {host} is off.")));
+        let staying = self.params.iter().filter_map(|it| {
+            it.strip_suffix(STAYS_OFF)?.strip_suffix(" attest:")?.split(' ').nth(1)
+        });
+        lines.extend(attest_staying_off(&Vec::from_iter(staying.map(str::to_owned))));
         let overrides = self.overrides.iter();
         lines.extend(overrides.map(|it| format!("You override {}: {}.", it.rule, it.reason)));
         lines

@@ -3,15 +3,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
-use quorate_node::observe::{FENCED_FACT, STOPPED_FACT};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
-    AgentState, ClusterStatus, ClusterVerdict, DecisionRef, Fact, GetDecisionRequest,
-    GetStatusRequest, ListProposalsRequest, MemberState, MemberStatus, Proposal, ProposalState,
-    ServiceState, View,
+    AgentState, ClusterStatus, ClusterVerdict, DecisionRef, GetDecisionRequest, GetStatusRequest,
+    ListProposalsRequest, MemberState, MemberStatus, Proposal, ProposalState, ServiceState, View,
 };
 
 use crate::failure::{Failure, FailureKind};
@@ -21,6 +20,8 @@ use crate::{join, proposal};
 
 /// The cause in the verdict on a cluster that serves nobody for a moment.
 const ELECTING: &str = "electing";
+/// The text between a member and the word of its attestation.
+const ATTESTS: &str = "=attest:";
 
 /// A declaration that can be proposed now.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -34,8 +35,25 @@ pub struct Choice {
     pub fenced: Vec<String>,
     /// The members whose evidence is the operators' word that their hosts are off.
     pub attested: Vec<String>,
+    /// The survivor and those attested members whose agents run, so that their hosts are on.
+    pub running: Vec<String>,
     /// The advice's warnings.
     pub cautions: Vec<String>,
+}
+
+impl Choice {
+    /// Returns the options of `proposal create declare-dead`. With `stays_off`, the operators attest
+    /// that the attested hosts stay off until the survivor has started.
+    pub fn options(&self, stays_off: bool) -> Vec<String> {
+        let mut options = vec![format!("--survivor={}", self.survivor)];
+        for (flag, members) in [("--dead", &self.dead), ("--fenced", &self.fenced)] {
+            options.extend(members.iter().map(|it| match it.split_once(ATTESTS) {
+                Some((member, _)) if stays_off => format!("{flag}={member}{ATTESTS}{STAYS_OFF}"),
+                Some(_) | None => format!("{flag}={it}"),
+            }));
+        }
+        options
+    }
 }
 
 /// The state of one cluster's recovery.
@@ -76,7 +94,6 @@ struct Sight {
     /// Whether the rules are of version 1, which count the members that answer by the replicated facts.
     is_v1: bool,
     verdict: Option<ClusterVerdict>,
-    facts: Vec<Fact>,
     /// The proposal in the slot, then the undecided ones, oldest first.
     proposals: Vec<Proposal>,
     enforcers: BTreeSet<String>,
@@ -106,7 +123,9 @@ impl Due {
             .help(format!("name one of these: {}", names.join(", "))));
         };
         // The advice before the proposals: one that is opened in between is then not proposed again.
-        let advice = Box::pin(recovery::advise(session, &status, cluster, context)).await?;
+        let readings = session.client.cluster_readings().await.unwrap_or_default();
+        let advice =
+            Box::pin(recovery::advise_by(session, &status, cluster, &readings, context)).await?;
         let request = ListProposalsRequest {
             cluster: name.to_string(),
             states: vec![ProposalState::Open.into(), ProposalState::Approved.into()],
@@ -124,7 +143,6 @@ impl Due {
                 Err(failure) => return Err(failure),
             }
         }
-        let readings = session.client.cluster_readings().await.unwrap_or_default();
         Ok(Self::of(Sight {
             advice,
             is_v1: !charter.is_v2(),
@@ -132,7 +150,6 @@ impl Due {
                 .into_iter()
                 .find(|it| it.cluster == cluster.name)
                 .and_then(|it| it.verdict),
-            facts: session.newest_facts(name.as_str(), "").await?,
             proposals,
             enforcers: charter.enforcers(name).iter().map(ToString::to_string).collect(),
             replaced: Box::pin(replaced(session, charter, cluster)).await?,
@@ -173,7 +190,7 @@ impl Due {
         }
         due.steps = sight.advice.take().map(|it| it.next).unwrap_or_default();
         if due.choice.is_some() {
-            due.steps.retain(|it| !matches!(it.action, Action::Declare | Action::Hold));
+            due.steps.retain(|it| it.action != Action::Declare);
         }
         due
     }
@@ -229,54 +246,24 @@ impl Sight {
         of(Kind::Readmit).filter(|it| serves && is_due(it)).cloned().collect()
     }
 
-    fn is_reported(&self, key: &str, member: &MemberStatus) -> bool {
-        self.facts.iter().any(|fact| {
-            let is_of_member = matches!(fact.values.as_slice(), [of, _] if *of == member.member);
-            // Only its own agent can sign a member's stop.
-            let counts = key == FENCED_FACT || fact.agent == member.agent;
-            fact.key == key && fact.fresh && is_of_member && counts
-        })
-    }
-
-    /// Returns the advised declaration, unless a member must be held first. A fencing proof replaces a hold.
+    /// Returns the advised declaration, which there is not while a member must be held first.
     fn choice(&self) -> Option<Choice> {
-        let members = &self.cluster.members;
-        let is_fenced = |step: &Step| {
-            let mut named = members.iter().filter(|it| step.member.as_ref() == Some(&it.member));
-            named.any(|it| self.is_reported(FENCED_FACT, it))
+        let step = self.steps(Action::Declare).next()?;
+        let survivor = step.member.clone()?;
+        let values = |flag: &str| -> Vec<String> {
+            let pairs = step.arguments.iter().zip(step.arguments.iter().skip(1));
+            pairs.filter(|(word, _)| *word == flag).map(|(_, value)| value.clone()).collect()
         };
-        let (step, survivor) = match self.steps(Action::Declare).next() {
-            Some(step) => (step, step.member.clone()?),
-            None if self.steps(Action::Hold).all(is_fenced) => {
-                let best = self.advice.as_ref()?.survivors.iter().find(|it| it.recommended)?;
-                (self.steps(Action::Hold).next()?, best.member.clone())
-            }
-            None => return None,
-        };
-        let mut cautions = Vec::from_iter(step.why.lines().map(str::to_owned));
-        if step.action == Action::Hold {
-            // Its last line asks for the hold.
-            cautions.pop();
-        }
-        let mut choice = Choice { survivor, cautions, ..Choice::default() };
-        for other in members {
-            if other.member == choice.survivor {
-                continue;
-            }
-            let is_stopped = self.is_reported(STOPPED_FACT, other);
-            let how = if is_stopped {
-                "stop"
-            } else if self.is_reported(FENCED_FACT, other) {
-                "proof"
-            } else {
-                choice.attested.push(other.member.clone());
-                "attest:powered-off"
-            };
-            let list =
-                if is_up(other) && !is_stopped { &mut choice.fenced } else { &mut choice.dead };
-            list.push(format!("{}={how}", other.member));
-        }
-        Some(choice)
+        let (dead, fenced) = (values("--dead"), values("--fenced"));
+        let attested = dead.iter().chain(&fenced).filter_map(|it| it.split_once(ATTESTS));
+        let attested = Vec::from_iter(attested.map(|(member, _)| member.to_owned()));
+        let live = self.cluster.members.iter().filter(|it| it.agent_state() == AgentState::Live);
+        let running = live.map(|it| it.member.clone());
+        let running = running.filter(|it| *it == survivor || attested.contains(it)).collect();
+        // The guide offers that attestation in its own words.
+        let cautions = step.why.lines().filter(|line| !line.contains(STAYS_OFF));
+        let cautions = cautions.map(str::to_owned).collect();
+        Some(Choice { survivor, dead, fenced, attested, running, cautions })
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::id::{ClusterId, KeyName, MemberId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
@@ -39,7 +39,7 @@ use crate::signing::Signer;
 /// The default time in which a bundle must be opened: operators may be hours apart.
 pub const VALID_FOR: Duration = Duration::from_secs(12 * 3_600);
 /// The evidence for each dead member. The incarnation attests the same of its host.
-pub(crate) const POWERED_OFF: &str = "powered-off";
+const POWERED_OFF: &str = "powered-off";
 /// The evidence for a dead member whose host stays on.
 const STOPPED: &str = "stopped";
 
@@ -65,6 +65,8 @@ pub struct Request {
     pub stopped: BTreeSet<MemberId>,
     /// Whether the cluster may have taken writes since the survivor was declared dead.
     pub is_left_behind: bool,
+    /// Whether the operators also attest that the other hosts stay off until the survivor has started.
+    pub stays_off: bool,
 }
 
 impl Request {
@@ -81,8 +83,14 @@ impl Request {
             params,
             stopped,
             is_left_behind: false,
+            stays_off: false,
         }
     }
+}
+
+/// Returns the evidence for a host that is powered off.
+pub(crate) const fn off(stays_off: bool) -> &'static str {
+    if stays_off { STAYS_OFF } else { POWERED_OFF }
 }
 
 /// A `declare-dead` proposal, the readings that its loss rests on, its overrides, and the
@@ -233,6 +241,7 @@ impl Bundle {
             params,
             stopped,
             is_left_behind,
+            stays_off,
         } = request;
         known.reduce(charter, &cluster);
         let all = known.of(charter, &cluster);
@@ -251,7 +260,7 @@ impl Bundle {
                 .help(format!("give --accept-loss {}, or leave the option out", loss.or(limit))));
         }
         let dead = all.iter().map(|(member, _)| member).filter(|member| **member != survivor);
-        let how = |member| if stopped.contains(member) { STOPPED } else { POWERED_OFF };
+        let how = |member| if stopped.contains(member) { STOPPED } else { off(stays_off) };
         let options = DeclareOptions {
             survivor: Some(survivor.clone()),
             dead: dead.map(|member| format!("{member}=attest:{}", how(member))).collect(),
@@ -278,6 +287,13 @@ impl Bundle {
     /// Returns whether the cluster may have taken writes since the survivor was declared dead.
     pub(crate) fn is_left_behind(&self) -> bool {
         self.is_left_behind
+    }
+
+    /// Returns whether it attests that the host of `member` is powered off.
+    pub(crate) fn attests_off(&self, member: &MemberId) -> bool {
+        Declaration::hows(self.proposal()).any(|(of, how)| {
+            of == *member && matches!(how, How::Attest(it) if it == POWERED_OFF || it == STAYS_OFF)
+        })
     }
 
     /// Returns whether it holds readings, which a plan of version 1 cannot store.

@@ -1,6 +1,6 @@
 //! Extends a proposal's attestation about a member to that member's former hosts.
 
-use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::proposal::{FORMER_PARAM, Param, Proposal};
 
 use crate::failure::Failure;
@@ -15,6 +15,17 @@ pub fn attested(proposal: &Proposal) -> Vec<String> {
         |host: &str| members.iter().any(|it| host.split('/').next() == Some(it.as_str()));
     let hosts = proposal.attested_hosts().filter(|host| !is_covered(host)).map(str::to_owned);
     members.iter().cloned().chain(hosts).collect()
+}
+
+/// Lists, like [`attested`], the hosts that it attests to stay off until the survivor has started.
+pub fn staying_off(proposal: &Proposal) -> Vec<String> {
+    let stays = |param: &&Param| {
+        param.extra.as_ref().and_then(|it| it.as_str().strip_prefix("attest:")) == Some(STAYS_OFF)
+    };
+    let params = ["dead", "fenced", FORMER_PARAM].into_iter().flat_map(|key| proposal.params(key));
+    let hosts = Vec::from_iter(params.filter(stays).map(|param| param.value.as_str()));
+    let is_covered = |host: &str| host.split_once('/').is_some_and(|(of, _)| hosts.contains(&of));
+    hosts.iter().filter(|host| !is_covered(host)).map(|host| (*host).to_owned()).collect()
 }
 
 /// Names in `draft` the hosts that `refusal` misses, as far as it attests that their members are off.

@@ -39,6 +39,8 @@ pub struct Declare {
     pub valid_for: Option<Duration>,
     /// Further parameters of each declaration: `bump-revision` and `work-ms`.
     pub params: Vec<Param>,
+    /// Whether the operators attest that the lost hosts stay off until the survivor has started.
+    pub stays_off: bool,
 }
 
 /// Adds a declaration for each etcd cluster of which one member is left, with the overrides that it
@@ -83,11 +85,13 @@ pub fn declare(
     for (cluster, survivor) in survivors {
         let is_left_behind = forecast.ledger().history().is_left_behind(&cluster, &survivor);
         let mut request = Request::new(cluster, survivor, proposer.clone(), reason.clone());
-        request.is_left_behind = is_left_behind;
+        (request.is_left_behind, request.stays_off) = (is_left_behind, choices.stays_off);
         (request.accept_loss, request.valid_for) = (choices.accept_loss, valid_for);
         request.params.clone_from(&choices.params);
         let former = forecast.ledger().history().former_hosts(&request.cluster);
-        request.params.extend(former.filter_map(|host| host.attested("powered-off")));
+        request
+            .params
+            .extend(former.filter_map(|host| host.attested(bundle::off(choices.stays_off))));
         let mut bundle = build(request, plan, &kept)?;
         found.extend(obstacles::lift(&mut bundle, &forecast, &kept.reports)?);
         declarations.push(bundle);

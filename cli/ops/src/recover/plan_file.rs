@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::declaration::Declaration;
 use quorate_attest::id::{KeyName, Origin};
 use quorate_attest::incarnation::Release;
 use quorate_attest::key::VerifierKey;
@@ -27,9 +27,9 @@ use super::settled::is_derived;
 use super::survivors::Fate;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::proposal::ballot::{self, Ballot, is_same_key, join, to_text};
-use crate::proposal::bundle::{Bundle, POWERED_OFF};
-use crate::proposal::former;
+use crate::proposal::bundle::Bundle;
 use crate::proposal::last_known::LastKnown;
+use crate::proposal::{former, start_wait};
 use crate::signing::Signer;
 
 const FORMAT_1: &str = "quorate-recovery-plan/v1";
@@ -350,11 +350,21 @@ impl Plan {
     /// Returns whether the signers attest that the host of `agent` is powered off.
     pub(super) fn is_powered_off(&self, agent: &KeyName) -> bool {
         let Some(line) = self.previous.agent(agent) else { return false };
-        let proposals = self.declarations.iter().map(Bundle::proposal);
-        let mut dead =
-            proposals.filter(|it| it.cluster == line.cluster).flat_map(Declaration::hows);
+        let mut own = self.declarations.iter().filter(|it| it.proposal().cluster == line.cluster);
         matches!(self.fate_of(&line.cluster, &line.member), Fate::Removed(_))
-            || dead.any(|it| it == (line.member.clone(), How::Attest(POWERED_OFF.to_owned())))
+            || own.any(|it| it.attests_off(&line.member))
+    }
+
+    /// Returns the seconds that a survivor would save if the hosts were attested to stay off. A dead
+    /// member on a host that stays on rules that out.
+    pub fn avoidable_seconds(&self) -> Option<u64> {
+        let saved = self.declarations.iter().filter_map(|bundle| {
+            let (charter, proposal) = (self.charter(), bundle.proposal());
+            let are_off = Declaration::hows(proposal).all(|(of, _)| bundle.attests_off(&of));
+            start_wait::avoidable_seconds(charter, &proposal.cluster)
+                .filter(|_| are_off && !charter.may_skip_wait(proposal))
+        });
+        saved.max()
     }
 
     /// Returns the hosts that the signers attest to be off: each by its member, as `coordinator/ID`,

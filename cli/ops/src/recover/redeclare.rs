@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
-use quorate_attest::proposal::FORMER_PARAM;
+use quorate_attest::proposal::{FORMER_PARAM, Param};
 
 use super::declare::Declare;
 use super::plan_file::Plan;
@@ -41,10 +41,13 @@ pub(super) fn declare(
         (request.accept_loss, request.stopped) = (choices.accept_loss, stopped);
         request.valid_for = choices.valid_for.unwrap_or(request.valid_for);
         request.params.clone_from(&choices.params);
+        request.stays_off = choices.stays_off;
         // The former declaration was made with the kept log.
         if let Some(former) = declaration_of(plan, &request.cluster) {
-            let hosts = former.proposal().params(FORMER_PARAM);
-            request.params.extend(hosts.filter(|it| !choices.params.contains(it)).cloned());
+            let (hosts, how) = (former.proposal().attested_hosts(), bundle::off(choices.stays_off));
+            let hosts = hosts.map(|host| format!("{FORMER_PARAM} {host} attest:{how}"));
+            let hosts = hosts.filter_map(|line| line.parse::<Param>().ok());
+            request.params.extend(hosts.filter(|it| !choices.params.contains(it)));
         }
         request.is_left_behind = is_second_choice(plan, &request.cluster, &request.survivor);
         Bundle::new(request, charter, &[])

@@ -4,6 +4,7 @@
 
 pub(super) mod chain;
 mod compare;
+mod declaration;
 pub(super) mod failover;
 mod idle;
 mod second_choice;
@@ -402,7 +403,9 @@ impl<'a> Situation<'a> {
     /// Returns the voters that could be the survivor, and the best of them.
     fn candidates(&self) -> (Vec<&'a MemberStatus>, Option<&'a MemberStatus>) {
         let mut usable = self.voters();
-        usable.retain(|one| has_agent(one) && !self.has_signed_stop(one));
+        usable.retain(|one| {
+            has_agent(one) && !self.has_signed_stop(one) && !self.has_proof(one, None)
+        });
         // Of equals, `max_by_key` returns the last: reversed, that is the first of the roster.
         let best = usable.iter().rev().copied().max_by_key(|one| {
             // The survivor of a reseat must be running; any other is read from its disk.
@@ -535,55 +538,6 @@ impl<'a> Situation<'a> {
             first.why = format!("{caution}\n{}", first.why);
         }
         holds
-    }
-
-    fn declare(&self, survivor: &MemberStatus) -> Step {
-        let name = &survivor.member;
-        let others = self.cluster.members.iter().filter(|one| one.member != *name);
-        let mut words = vec!["--survivor".to_owned(), name.clone()];
-        let mut attested = Vec::new();
-        for other in others {
-            let is_stopped = self.has_signed_stop(other);
-            let flag = if is_up(other) && !is_stopped { "--fenced" } else { "--dead" };
-            let how = if is_stopped { "stop" } else { "attest:powered-off" };
-            words.extend([flag.to_owned(), format!("{}={how}", other.member)]);
-            attested.extend((!is_stopped).then_some(other));
-        }
-        let mut why = Vec::new();
-        if !attested.is_empty() {
-            let until = if self.reseats() { "has a quorum again" } else { "has restarted" };
-            why.push(format!(
-                "Make sure that {} stay powered off until {name} {until}. A paused or \
-                 disconnected host is not off.",
-                names(&attested)
-            ));
-        }
-        if self.strangers(survivor) > 0 {
-            why.push(format!(
-                "Another member's data has a different history than that of {name}, so their \
-                 positions do not show all that will be lost."
-            ));
-        }
-        why.extend(self.loss(survivor));
-        why.extend(self.still_being_read(survivor));
-        if !self.reseats() && !is_up(survivor) {
-            why.push(format!(
-                "If no member has its data any more, restore a backup instead: `quorate data list` \
-                 on the host of {name} prints the command."
-            ));
-        }
-        why.push(if self.reseats() {
-            format!(
-                "Do not restart {name}. Run the agent of one lost member on a new host with an \
-                 empty data directory, then declare the others dead:"
-            )
-        } else {
-            format!("Declare the others dead and restart {name} alone:")
-        });
-        let mut command = vec!["quorate", "proposal", "create", "declare-dead"];
-        command.extend(words.iter().map(String::as_str));
-        command.extend(["--reason", "quorum lost", "--approve"]);
-        self.as_caller(Action::Declare, Some(survivor), &why.join("\n"), &command)
     }
 
     fn missing_members(&self) -> Option<Recovery> {

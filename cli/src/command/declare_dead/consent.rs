@@ -1,10 +1,12 @@
 //! The operator's word: that hosts are powered off, which Quorate cannot know and never assumes, and
 //! how far the flags that give it reach.
 
+use quorate_attest::declaration::STAYS_OFF;
 use quorate_ops::failure::{Failure, FailureKind, LocalReason};
+use quorate_ops::proposal::start_wait::attest_staying_off;
 
 use super::Guide;
-use super::report::answers_for;
+use super::attested::Attested;
 use crate::args::Confirmation;
 use crate::command::parse::typed_words;
 use crate::command::proposal::guide::command_with;
@@ -16,13 +18,20 @@ impl Guide<'_> {
         self.reporter.has_reported() || self.memory.has_followed
     }
 
-    fn has_attested(&self, hosts: &[String]) -> bool {
-        hosts.iter().all(|host| !self.has_waited() && self.args.powered_off.contains(host))
+    fn has_attested(&self, hosts: &Attested) -> bool {
+        let is_given = hosts.is_given_by(&self.args.powered_off, &self.args.stays_off);
+        *hosts == Attested::NONE || (is_given && !self.has_waited())
+    }
+
+    /// Returns `hosts` as staying off if `--stays-off` names them all. Fewer would save no wait.
+    pub(super) fn strengthened(&self, hosts: Attested) -> Attested {
+        let staying = hosts.all_staying();
+        if staying.is_given_by(&[], &self.args.stays_off) { staying } else { hosts }
     }
 
     /// Returns the confirmation for a proposal on `target` that attests `hosts`.
-    pub(super) fn consent(&self, target: &str, hosts: &[String]) -> Result<Confirmation, Failure> {
-        if hosts.is_empty() && self.memory.rejoins.contains(target) {
+    pub(super) fn consent(&self, target: &str, hosts: &Attested) -> Result<Confirmation, Failure> {
+        if *hosts == Attested::NONE && self.memory.rejoins.contains(target) {
             return Ok(self.args.confirmation.clone());
         }
         self.attest(hosts)
@@ -32,40 +41,72 @@ impl Guide<'_> {
     ///
     /// After a wait there is none, nor without the attestation and a terminal. That step then still
     /// shows its cost before it asks or refuses.
-    pub(super) fn attest(&self, hosts: &[String]) -> Result<Confirmation, Failure> {
+    pub(super) fn attest(&self, hosts: &Attested) -> Result<Confirmation, Failure> {
+        Ok(self.offer(hosts.clone(), None)?.1)
+    }
+
+    /// Like [`Self::attest`], for the author of a text, who may add that the hosts stay off if that
+    /// saves `seconds`. Also returns what was attested.
+    pub(super) fn offer(
+        &self,
+        hosts: Attested,
+        seconds: Option<u64>,
+    ) -> Result<(Attested, Confirmation), Failure> {
         let confirm = self.args.confirmation.confirm.clone().filter(|_| !self.has_waited());
-        if self.has_attested(hosts) {
-            return Ok(Confirmation { confirm });
+        if self.has_attested(&hosts) {
+            return Ok((hosts, Confirmation { confirm }));
         }
+        let (printer, names) = (&self.env.printer, hosts.all().join(","));
+        let seconds = seconds.filter(|_| hosts.staying.is_empty());
+        let offer = |how: String| {
+            seconds.map(|seconds| {
+                format!(
+                    "The survivor waits {seconds} s, in case one of these hosts boots with an old \
+                     permission to start. If they, and these members' former hosts, STAY off until \
+                     it has started, {how}: it then does not wait. A stopped container is not off. \
+                     Should one be on, or boot after all, two clusters may take writes."
+                )
+            })
+        };
         if !can_ask() {
-            return Ok(Confirmation { confirm: None });
+            let flag = offer(format!("give --stays-off {names} instead of --powered-off"));
+            flag.into_iter().for_each(|line| printer.explain(line));
+            return Ok((hosts, Confirmation { confirm: None }));
         }
-        let names = hosts.join(",");
-        self.env.printer.say(
-            "These hosts must be powered off now, and stay off until the survivor has restarted. A \
-             paused or disconnected host is not off.",
+        printer.say(
+            "These hosts must be powered off now, and their members must not run until the survivor \
+             has restarted. A paused or disconnected host is not off.",
         );
-        let typed = ask(&format!("If you have made sure of that, type their names ({names}): "))?;
-        let typed: Vec<&str> = typed.split([',', ' ']).collect();
-        if hosts.iter().all(|host| typed.contains(&host.as_str())) {
-            return Ok(Confirmation { confirm });
+        let word = offer(format!("add the word {STAYS_OFF} to their names"));
+        word.into_iter()
+            .chain(attest_staying_off(&hosts.staying))
+            .for_each(|line| printer.say(line));
+        let more =
+            if hosts.staying.is_empty() { String::new() } else { format!(" and {STAYS_OFF}") };
+        let typed =
+            ask(&format!("If you have made sure of that, type their names ({names}){more}: "))?;
+        match answered(&hosts, &typed, seconds.is_some()) {
+            Some(hosts) => Ok((hosts, Confirmation { confirm })),
+            None => Err(unattested(&hosts)),
         }
-        let message = format!("nothing is signed without your word that {names} are powered off");
-        Err(Failure::local(LocalReason::NotConfirmed, message)
-            .help("power them off, or start them to lose nothing; then run this command again"))
     }
 
     /// Gives a missing confirmation the complete command, which also attests `hosts`.
-    pub(super) fn completed(&self, mut failure: Failure, hosts: &[String]) -> Failure {
+    pub(super) fn completed(&self, mut failure: Failure, hosts: &Attested) -> Failure {
         if failure.kind != FailureKind::NotConfirmed || !failure.metadata.contains_key("flags") {
             return failure;
         }
         let name = failure.metadata.get("cluster").map_or(self.cluster.as_str(), String::as_str);
-        let answers = answers_for(Some(name), hosts);
+        let answers = hosts.answers(Some(name));
         let flags = answers.join(" ");
         let mut message = failure.message.split("; add ").next().unwrap_or_default().to_owned();
         if !self.has_attested(hosts) && !can_ask() {
-            message += &format!(", and your word that these hosts are off: {}", hosts.join(", "));
+            for (state, hosts) in [("are off", &hosts.off), ("stay off", &hosts.staying)] {
+                if !hosts.is_empty() {
+                    message +=
+                        &format!(", and your word that these hosts {state}: {}", hosts.join(", "));
+                }
+            }
         }
         if self.has_waited() && self.args.confirmation.confirm.is_some() {
             message += ", because it came up after this run began";
@@ -75,14 +116,40 @@ impl Guide<'_> {
     }
 }
 
-/// Removes `--confirm` and `--powered-off` with their values.
+/// Returns what the answer `typed` attests, unless that is less than `hosts`. It is more only if that
+/// `is_offered`.
+fn answered(hosts: &Attested, typed: &str, is_offered: bool) -> Option<Attested> {
+    let typed: Vec<&str> = typed.split([',', ' ']).collect();
+    let stays = typed.contains(&STAYS_OFF);
+    let is_complete = hosts.all().iter().all(|host| typed.contains(&host.as_str()))
+        && (stays || hosts.staying.is_empty());
+    is_complete.then(|| if stays && is_offered { hosts.all_staying() } else { hosts.clone() })
+}
+
+fn unattested(hosts: &Attested) -> Failure {
+    let mut message = format!(
+        "nothing is signed without your word that {} are powered off",
+        hosts.all().join(",")
+    );
+    let mut help =
+        "power them off, or start them to lose nothing; then run this command again".to_owned();
+    if !hosts.staying.is_empty() {
+        message += ", and stay off";
+        help += ". If they may boot, the first operator must withdraw the proposal or move the plan \
+                 away, and begin again without stays-off";
+    }
+    Failure::local(LocalReason::NotConfirmed, message).help(help)
+}
+
+/// Removes `--confirm`, `--powered-off` and `--stays-off` with their values.
 fn without_answers(mut words: impl Iterator<Item = String>) -> Vec<String> {
     let mut kept = Vec::new();
     while let Some(word) = words.next() {
-        if word == "--powered-off" {
-            words.next();
-        } else if !word.starts_with("--confirm") && !word.starts_with("--powered-off=") {
+        let flag = word.split('=').next().unwrap_or_default();
+        if !["--confirm", "--powered-off", "--stays-off"].contains(&flag) {
             kept.push(word);
+        } else if flag == word && flag != "--confirm" {
+            words.next();
         }
     }
     kept
@@ -94,8 +161,25 @@ mod tests {
 
     #[test]
     fn the_complete_command_drops_incomplete_answers() {
-        let typed = "declare-dead --powered-off n2 kv --confirm=x --powered-off=n4 --no-wait";
+        let typed = "declare-dead --powered-off n2 --confirm kv --confirm=x --powered-off=n4 \
+                     --stays-off n3 --stays-off=n5 --no-wait";
         let kept = without_answers(typed.split(' ').map(str::to_owned));
         assert_eq!(kept, ["declare-dead", "kv", "--no-wait"]);
+    }
+
+    #[test]
+    fn names_alone_never_attest_that_hosts_stay_off() {
+        let off = Attested::powered_off(vec!["n2".to_owned(), "n3".to_owned()]);
+        let staying = off.all_staying();
+        for (asked, typed, is_offered, given) in [
+            (&off, "n2,n3", true, Some(&off)),
+            (&off, "n3 n2 stays-off", true, Some(&staying)),
+            (&off, "n2,n3 stays-off", false, Some(&off)),
+            (&off, "n2 stays-off", true, None),
+            (&staying, "n2,n3", false, None),
+            (&staying, "n2,n3 stays-off", false, Some(&staying)),
+        ] {
+            assert_eq!(answered(asked, typed, is_offered).as_ref(), given, "{typed}");
+        }
     }
 }

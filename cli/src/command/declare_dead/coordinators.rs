@@ -1,6 +1,6 @@
 //! The operators' steps while the coordinators have no quorum: the plan, its signatures, and its submission.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_ops::declare_dead::Quorum;
@@ -10,7 +10,8 @@ use quorate_ops::proposal::fetch;
 use quorate_ops::recover::{Exchange, Plan};
 use quorate_proto::error_code::ErrorCode;
 
-use super::report::{Next, Place, Turn, answers_for, more};
+use super::attested::Attested;
+use super::report::{Next, Place, Turn, more};
 use super::survivor::{START_THEM, follows};
 use super::{Guide, here};
 use crate::command::recover::{self, PlanSigningArgs};
@@ -132,12 +133,25 @@ impl Guide<'_> {
         }
     }
 
+    fn declaration(&self, stays_off: bool) -> DeclarationArgs {
+        DeclarationArgs::with(self.args.accept_loss, self.args.params.clone(), stays_off)
+    }
+
+    /// Makes the declarations of a plan that was just drafted again, with hosts that stay off.
+    fn declare_staying_off(&self, plan: &mut Plan, key: &Path) -> Result<(), Failure> {
+        self.declaration(true).add_to(plan, &self.args.reason, Some(key), self.env)
+    }
+
     fn draft(&mut self, files: &mut Exchange) -> Result<Plan, Failure> {
         let (key, _) = self.keys()?.swap_remove(0);
-        let declaration = DeclarationArgs::with(self.args.accept_loss, self.args.params.clone());
+        let declaration = self.declaration(false);
         let (path, settlement) = (here().join(Exchange::PLAN), SettlementArgs::default());
         let (paths, parts) = ((&files.collections[..], &*path), (&settlement, &declaration));
-        let plan = recover::draft(paths, &self.args.reason, parts, &self.signing(key), self.env)?;
+        let signing = self.signing(key.clone());
+        let mut plan = recover::draft(paths, &self.args.reason, parts, &signing, self.env)?;
+        if !self.strengthened(Attested::by_signing(&plan)).staying.is_empty() {
+            self.declare_staying_off(&mut plan, &key)?;
+        }
         files.retire_outdated()?;
         self.memory.has_planned = true;
         Ok(plan)
@@ -151,8 +165,7 @@ impl Guide<'_> {
                     "correct the name, or move another deployment's files out of this directory",
                 ));
         }
-        let (path, hosts, mut has_signed) =
-            (here().join(Exchange::PLAN), plan.powered_off(), false);
+        let (path, mut has_signed) = (here().join(Exchange::PLAN), false);
         for (key, name) in self.keys()? {
             if plan.missing_signatures() == 0 || plan.signers().contains(&name) {
                 continue;
@@ -165,12 +178,17 @@ impl Guide<'_> {
                 .help("leave them out to sign it as it is; `quorate recover plan` changes it"));
             }
             let ask = |plan: &mut Plan| -> Result<(), Failure> {
-                let view = PlanView::of(plan);
                 self.env.printer.explain(format!("The plan for {} to sign:", last(name.as_str())));
-                self.env.printer.print(&view)?;
+                self.env.printer.print(&PlanView::of(plan))?;
                 self.env.printer.explain(START_THEM);
-                let confirmation = self.attest(&hosts)?;
-                let mut question = recover::question(plan, &view, self.name_for(plan));
+                let is_own = self.memory.has_planned && plan.signers().is_empty();
+                let (shown, saved) = (Attested::by_signing(plan), plan.avoidable_seconds());
+                let (hosts, confirmation) = self.offer(shown.clone(), saved.filter(|_| is_own))?;
+                if hosts != shown {
+                    self.declare_staying_off(plan, &key)?;
+                }
+                let mut question =
+                    recover::question(plan, &PlanView::of(plan), self.name_for(plan));
                 if question.cluster != self.cluster.as_str() {
                     question.impact.push(format!(
                         "It also concerns other clusters, so the name that confirms it is {}.",
@@ -189,8 +207,8 @@ impl Guide<'_> {
                 }
                 Ok(())
             };
-            let signed = recover::sign_after(plan, &self.signing(key), self.env, ask);
-            signed.map_err(|failure| self.completed(failure, &hosts))?;
+            let signed = recover::sign_after(plan, &self.signing(key.clone()), self.env, ask);
+            signed.map_err(|failure| self.completed(failure, &Attested::by_signing(plan)))?;
             plan.write(&path)?;
             has_signed = true;
         }
@@ -217,8 +235,10 @@ impl Guide<'_> {
             let signers = plan.signers();
             let operators = plan.charter().operator.iter().map(|line| line.key.name());
             let names = operators.filter(|it| !signers.contains(*it)).map(|it| it.as_str());
-            let answers = answers_for(Some(self.name_for(plan).as_str()), &plan.powered_off());
-            let steps = self.by_each(&Vec::from_iter(names), missing, "This shows it, and signs:");
+            let hosts = Attested::by_signing(plan);
+            let answers = hosts.answers(Some(self.name_for(plan).as_str()));
+            let why = hosts.introduce("This shows it, and signs:".to_owned());
+            let steps = self.by_each(&Vec::from_iter(names), missing, &why);
             let steps = steps.into_iter().map(|it| it.with_files([Exchange::PLAN]));
             let summary = format!(
                 "{} needs {}. Copy it back here once it is signed.",

@@ -1,20 +1,22 @@
 //! The operators' steps while the coordinators have a quorum: proposing, voting and following.
 
+use std::path::PathBuf;
+
 use quorate_attest::charter::Charter;
 use quorate_attest::shell;
 use quorate_ops::declare_dead::{Choice, Due};
 use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::proposal::{fetch, former};
+use quorate_ops::proposal::{fetch, start_wait};
 use quorate_ops::recovery::Action;
-use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Proposal, ProposalState, Tally, ValidatorRole};
 
 use super::Guide;
+use super::attested::Attested;
 use super::report::{Next, Place, Turn, more};
 use super::survivor::START_THEM;
-use crate::args::{Confirmation, Expect, Mutation, Submission, Wait};
-use crate::command::proposal::{self, guide, wait_for};
-use crate::command::vote;
+use crate::args::Confirmation;
+use crate::command::proposal::guide::{self, Guiding};
+use crate::command::proposal::wait_for;
 use crate::exit::Exit;
 use crate::view::{last, short};
 
@@ -32,20 +34,6 @@ fn operators_needed(proposal: &Proposal) -> usize {
 fn missing_operators(proposal: &Proposal) -> Vec<&str> {
     let missing = proposal.tally.iter().flat_map(|tally| &tally.missing);
     missing.filter(|it| it.role() == ValidatorRole::Operator).map(|it| it.name.as_str()).collect()
-}
-
-fn submission(confirmation: Confirmation, answering: Option<u32>) -> Submission {
-    Submission {
-        mutation: Mutation { dry_run: false, request_id: None },
-        expect: Expect {
-            expect_epoch: None,
-            expect_leader: None,
-            expect_token: None,
-            expect_answering: answering,
-        },
-        confirmation,
-        wait: Wait { wait: None },
-    }
 }
 
 impl Guide<'_> {
@@ -72,7 +60,7 @@ impl Guide<'_> {
             if due.is_unsure && self.is_settling() {
                 return self.reporter.pause().await;
             }
-            return Box::pin(self.declare(choice, &due)).await;
+            return Box::pin(self.declare(choice, &charter, &due)).await;
         }
         if due.serves
             && !self.memory.has_recovered
@@ -90,13 +78,20 @@ impl Guide<'_> {
     }
 
     /// Shows the choice and its alternatives, asks for the attestation, and proposes.
-    async fn declare(&mut self, choice: &Choice, due: &Due) -> Result<Turn, Failure> {
-        let Choice { survivor, dead, fenced, attested, cautions, .. } = choice;
-        if self.args.powered_off.contains(survivor) {
-            return Err(Failure::usage(format!(
-                "--powered-off names {survivor}, whose agent runs and which would be the survivor"
-            ))
-            .help("check which hosts are off; `quorate status` shows what the agents report"));
+    async fn declare(
+        &mut self,
+        choice: &Choice,
+        charter: &Charter,
+        due: &Due,
+    ) -> Result<Turn, Failure> {
+        let Choice { survivor, attested, running, cautions, .. } = choice;
+        let is_named =
+            self.args.powered_off.contains(survivor).then_some(("--powered-off", survivor));
+        let is_staying = running.iter().find(|it| self.args.stays_off.contains(it));
+        if let Some((flag, member)) = is_named.or(is_staying.map(|it| ("--stays-off", it))) {
+            let role = if member == survivor { " and which would be the survivor" } else { "" };
+            return Err(Failure::usage(format!("{flag} names {member}, whose agent runs{role}"))
+                .help("check which hosts are off; `quorate status` shows what the agents report"));
         }
         let mut paper = self.env.printer.aside();
         paper.line(format_args!("{}.", due.summary));
@@ -105,14 +100,18 @@ impl Guide<'_> {
         paper.heading(format_args!("Otherwise {survivor} goes on as the survivor"));
         cautions.iter().for_each(|line| paper.line(line));
         self.env.printer.explain_page(paper);
-        let mut words = vec!["declare-dead".to_owned(), format!("--survivor={survivor}")];
-        words.push(format!("--reason={}", self.args.reason));
-        words.extend(dead.iter().map(|it| format!("--dead={it}")));
-        words.extend(fenced.iter().map(|it| format!("--fenced={it}")));
+        let key = self.keys()?.swap_remove(0).0;
+        let saved = start_wait::avoidable_seconds(charter, &self.cluster)
+            .filter(|_| attested.iter().all(|host| !running.contains(host)));
+        let hosts = self.strengthened(Attested::powered_off(attested.clone()));
+        let (hosts, confirmation) = self.offer(hosts, saved)?;
+        let mut words = vec!["declare-dead".to_owned(), format!("--reason={}", self.args.reason)];
+        words.extend(choice.options(!hosts.staying.is_empty()));
         words.extend(self.args.accept_loss.map(|loss| format!("--accept-loss={loss}")));
         let params = self.args.params.iter().map(|it| it.to_string().replacen(' ', "=", 1));
         words.extend(params.map(|it| format!("--param={it}")));
-        self.propose(format!("cluster:{}", self.cluster), words, attested, due).await
+        self.propose(format!("cluster:{}", self.cluster), words, (key, confirmation), &hosts, due)
+            .await
     }
 
     /// Opens and approves a proposal as `proposal create WORDS` does. The coordinators refuse it if
@@ -121,15 +120,15 @@ impl Guide<'_> {
         &mut self,
         target: String,
         mut words: Vec<String>,
-        hosts: &[String],
+        (key, confirmation): (PathBuf, Confirmation),
+        hosts: &Attested,
         due: &Due,
     ) -> Result<Turn, Failure> {
         words.push(format!("--cluster={}", self.cluster));
-        let mut create = guide::creation(words)?;
-        (create.approve, create.key) = (true, Some(self.keys()?.swap_remove(0).0));
-        create.submit = submission(self.consent(&target, hosts)?, Some(due.answering));
-        let opened = Box::pin(proposal::run(proposal::Verb::Create(Box::new(create)), self.env));
-        opened.await.map_err(|failure| self.completed(failure, hosts))?;
+        let mut guiding = Guiding::one_vote(key, confirmation);
+        guiding.expect_answering = Some(due.answering);
+        let opened = Box::pin(guide::open(guide::creation(words)?, &guiding, self.env)).await;
+        opened.map_err(|failure| self.completed(failure, hosts))?;
         self.memory.targets.insert(target);
         self.memory.settling = None;
         self.reporter.restart();
@@ -137,8 +136,8 @@ impl Guide<'_> {
     }
 
     /// Returns the hosts that an approval of the proposal `id` attests to be off.
-    async fn attested_by(&self, id: &str) -> Result<Vec<String>, Failure> {
-        Ok(former::attested(&fetch(self.session, id).await?.0))
+    async fn attested_by(&self, id: &str) -> Result<Attested, Failure> {
+        Ok(Attested::by_approving(&fetch(self.session, id).await?.0))
     }
 
     /// Approves with one key whose vote is missing, as `vote approve` does. Returns whether there was one.
@@ -158,14 +157,9 @@ impl Guide<'_> {
             .printer
             .explain(format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
         let hosts = self.attested_by(id).await?;
-        let submit = submission(self.consent(target, &hosts)?, None);
-        let cast = vote::CastArgs::on(id.clone(), Some(key.clone()), submit);
-        match Box::pin(vote::run(vote::Verb::Approve(cast), self.env)).await {
-            // The other votes were enough, or it has ended; following it says which.
-            Err(failure) if failure.reason == ErrorCode::ProposalClosed.reason() => {}
-            Err(failure) => return Err(self.completed(failure, &hosts)),
-            Ok(_) => {}
-        }
+        let guiding = Guiding::one_vote(key.clone(), self.consent(target, &hosts)?);
+        let voted = Box::pin(guide::approve(id, &guiding, self.env)).await;
+        voted.map_err(|failure| self.completed(failure, &hosts))?;
         self.memory.votes.insert((id.clone(), key));
         self.reporter.restart();
         Ok(true)
@@ -179,7 +173,8 @@ impl Guide<'_> {
         } else {
             "This shows what it costs, and votes:".to_owned()
         };
-        let answers = self.reporter.answers(&self.attested_by(&proposal.id).await?);
+        let hosts = self.attested_by(&proposal.id).await?;
+        let (why, answers) = (hosts.introduce(why), self.reporter.answers(&hosts));
         let steps = self.by_each(&names, needed, &why).into_iter();
         let next = steps.map(|it| it.answered(answers.clone()).optional(is_waiting)).collect();
         let Proposal { id, kind, target, .. } = proposal;

@@ -13,6 +13,7 @@ use quorate_ops::recovery::Action;
 use quorate_ops::signing::Signer;
 use quorate_proto::file::{self, Replace};
 
+use super::attested::Attested;
 use super::new_host::{grant_file, request_file};
 use super::report::{Next, Place, Turn};
 use super::{Guide, here};
@@ -92,7 +93,8 @@ impl Guide<'_> {
         let joins = line.is_some_and(|it| systems::declaration(it.adapter.as_str()).is_some());
         let kind = if joins { "rejoin" } else { "readmit" };
         let words = [kind, target.as_str(), "--reason=back to full size"].map(str::to_owned);
-        self.propose(target, words.to_vec(), &[], due).await.map(Some)
+        let signer = (self.keys()?.swap_remove(0).0, self.consent(&target, &Attested::NONE)?);
+        self.propose(target, words.to_vec(), signer, &Attested::NONE, due).await.map(Some)
     }
 
     /// Drafts, signs or submits the amendment for new hosts, if a request or a draft is here.
@@ -223,8 +225,8 @@ impl Guide<'_> {
             ],
             answering: None,
         };
-        let settled = question.settle(&self.attest(&[])?, None, printer);
-        settled.map(drop).map_err(|failure| self.completed(failure, &[]))
+        let settled = question.settle(&self.attest(&Attested::NONE)?, None, printer);
+        settled.map(drop).map_err(|failure| self.completed(failure, &Attested::NONE))
     }
 
     /// Shows the amendment to each key that it lacks, asks, and signs. Returns whether any key signed.

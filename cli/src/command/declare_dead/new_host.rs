@@ -10,6 +10,7 @@ use quorate_ops::join::{self, Accepted, Grant, MemberName, Request};
 use quorate_proto::file;
 use quorate_proto::identity::Role;
 
+use super::attested::Attested;
 use super::report::{Next, Place, Reporter, Turn};
 use super::{Args, here};
 use crate::command::join::newcomer::{self, CARRY_OVER};
@@ -54,7 +55,8 @@ pub(super) async fn run(
         let why = "Once the requests of all new hosts are there, this approves them:";
         let next = Next::new(Place::Operator, None, why, &reporter.line());
         // The report that led here has named that step already.
-        let next = next.with_files([request_file(member)]).answered(reporter.answers(&[]));
+        let next =
+            next.with_files([request_file(member)]).answered(reporter.answers(&Attested::NONE));
         let handed =
             reporter.hand_over(("requested", summary), vec![next.optional(true)], Exit::Ok);
         if let Turn::End(exit) = handed.await? {

@@ -10,6 +10,7 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::Args;
+use super::attested::Attested;
 use crate::command::parse::typed_words;
 use crate::command::proposal::guide::command_with;
 use crate::exit::Exit;
@@ -19,12 +20,6 @@ use crate::output::{Paper, Printer, View};
 pub(super) const POLL: Duration = Duration::from_millis(500);
 /// The time for which a damaged file that no report has asked for may be a copy in progress.
 const COPIED_WITHIN: Duration = Duration::from_secs(30);
-
-/// Returns the flags that attest that `hosts` are off, and confirm with `name`.
-pub(super) fn answers_for(name: Option<&str>, hosts: &[String]) -> Vec<String> {
-    let attests = (!hosts.is_empty()).then(|| ["--powered-off".to_owned(), hosts.join(",")]);
-    attests.into_iter().flatten().chain(name.map(|it| format!("--confirm={it}"))).collect()
-}
 
 /// Words a missing number of `noun`, such as `2 more votes`.
 pub(super) fn more(count: usize, noun: &str) -> String {
@@ -207,8 +202,8 @@ impl<'a> Reporter<'a> {
     }
 
     /// Returns the flags that answer an operator's prompts, who attests that `hosts` are off.
-    pub(super) fn answers(&self, hosts: &[String]) -> Vec<String> {
-        answers_for(self.cluster.as_ref().map(|name| name.as_str()), hosts)
+    pub(super) fn answers(&self, hosts: &Attested) -> Vec<String> {
+        hosts.answers(self.cluster.as_ref().map(|name| name.as_str()))
     }
 
     /// Introduces the line of a run that may still be waiting for its files.

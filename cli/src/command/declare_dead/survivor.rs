@@ -8,6 +8,7 @@ use quorate_ops::failure::{Failure, FailureKind, LocalReason};
 use quorate_ops::recover::{self, Collect, Exchange, Log, Plan, SurvivingHost};
 use quorate_proto::pb::v1::GetStatusResponse;
 
+use super::attested::Attested;
 use super::report::{Next, Place, Reporter, Turn};
 use super::{Args, here};
 use crate::args::Confirmation;
@@ -178,7 +179,7 @@ impl<'a> Survivor<'a> {
         let drafted = self
             .is_collected
             .then(|| recover::plan(&[self.collection()], &self.args.reason, None).ok());
-        let hosts = drafted.flatten().map(|plan| plan.powered_off()).unwrap_or_default();
+        let hosts = drafted.flatten().map_or(Attested::NONE, |plan| Attested::by_signing(&plan));
         let id = self.host.id();
         while !self.is_applied {
             let summary = format!(
@@ -219,7 +220,7 @@ impl<'a> Survivor<'a> {
         let why = reporter.resumes("verifies the recovered log and goes on");
         let next = Next::new(Place::Operator, None, &why, &reporter.line())
             .with_files([Exchange::PLAN])
-            .answered(reporter.answers(&[]));
+            .answered(reporter.answers(&Attested::NONE));
         // The report of the last signature has named that step already.
         reporter.end(("applied", summary), vec![next.optional(true)], Exit::Ok)?;
         Ok(Exit::Ok)

@@ -52,6 +52,19 @@ pub(crate) struct Guiding {
 }
 
 impl Guiding {
+    /// Returns the options for one vote by `key`, after which the caller follows the decision itself.
+    pub(crate) const fn one_vote(key: PathBuf, confirmation: Confirmation) -> Self {
+        let key = Some(key);
+        Self {
+            key,
+            dry_run: false,
+            confirmation,
+            expect_answering: None,
+            wait: None,
+            no_wait: true,
+        }
+    }
+
     /// Returns how long to follow, or `None` not to.
     pub(crate) fn limit(&self) -> Option<Duration> {
         (!self.no_wait && !self.dry_run).then(|| self.wait.flatten().unwrap_or(Duration::MAX))
@@ -252,7 +265,16 @@ async fn approve_once(
         let question = Question { danger: Danger::Cluster, cluster, act, impact, answering: None };
         question.settle(&guiding.confirmation, None, &env.printer)?;
     }
-    let cast = vote::CastArgs::on(shown.id.clone(), guiding.key.clone(), guiding.submission(None));
+    Box::pin(approve(&shown.id, guiding, env)).await
+}
+
+/// Approves the proposal `id` as `vote approve` does, without following it.
+pub(in crate::command) async fn approve(
+    id: &str,
+    guiding: &Guiding,
+    env: &Env,
+) -> Result<(), Failure> {
+    let cast = vote::CastArgs::on(id.to_owned(), guiding.key.clone(), guiding.submission(None));
     match vote::run(vote::Verb::Approve(cast), env).await {
         // The other votes were enough, or the proposal has ended; what follows says which.
         Err(failure) if failure.reason == ErrorCode::ProposalClosed.reason() => Ok(()),

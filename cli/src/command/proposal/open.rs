@@ -13,6 +13,7 @@ use quorate_node::adapters::carrier_of;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::proposal::declare::{DeclareOptions, add_default_method, explain_dead_survivor};
 use quorate_ops::proposal::preflight::{DryRun, limits_loss};
+use quorate_ops::proposal::start_wait::attest_staying_off;
 use quorate_ops::proposal::{Draft, executors, fetch, former, open_draft, step};
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, sentence};
@@ -417,6 +418,9 @@ pub(in crate::command) fn warn_of_attestations(
         env.printer.explain(
             "A paused member or host is not stopped: it resumes without passing its gate.",
         );
+    }
+    for line in attest_staying_off(&former::staying_off(proposal)) {
+        env.printer.explain(line);
     }
 }
 

@@ -3,11 +3,12 @@
 use std::pin::pin;
 use std::time::Duration;
 
+use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::proposal::abstentions;
 use quorate_ops::proposal::successor::Successor;
+use quorate_ops::proposal::{abstentions, fetch, start_wait};
 use quorate_ops::session::Session;
 use quorate_proto::client::CallError;
 use quorate_proto::pb::v1::watch_proposals_response::Event;
@@ -48,6 +49,7 @@ pub(in crate::command) async fn wait_for(
         }
         match proposal.state() {
             ProposalState::Decided => {
+                Box::pin(explain_start(session, &proposal, env)).await;
                 let of =
                     DecisionRef { cluster: proposal.cluster, number: proposal.decision_number };
                 until_outcome(session, of, View::Basic, env).await
@@ -96,6 +98,19 @@ async fn within(
         }
     };
     Err(failure.help(help()))
+}
+
+/// Says whether the survivor of a decided declaration waits. The wait goes on without an answer.
+async fn explain_start(session: &Session, decided: &Proposal, env: &Env) {
+    if ![Kind::DeclareDead, Kind::RestoreBackup].iter().any(|it| it.as_str() == decided.kind) {
+        return;
+    }
+    if let Ok((charter, (text, _))) =
+        tokio::try_join!(session.charter(), fetch(session, &decided.id))
+        && let Some(why) = start_wait::describe(&charter, &text)
+    {
+        env.printer.say(format!("  the survivor's start: {why}"));
+    }
 }
 
 fn say(lines: Vec<String>, env: &Env) {

@@ -27,6 +27,30 @@ fn dedicated_coordinators_recover_etcd_although_runs_are_interrupted_and_repeate
     manual::run_script(&["disaster/declare_dead/dedicated"], "", "15m");
 }
 
+/// Runs a script on etcd with a FAKE fence device.
+fn with_device(script: &str) {
+    let script = format!("disaster/declare_dead/{script}");
+    manual::run_script(&["disaster/declare_dead/off_site", &script], "", "10m");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn a_fence_device_replaces_the_attestation_and_the_wait_and_doctor_checks_it() {
+    with_device("fenced");
+}
+
+#[test]
+#[ignore = "three minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
+fn a_device_that_says_on_or_fails_proves_nothing_and_the_plain_attestation_waits() {
+    with_device("device_on");
+}
+
+#[test]
+#[ignore = "two minutes, mostly the veto window; needs etcd, etcdctl and jq"]
+fn the_survivor_does_not_wait_once_each_operator_attests_that_the_hosts_stay_off() {
+    with_device("stays_off");
+}
+
 #[test]
 #[ignore = "five minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
 fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {

@@ -21,9 +21,12 @@ exits 6 answering "$HOST" y n2
 has 'Coordinator 1 is suspended.*without your word that n2,n3 are powered off'
 exits 6 answering "$LINE" n2,n3 db
 test ! -e recovery.plan
-says 'survivor +n1.*needs 1 more signature' answering "$LINE" n2,n3 kv
-says 'recovery.plan is signed' answering "$LINE --context ben" 'n3 n2' kv
-says 'Cluster kv serves. Still declared dead: n2, n3' answering "$HOST"
+says 'survivor +n1.*add the word stays-off.*needs 1 more signature' answering "$LINE" 'n2,n3 stays-off' kv
+# The names alone do not say that the hosts stay off.
+exits 6 answering "$LINE --context ben" 'n3 n2'
+has 'STAY off until the survivor has started: n2, n3.*are powered off, and stay off'
+says 'recovery.plan is signed' answering "$LINE --context ben" 'n3 n2 stays-off' kv
+says 'no wait, because operators attest.*Cluster kv serves. Still declared dead: n2, n3' answering "$HOST"
 write 1 after
 
 for n in 2 3; do

@@ -44,14 +44,11 @@ fn sight(others: [(MemberState, AgentState); 2], is_lost: bool, next: &[(Action,
     Sight { cluster, advice: Some(advice), ..Sight::default() }
 }
 
-fn fact(key: &str, by: &str, of: &str) -> Fact {
-    Fact {
-        key: key.to_owned(),
-        agent: format!("{AGENT}/{by}"),
-        values: vec![of.to_owned(), "sha256:aa".to_owned()],
-        fresh: true,
-        ..Fact::default()
-    }
+/// Returns `seen` with the evidence in `words` in the command of its last step.
+fn declaring(mut seen: Sight, words: &str) -> Sight {
+    let step = seen.advice.as_mut().unwrap().next.last_mut().unwrap();
+    step.arguments = words.split(' ').map(str::to_owned).collect();
+    seen
 }
 
 fn proposed(id: &str, kind: Kind, target: &str, state: ProposalState) -> Proposal {
@@ -76,29 +73,26 @@ const BACK: (MemberState, AgentState) = (MemberState::Dead, AgentState::Live);
 
 #[test]
 fn a_declaration_attests_only_what_no_agent_proves() {
-    let mut seen = sight([DOWN, OFF], true, &[(Action::Declare, "n1")]);
-    // Only the agent of n3 could sign its stop.
-    seen.facts = vec![fact(STOPPED_FACT, "n2", "n2"), fact(STOPPED_FACT, "n2", "n3")];
-    let due = Due::of(seen);
+    let seen = sight([DOWN, OFF], true, &[(Action::Declare, "n1")]);
+    let due = Due::of(declaring(seen, "--survivor n1 --dead n2=stop --dead n3=attest:powered-off"));
     assert_eq!((due.serves, due.answering, due.steps.len()), (false, 1, 0));
     let choice = due.choice.unwrap();
-    assert_eq!(choice.survivor, "n1");
-    assert_eq!(choice.dead, ["n2=stop", "n3=attest:powered-off"]);
-    assert_eq!(choice.attested, ["n3"]);
+    assert_eq!([&choice.attested, &choice.running], [&["n3"], &["n1"]]);
     assert_eq!(choice.cautions, ["n1 is behind.", "Run:"]);
+    for (stays_off, word) in [(false, "powered-off"), (true, "stays-off")] {
+        let expected = format!("--survivor=n1 --dead=n2=stop --dead=n3=attest:{word}");
+        assert_eq!(choice.options(stays_off).join(" "), expected);
+    }
 }
 
 #[test]
-fn a_live_member_is_held_first_unless_a_fresh_proof_fences_it() {
-    let with = |facts| Due::of(Sight { facts, ..sight([UP, OFF], true, &[(Action::Hold, "n2")]) });
-    let stale = Fact { fresh: false, ..fact(FENCED_FACT, "n1", "n2") };
-    for due in [with(Vec::new()), with(vec![stale])] {
-        assert_eq!((due.choice, due.steps[0].action), (None, Action::Hold));
-    }
-    let choice = with(vec![fact(FENCED_FACT, "n1", "n2")]).choice.unwrap();
-    assert_eq!(choice.fenced, ["n2=proof"]);
-    assert_eq!(choice.cautions, ["n1 is behind."]);
-    assert_eq!(choice.attested, ["n3"]);
+fn a_live_member_is_held_first_unless_a_proof_fences_it() {
+    let due = Due::of(sight([UP, OFF], true, &[(Action::Hold, "n2")]));
+    assert_eq!((due.choice, due.steps[0].action), (None, Action::Hold));
+    let seen = sight([UP, OFF], true, &[(Action::Declare, "n1")]);
+    let choice = Due::of(declaring(seen, "--fenced n2=proof --dead n3=proof")).choice.unwrap();
+    assert!(choice.attested.is_empty());
+    assert_eq!(choice.options(true), ["--survivor=n1", "--dead=n3=proof", "--fenced=n2=proof"]);
 }
 
 #[test]
@@ -122,7 +116,7 @@ fn nobody_votes_on_a_start_that_the_advice_wants_repeated() {
 fn a_dead_member_can_be_the_second_choice_of_survivor() {
     let mut seen = sight([BACK, GONE], true, &[(Action::Declare, "n2")]);
     seen.cluster.members[0] = member("n1", MemberState::Unreachable, AgentState::Silent);
-    let due = Due::of(seen);
+    let due = Due::of(declaring(seen, "--dead n1=attest:powered-off --dead n3=attest:powered-off"));
     assert!(!due.serves && due.returned.is_empty() && due.lost.is_empty());
     let choice = due.choice.unwrap();
     assert_eq!(choice.survivor, "n2");

@@ -100,8 +100,10 @@ impl<'a> Situation<'a> {
 
     fn towards_second(&self, best: &MemberStatus, is_alternative: bool) -> Vec<Step> {
         let members = self.cluster.members.iter().filter(|one| !one.removed);
+        let may_run =
+            |one: &MemberStatus| !self.has_signed_stop(one) && !self.has_proof(one, Some(best));
         let unheld: Vec<&MemberStatus> =
-            members.filter(|one| has_agent(one) && !self.has_signed_stop(one)).collect();
+            members.filter(|one| has_agent(one) && may_run(one)).collect();
         let mut steps = self.towards_declaration(best, &unheld, is_alternative);
         for step in &mut steps {
             step.why = format!(

@@ -158,6 +158,39 @@ fn two_lost_hosts_lead_to_an_attested_declaration() {
 }
 
 #[test]
+fn a_fresh_proof_replaces_the_attestation_and_the_hold() {
+    let proof = |of: &str| Fact {
+        agent: "q.org/agent/n1".to_owned(),
+        key: "fenced".to_owned(),
+        ..stop(of)
+    };
+    // The agent of n2 has not been missed yet, and n2 was ahead.
+    let lost = cluster(&[(Up, true, 7), (Unreachable, true, 9), (Unreachable, false, 7)]);
+    let with = |facts| Situation { facts, ..situation(&lost) };
+    let command = first_command(&with(vec![proof("n2")]));
+    assert!(command.contains("n1 --dead n2=proof --dead n3=attest:powered-off"), "{command}");
+    let both = advise(&with(vec![proof("n2"), proof("n3")])).expect("advice").next.remove(0);
+    assert!(both.command.contains("n3=proof") && !both.why.contains("Make sure"), "{both:?}");
+    let stale = with(vec![Fact { fresh: false, ..proof("n2") }]);
+    assert!(outline(&stale).1.contains("Hold"));
+}
+
+#[test]
+fn only_rules_version_3_offer_that_hosts_stay_off_and_never_in_the_command() {
+    use quorate_attest::charter::Version;
+    let lost = cluster(&[(Up, true, 7), (Unreachable, false, 7), (Unreachable, false, 7)]);
+    for (version, is_offered) in [(Version::V2, false), (Version::V3, true)] {
+        let mut world = quorate_world::World::new();
+        world.amend_to(version);
+        let charter = Some(world.history.charter().clone());
+        let step =
+            advise(&Situation { charter, ..situation(&lost) }).expect("advice").next.remove(0);
+        assert_eq!(step.why.contains("attest:stays-off"), is_offered, "{}", step.why);
+        assert!(!step.command.contains("stays-off"), "{}", step.command);
+    }
+}
+
+#[test]
 fn a_lagging_survivor_is_named_with_its_loss() {
     let lost = cluster(&[(Down, true, 7), (Unreachable, false, 47), (Unreachable, false, 40)]);
     let step = advise(&situation(&lost)).expect("advice").next.remove(0);

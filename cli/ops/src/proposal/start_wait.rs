@@ -1,0 +1,113 @@
+//! The survivor's wait after a declaration: how long it is, and why it is needed or not.
+
+use quorate_attest::charter::Charter;
+use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::id::ClusterId;
+use quorate_attest::proposal::Proposal;
+
+use super::former;
+
+fn seconds(charter: &Charter, cluster: &ClusterId) -> u64 {
+    let (whole, first) = (charter.recovery_wait(cluster), charter.decision_wait(cluster));
+    whole.get().saturating_sub(first.get()).div_ceil(1_000)
+}
+
+/// Returns the seconds that the attestation `stays-off` saves, unless the rules do not know it.
+pub fn avoidable_seconds(charter: &Charter, cluster: &ClusterId) -> Option<u64> {
+    charter.is_v3().then(|| seconds(charter, cluster))
+}
+
+/// Returns the sentences that every signer of the attestation `stays-off` for `hosts` reads.
+pub fn attest_staying_off(hosts: &[String]) -> Vec<String> {
+    if hosts.is_empty() {
+        return Vec::new();
+    }
+    vec![
+        format!(
+            "You attest that these hosts are powered off now, and STAY off until the survivor has \
+             started: {}.",
+            hosts.join(", ")
+        ),
+        "The survivor does not wait for them. A stopped member or container, or a paused or \
+         disconnected host, is not off. If one is on, or boots before then, two clusters may take writes."
+            .to_owned(),
+    ]
+}
+
+/// Says whether the survivor of a declaration waits, and why; `None` for other proposals.
+pub fn describe(charter: &Charter, proposal: &Proposal) -> Option<String> {
+    if !Declaration::declares(proposal) {
+        return None;
+    }
+    if !charter.waits_for_gates(proposal) {
+        return Some("no wait, because every other member has a signed stop".to_owned());
+    }
+    let (seconds, staying) = (seconds(charter, &proposal.cluster), former::staying_off(proposal));
+    if !charter.may_skip_wait(proposal) {
+        let mut others = former::attested(proposal);
+        others.retain(|host| !staying.contains(host));
+        let cause = if !charter.is_v3() {
+            "only rules version 3 can rely on a host that is off".to_owned()
+        } else if others.is_empty() {
+            "nothing shows that every former host stays off".to_owned()
+        } else {
+            format!("nothing shows that these hosts stay off: {}", others.join(", "))
+        };
+        return Some(format!("waits {seconds} s, because {cause}"));
+    }
+    let mut causes = Vec::new();
+    if !staying.is_empty() {
+        causes.push(format!("operators attest that these hosts stay off: {}", staying.join(", ")));
+    }
+    let proven = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Proof(_)));
+    let proven = Vec::from_iter(proven.map(|(member, _)| member.to_string()));
+    if !proven.is_empty() {
+        causes.push(format!(
+            "these hosts are fenced: {} (unless the survivor's own fence device then reports them \
+             as off, it waits {seconds} s)",
+            proven.join(", ")
+        ));
+    }
+    Some(format!("no wait, because {}", causes.join(", and ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::charter::Version;
+    use quorate_attest::id::Digest;
+    use quorate_attest::remediation::Kind;
+    use quorate_world::{CLUSTER, World};
+
+    use super::*;
+
+    fn said(version: Version, hows: [&str; 2]) -> String {
+        let mut world = World::new();
+        world.amend_to(version);
+        let digest = Digest::of(b"off").to_string();
+        let [n2, n3] = hows.map(|how| how.replace('#', &digest));
+        let (n2, n3) = (format!("dead n2 {n2}"), format!("dead n3 {n3}"));
+        let (target, params) = (format!("cluster:{CLUSTER}"), ["survivor n1", &*n2, &*n3]);
+        let proposal = world.proposal(Kind::DeclareDead, &target, &["n1"], &params);
+        describe(world.history.charter(), &proposal).unwrap()
+    }
+
+    #[test]
+    fn the_wait_is_explained_by_the_weakest_evidence() {
+        let (stays, off) = ("attest:stays-off", "attest:powered-off");
+        for (version, hows, start, cause) in [
+            (Version::V3, ["stop:#", "stop:#"], "no wait, because", "signed stop"),
+            (Version::V3, ["stop:#", stays], "no wait, because", "stay off: n3"),
+            (
+                Version::V3,
+                ["proof:#", stays],
+                "no wait, because",
+                "n3, and these hosts are fenced: n2",
+            ),
+            (Version::V3, [stays, off], "waits ", "nothing shows that these hosts stay off: n3"),
+            (Version::V2, [stays, stays], "waits ", "only rules version 3"),
+        ] {
+            let said = said(version, hows);
+            assert!(said.starts_with(start) && said.contains(cause), "{hows:?}: {said}");
+        }
+    }
+}
