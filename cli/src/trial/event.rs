@@ -40,11 +40,15 @@ pub(super) enum Event {
     HungMember,
     PowerLoss,
     OldHostBack,
+    /// A declaration attested that hosts stay off, so that its survivor need not wait.
+    StaysOff,
+    /// A declaration attested only that hosts are off.
+    PoweredOff,
 }
 
 impl Event {
     /// Every kind, with its name in the output.
-    pub(super) const ALL: [(Self, &'static str); 15] = [
+    pub(super) const ALL: [(Self, &'static str); 17] = [
         (Self::SharedCoordinators, "shared-coordinators"),
         (Self::DedicatedCoordinators, "dedicated-coordinators"),
         (Self::ReplacedHost, "replaced-host"),
@@ -60,6 +64,8 @@ impl Event {
         (Self::HungMember, "hung-member"),
         (Self::PowerLoss, "power-loss"),
         (Self::OldHostBack, "old-host-back"),
+        (Self::StaysOff, "attested-stays-off"),
+        (Self::PoweredOff, "attested-powered-off"),
     ];
 
     /// Returns why a system cannot have this event, if it cannot.
@@ -68,6 +74,8 @@ impl Event {
             Some("the system needs no failover from Quorate")
         } else if matches!(self, Self::DataBackup | Self::DataRestore) && !traits.has_backups {
             Some("the test gives the system's agents no backup store")
+        } else if matches!(self, Self::StaysOff | Self::PoweredOff) && traits.fails_over {
+            Some("the system recovers without a declaration")
         } else if self == Self::DataRestore && !traits.restores_data() {
             Some("the system is restored member by member")
         } else {

@@ -13,11 +13,12 @@ use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{AgentState, DecisionState, ListDecisionsResponse, MemberState};
 
 use super::checker::Served;
+use super::event::Event;
 use super::page::Page;
 use super::printed::{self, SURVIVOR_DESTROYED};
 use super::testbed::{COMMAND_MAX, Fate, POLL, Testbed};
 use super::violation::{Checked, Part, Requirement, Violation};
-use crate::lab::{DEPLOYMENT, Host, OPERATORS, Output, Write, WriteResult};
+use crate::lab::{DEPLOYMENT, Host, MEMBERS, OPERATORS, Output, Write, WriteResult};
 use crate::output::time::{ms_of, now_ms, span};
 use crate::view::settlement::NONE_HEARD;
 
@@ -29,6 +30,11 @@ const NOTICE_MAX: Duration = Duration::from_secs(30);
 const AMENDMENTS_MAX: usize = 6;
 /// How long a person watches a `--wait` before looking at `status` again.
 const WATCH: &str = " --wait=4s";
+
+/// The evidence that a host is off, as Quorate prints it.
+const POWERED_OFF: &str = "attest:powered-off";
+/// The evidence that it also stays off until the survivor has started.
+const STAYS_OFF: &str = "attest:stays-off";
 
 /// The state that the operator works towards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -299,6 +305,13 @@ impl<'a, 'b> Operator<'a, 'b> {
         printed::find(text, verb).ok_or_else(missing)
     }
 
+    /// Notes which attestation the accepted command or plan `text` has.
+    fn note_attestation(&mut self, text: &str) {
+        for (how, event) in [(STAYS_OFF, Event::StaysOff), (POWERED_OFF, Event::PoweredOff)] {
+            self.testbed.events.extend(text.contains(how).then_some(event));
+        }
+    }
+
     /// Makes the attestations in `command` true.
     fn make_true(&mut self, command: &str) -> Checked {
         for (member, how) in printed::attestations(command) {
@@ -311,6 +324,13 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
         Ok(())
     }
+}
+
+/// Returns whether the operator attests that the hosts stay off. That is always true, because no host
+/// boots before the cluster serves. One survivor in three still gets the attestation with the wait; unlike
+/// a random choice, that stays the same while a failing history is shortened.
+fn attests_staying_off(survivor: Option<&str>) -> bool {
+    survivor != Some(MEMBERS[1])
 }
 
 /// Returns the option that signs as `operator`.

@@ -10,7 +10,7 @@ use super::super::page::{Advice, Page};
 use super::super::printed::{self, is};
 use super::super::testbed::{COMMAND_MAX, Disk, Fate};
 use super::super::violation::{Checked, Part};
-use super::{Goal, Operator, by_another};
+use super::{Goal, Operator, POWERED_OFF, STAYS_OFF, attests_staying_off, by_another};
 use crate::lab::Host;
 use crate::view::settlement::AGENT_OPTION;
 
@@ -196,8 +196,13 @@ impl Operator<'_, '_> {
             self.next(&shown, "proposal create")?.clone_into(&mut command);
             self.testbed.events.insert(Event::DataRestore);
         }
+        if step.why.contains(STAYS_OFF) && attests_staying_off(step.member.as_deref()) {
+            command = command.replace(POWERED_OFF, STAYS_OFF);
+        }
         self.make_true(&command)?;
-        self.attempt(Host::WORKSTATION, &command, Some(Part::Alone))?;
+        if self.attempt(Host::WORKSTATION, &command, Some(Part::Alone))?.is_some() {
+            self.note_attestation(&command);
+        }
         Ok(true)
     }
 

@@ -4,7 +4,7 @@ use super::super::event::Event;
 use super::super::printed::{self, is};
 use super::super::testbed::{COMMAND_MAX, Fate};
 use super::super::violation::Checked;
-use super::{Operator, by_another, key_of};
+use super::{Operator, attests_staying_off, by_another, key_of};
 use crate::lab::{Daemon, Host, Layout, OPERATORS};
 
 impl Operator<'_, '_> {
@@ -25,7 +25,11 @@ impl Operator<'_, '_> {
         let collected = self.insist(host, &first)?;
         let others = Vec::from_iter(all.into_iter().filter(|other| *other != host));
         self.testbed.power_off(&others)?;
-        let plan = self.insist(Host::WORKSTATION, self.next(&collected, "recover plan")?)?;
+        let stays_off = attests_staying_off(self.testbed.lab.member(host));
+        let (plan, flag) =
+            (self.next(&collected, "recover plan")?, if stays_off { " --stays-off" } else { "" });
+        let plan = self.insist(Host::WORKSTATION, &format!("{plan}{flag}"))?;
+        self.note_attestation(&plan);
         let signed =
             self.insist(Host::WORKSTATION, &by_another(self.next(&plan, "recover sign")?))?;
         if plan.contains("and wipe them") || plan.contains("then erased") {
