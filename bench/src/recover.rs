@@ -8,16 +8,20 @@
 //! * `scenario`: the loss, the faults and the rollback; `writes`: the clients and their checker.
 //! * `colocated`: the further checks when the coordinators are lost with the members.
 //! * `restored`: the first steps when all three members are lost; `large_restore`: the cost of its size.
+//! * `fake_fence`: a fence device that reports which hosts are on.
+//! * [`saturated`]: a declaration and a restart on a saturated host, against the same on an idle one.
 //! * `report`: the figures and their limits.
 //! * `unattended`: recoveries of other systems that need no operator, one figure each.
 
 mod colocated;
 mod etcd_access;
+mod fake_fence;
 mod large_restore;
 mod operator;
 mod receiver;
 mod report;
 mod restored;
+pub mod saturated;
 mod scenario;
 mod site;
 mod unattended;
@@ -41,7 +45,7 @@ pub use self::unattended::UnattendedReport;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, ValueEnum, Serialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Scenario {
-    /// Two hosts are lost, and two of three operators attest it
+    /// Two hosts are lost, and two of three operators attest that they stay off
     Attested,
     /// Two members are lost, their agents sign a stop, and all operators approve
     Stopped,
@@ -49,6 +53,8 @@ pub enum Scenario {
     Colocated,
     /// All three hosts are lost, and two of three operators restore a backup from S3
     Restored,
+    /// Two hosts are lost, a fake fence device reports them as off, and all operators approve
+    Fenced,
 }
 
 /// The way in which hosts are lost.
@@ -79,7 +85,7 @@ pub struct Options {
     #[arg(long, value_delimiter = ',', value_parser = scenario_names(), value_name = "SCENARIO,…")]
     #[serde(serialize_with = "joined")]
     only: Vec<String>,
-    /// How the hosts of the attested and colocated scenarios are lost
+    /// How the hosts of the attested, fenced and colocated scenarios are lost
     #[arg(long, value_enum, default_value = "kill", value_name = "HOW")]
     loss: Loss,
     /// Kill the coordinators' leader at a random moment after the loss; it stays down (not in colocated)
@@ -102,8 +108,9 @@ impl Options {
     }
 }
 
-const ETCD: [(&str, Scenario); 4] = [
+const ETCD: [(&str, Scenario); 5] = [
     ("attested", Scenario::Attested),
+    ("fenced", Scenario::Fenced),
     ("stopped", Scenario::Stopped),
     ("colocated", Scenario::Colocated),
     ("restored", Scenario::Restored),

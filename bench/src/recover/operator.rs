@@ -3,7 +3,7 @@
 //! They add only what no output can know: the answers to prompts, a new host's address, and their own
 //! paths. They read reports as JSON lines. All machines share one directory, so no file is copied.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeSet, VecDeque};
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
@@ -27,6 +27,8 @@ pub(super) const NEW_HOSTS: &str = "new-hosts";
 pub(super) const DONE: &str = "done";
 /// The operator who is paged, and who runs the steps that any operator may run.
 const ON_CALL: &str = "ana";
+/// The flag with which operators attest that hosts are off, and stay off until the survivor has started.
+const STAYS_OFF: &str = "--stays-off";
 /// The operators give up after this many commands.
 const COMMANDS_MAX: usize = 24;
 const POLL: Duration = Duration::from_millis(200);
@@ -74,6 +76,10 @@ impl Step {
         Self { command: command.to_owned(), arguments, ..Self::default() }
     }
 
+    pub(super) fn answered(self, answers: Vec<String>) -> Self {
+        Self { answers, ..self }
+    }
+
     /// Returns the step as it is when the old hosts are back: no new host runs it or sends it a file.
     pub(super) fn without_new_hosts(self) -> Option<Self> {
         if self.on == Place::NewHost { None } else { Some(Self { copy: Vec::new(), ..self }) }
@@ -119,11 +125,18 @@ pub(super) struct Operators<'a> {
     all_vote: bool,
     typed: RefCell<Vec<String>>,
     summary: RefCell<String>,
+    have_attested: Cell<bool>,
 }
 
 impl<'a> Operators<'a> {
     pub(super) fn new(site: &'a Site, all_vote: bool) -> Self {
-        Self { site, all_vote, typed: RefCell::default(), summary: RefCell::default() }
+        let (typed, summary, have_attested) = Default::default();
+        Self { site, all_vote, typed, summary, have_attested }
+    }
+
+    /// Returns whether any of them has given its word that a host is off.
+    pub(super) fn have_attested(&self) -> bool {
+        self.have_attested.get()
     }
 
     /// Returns the commands typed so far.
@@ -236,7 +249,11 @@ impl<'a> Operators<'a> {
     ) -> Result<Ended> {
         let mut words = words.to_vec();
         words.extend(["-o", "jsonl"]);
-        words.extend(answers.iter().map(String::as_str));
+        // The operators know that no lost host boots before the cluster serves.
+        words.extend(
+            answers.iter().map(|it| if it == "--powered-off" { STAYS_OFF } else { it.as_str() }),
+        );
+        self.have_attested.set(self.have_attested() || words.contains(&STAYS_OFF));
         let typed = format!("quorate {}", words.join(" "));
         self.site.note(&format!("$ {typed}"))?;
         let mut command = Command::from(self.site.command(host, &words));

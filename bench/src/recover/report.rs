@@ -63,10 +63,12 @@ pub struct Report {
     pub page_seconds: Option<f64>,
     /// Notifications that asked for a person in a recovery that began with a page.
     pub asking_notifications: Option<usize>,
-    /// Seconds to the first write, with attestations and two of three operators.
+    /// Seconds to the first write, when two of three operators attest that the hosts stay off.
     pub attested_seconds: Option<f64>,
     /// Commands that this took.
     pub attested_commands: Option<usize>,
+    /// Seconds to the first write, with a fence device and all operators.
+    pub fenced_seconds: Option<f64>,
     /// Seconds to the first write, with signed stops and all operators.
     pub stopped_seconds: Option<f64>,
     /// Seconds to the first write, when two of three coordinators are lost with the members.
@@ -132,6 +134,7 @@ impl Report {
             asking_notifications: paged().map(|one| one.asking_notifications.len()).max(),
             attested_seconds: first_write(Scenario::Attested),
             attested_commands: commands(Scenario::Attested),
+            fenced_seconds: first_write(Scenario::Fenced),
             stopped_seconds: first_write(Scenario::Stopped),
             colocated_seconds: first_write(Scenario::Colocated),
             colocated_commands: commands(Scenario::Colocated),
@@ -139,7 +142,11 @@ impl Report {
             colocated_full_size_commands: of(Scenario::Colocated)
                 .map(|one| one.full_size_commands.len())
                 .max(),
-            full_size_seconds: full_size(&[Scenario::Attested, Scenario::Stopped]),
+            full_size_seconds: full_size(&[
+                Scenario::Attested,
+                Scenario::Fenced,
+                Scenario::Stopped,
+            ]),
             keys_lost: all().map(|one| one.keys_lost).reduce(|sum, lost| sum + lost),
             restore_seconds: full_size(&[Scenario::Restored]),
             succeeded: runs.len() + unattended.count() + large_restore.count() - failed,
@@ -159,14 +166,15 @@ impl Report {
         let etcd = [
             ("page_seconds", self.page_seconds, 20.0),
             ("asking_notifications", count(self.asking_notifications), 4.0),
-            ("attested_seconds", self.attested_seconds, 180.0),
+            ("attested_seconds", self.attested_seconds, 80.0),
             ("attested_commands", count(self.attested_commands), 3.0),
+            ("fenced_seconds", self.fenced_seconds, 30.0),
             ("stopped_seconds", self.stopped_seconds, 30.0),
-            ("colocated_seconds", self.colocated_seconds, 300.0),
+            ("colocated_seconds", self.colocated_seconds, 110.0),
             ("colocated_commands", count(self.colocated_commands), 6.0),
             ("colocated_full_size_commands", count(self.colocated_full_size_commands), 12.0),
-            ("full_size_seconds", self.full_size_seconds, 360.0),
-            ("restore_seconds", self.restore_seconds, 300.0),
+            ("full_size_seconds", self.full_size_seconds, 296.0),
+            ("restore_seconds", self.restore_seconds, 236.0),
             ("keys_lost", count(self.keys_lost), 0.0),
         ];
         etcd.into_iter().chain(self.large_restore.bars()).chain(self.unattended.bars())

@@ -35,7 +35,7 @@ pub(super) async fn propose(site: &Site) -> Result<Step> {
     let digest = listed["backups"][0]["digest"].as_str().context("no backup is listed")?;
     let backup = format!("--param=backup={digest}");
     let mut words = vec!["proposal", "create", "declare-dead", "--survivor=n1", &backup];
-    words.extend(["--dead=n2=attest:powered-off", "--dead=n3=attest:powered-off"]);
+    words.extend(["--dead=n2=attest:stays-off", "--dead=n3=attest:stays-off"]);
     words.extend(["--reason=all hosts lost", "--approve"]);
     site.confirm(None, &words).await?;
     Ok(Step::typed("quorate declare-dead kv"))

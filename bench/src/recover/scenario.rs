@@ -12,15 +12,15 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::operator::{DONE, NEW_HOSTS, Operators, Step};
 use super::receiver::{PAGE, RESOLVED};
 use super::report::{Figures, Run};
-use super::site::{LOST, Layout, MEMBERS, Site};
+use super::site::{CLUSTER, LOST, Layout, MEMBERS, Site};
 use super::writes::{self, Writers};
-use super::{Loss, Options, Scenario, colocated, restored};
+use super::{Loss, Options, Scenario, colocated, fake_fence, restored};
 use crate::topology::Topology;
 
 /// The age of the deployment at the loss: every rule that favours a new one has run out by then.
-const AGE: Duration = Duration::from_secs(125);
-const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
-const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
+pub(super) const AGE: Duration = Duration::from_secs(125);
+pub(super) const SETUP_TIMEOUT: Duration = Duration::from_secs(300);
+pub(super) const RECOVERY_TIMEOUT: Duration = Duration::from_secs(600);
 /// The time for which returned hosts keep their old disks while clients try to write to them. It is longer
 /// than facts stay fresh, as an operator's pause between two commands is.
 const RETURN_SPAN: Duration = Duration::from_secs(20);
@@ -43,9 +43,9 @@ impl Plan {
         let seed = options.seed.wrapping_add(nth);
         // The least time that the recovery takes, so that the kill always falls into it.
         let window_ms = match (scenario, options.debug_short_timers) {
-            (Scenario::Attested | Scenario::Restored, false) => 185_000,
-            (Scenario::Attested | Scenario::Restored, true) => 25_000,
-            (Scenario::Stopped | Scenario::Colocated, _) => 10_000,
+            (Scenario::Attested | Scenario::Restored, false) => 65_000,
+            (Scenario::Attested | Scenario::Restored, true) => 12_000,
+            (Scenario::Stopped | Scenario::Fenced | Scenario::Colocated, _) => 10_000,
         };
         let mut random = DefaultHasher::new();
         seed.hash(&mut random);
@@ -66,10 +66,22 @@ impl Plan {
         }
     }
 
+    /// Plans an attested run with killed hosts and no further fault.
+    pub(super) const fn attested() -> Self {
+        Self {
+            scenario: Scenario::Attested,
+            seed: 0,
+            drops_packets: false,
+            kill_leader_after: None,
+            old_members_return: false,
+            is_shortened: false,
+        }
+    }
+
     /// Returns whether the lost members come back on their own hosts, instead of new ones.
     fn keeps_hosts(&self) -> bool {
         match self.scenario {
-            Scenario::Attested | Scenario::Restored => self.old_members_return,
+            Scenario::Attested | Scenario::Fenced | Scenario::Restored => self.old_members_return,
             Scenario::Stopped => true,
             Scenario::Colocated => false,
         }
@@ -104,7 +116,7 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
             std::fs::create_dir(&folder)?;
             Some(tokio::task::spawn_blocking(move || S3::start(&folder)).await?)
         }
-        Scenario::Attested | Scenario::Stopped | Scenario::Colocated => None,
+        Scenario::Attested | Scenario::Fenced | Scenario::Stopped | Scenario::Colocated => None,
     };
     let topology = match Topology::namespaces(layout.coordinator_hosts().end) {
         // The S3 service listens on loopback.
@@ -119,7 +131,10 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         }
         Err(_) => Topology::Loopback,
     };
-    let flags = s3.as_ref().map(restored::init_flags).unwrap_or_default();
+    let mut flags = s3.as_ref().map(restored::init_flags).unwrap_or_default();
+    if plan.scenario == Scenario::Fenced {
+        flags.extend(fake_fence::install(root)?);
+    }
     let site = Site::init(binary, root, topology, layout, &flags).await?;
     let started = timeout(SETUP_TIMEOUT, start(plan, &site)).await;
     let (mut writers, healthy) = started.context("the deployment did not start in time")??;
@@ -138,7 +153,8 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     for at in s3.iter().map(|_| 0).chain(LOST) {
         writers.add(&site.etcd, at, 0);
     }
-    let operators = Operators::new(&site, plan.scenario == Scenario::Stopped);
+    let all_vote = matches!(plan.scenario, Scenario::Stopped | Scenario::Fenced);
+    let operators = Operators::new(&site, all_vote);
     let recovery = async {
         let written = async { anyhow::Ok((writers.first_after(lost).await?, operators.typed())) };
         let (first, (paged, next)) = tokio::try_join!(written, declare(plan, &site, &operators))?;
@@ -150,6 +166,11 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         bail!("not recovered in {RECOVERY_TIMEOUT:?}: {}", operators.progress());
     };
     let ((paged, (first_write, commands), full_size), leader_killed) = recovered?;
+    // Each of these scenarios is about one kind of evidence.
+    ensure!(
+        !(all_vote && operators.have_attested()),
+        "the operators had to attest that a host is off"
+    );
     if paged.is_some() {
         site.receiver.wait_for(RESOLVED).await?;
     }
@@ -183,7 +204,7 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
 }
 
 /// Starts everything; returns the first client and the time since which the cluster is whole.
-async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
+pub(super) async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
     if plan.is_shortened {
         site.shorten_timers().await?;
     }
@@ -208,7 +229,7 @@ async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)> {
     Ok((Writers::start(&site.etcd).await?, healthy))
 }
 
-fn lose(plan: &Plan, site: &Site) -> Result<()> {
+pub(super) fn lose(plan: &Plan, site: &Site) -> Result<()> {
     site.note("LOSS of n2 and n3")?;
     if plan.scenario == Scenario::Restored {
         site.note("LOSS of n1")?;
@@ -216,9 +237,11 @@ fn lose(plan: &Plan, site: &Site) -> Result<()> {
     }
     for at in LOST {
         match (&site.topology, plan.scenario) {
-            // The operators attest at once that the hosts are off.
-            (_, Scenario::Colocated) => {
-                site.topology.set_connected(at, !plan.drops_packets)?;
+            // The operators attest at once that the hosts are off, or their device reports it.
+            (_, Scenario::Colocated | Scenario::Fenced) => {
+                if plan.drops_packets {
+                    site.topology.set_connected(at, false)?;
+                }
                 site.power_off(at);
             }
             (Topology::Namespaces(_), _) if plan.drops_packets => {
@@ -238,8 +261,21 @@ async fn kill_leader(plan: &Plan, site: &Site, loss: Instant) -> Result<Option<I
     Ok(Some(Instant::now()))
 }
 
+/// Returns the answers that the operator on call gives to the prompts of the page's command. Learning
+/// them from a refusal would repeat its preflight, which a person at a terminal does not.
+fn first_answers(scenario: Scenario) -> Vec<String> {
+    let confirm = format!("--confirm={CLUSTER}");
+    match scenario {
+        Scenario::Attested => {
+            vec!["--stays-off".to_owned(), LOST.map(|at| MEMBERS[at]).join(","), confirm]
+        }
+        Scenario::Fenced => vec![confirm],
+        Scenario::Stopped | Scenario::Colocated | Scenario::Restored => Vec::new(),
+    }
+}
+
 /// Follows the page until the cluster serves. Returns the page's time, and the steps that are printed last.
-async fn declare(
+pub(super) async fn declare(
     plan: &Plan,
     site: &Site,
     operators: &Operators<'_>,
@@ -249,7 +285,7 @@ async fn declare(
     } else {
         let (time, command) = site.receiver.wait_for(PAGE).await?;
         site.note(&format!("PAGE: {command}"))?;
-        (Some(time), Step::typed(&command))
+        (Some(time), Step::typed(&command).answered(first_answers(plan.scenario)))
     };
     if plan.drops_packets {
         // The operators attest that the hosts are off. One that is only cut off still runs.

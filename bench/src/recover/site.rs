@@ -17,10 +17,12 @@ use tokio::process::Command;
 use tokio::time::Instant;
 
 use super::etcd_access::{EtcdAccess, USER};
+use super::fake_fence;
 use super::receiver::Receiver;
 use crate::topology::Topology;
 use crate::world::NETWORK;
 
+pub(super) const CLUSTER: &str = "kv";
 /// The members. Their hosts come before the coordinators'.
 pub(super) const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
 pub(super) const SURVIVOR: usize = 0;
@@ -90,7 +92,7 @@ impl Site {
             layout.coordinator_hosts().map(|at| site.topology.host(at)).collect();
         let flags = [
             ("--network", NETWORK.to_owned()),
-            ("--cluster", "kv".to_owned()),
+            ("--cluster", CLUSTER.to_owned()),
             ("--adapter", "etcd".to_owned()),
             ("--hosts", hosts.join(",")),
             ("--port", port.to_string()),
@@ -199,6 +201,9 @@ impl Site {
         self.note(&format!("start {name}"))?;
         let mut command = self.launcher.daemon(&self.topology.on(host), role, config);
         let process = Daemon::spawn(command.current_dir(&self.root), &self.launcher.log(&name))?;
+        if let Some(member) = MEMBERS.get(host) {
+            std::fs::write(fake_fence::power_file(&self.root, member), "")?;
+        }
         self.processes.borrow_mut().insert(name, process);
         Ok(())
     }
@@ -340,6 +345,8 @@ impl Site {
             self.processes.borrow_mut().remove(&format!("{role}-{}", MEMBERS[at]));
         }
         self.kill_member(at);
+        // A host that was off already has no file.
+        drop(std::fs::remove_file(fake_fence::power_file(&self.root, MEMBERS[at])));
     }
 }
 
