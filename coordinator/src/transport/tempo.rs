@@ -2,7 +2,7 @@
 //!
 //! This host's slowness comes from [`pace`]. A peer's shows in late heartbeats and answers. Silence
 //! and failed campaigns do not count: they also mean that a peer is gone, and the election after
-//! its return must be quick.
+//! its return must be quick. Nor do late heartbeats on an idle host, which would lead better.
 
 use std::time::Duration;
 
@@ -16,6 +16,8 @@ const OWN_MAX: f64 = 8.0;
 /// The slowness that the configured timeouts already allow for. A pause of this process, which
 /// [`pace`] rates as 4, therefore does not slow the next election.
 const OWN_ALLOWED: f64 = 3.0;
+/// The slowness from which this host waits for a slow leader instead of replacing it.
+const PATIENT_FROM: f64 = 2.0;
 /// The part of the election timeout from which a delay counts. Heartbeats use at most half.
 const LATE_FROM: f64 = 0.6;
 /// A delay of more than this many current election timeouts is an outage, not slowness.
@@ -32,8 +34,15 @@ const HALF_LIFE: Duration = Duration::from_secs(10);
 pub(crate) struct Tempo(watch::Sender<Option<(f64, Instant)>>);
 
 impl Tempo {
-    /// Records a round trip, or a gap between two messages of one leader. `timeout` is the
-    /// configured minimum election timeout.
+    /// Records a gap between two messages of one leader, given this host's `slowness`. A starved
+    /// leader cannot write, because its lease lapses, so an idle follower must not get used to it.
+    pub(crate) fn note_gap(&self, gap: Duration, timeout: Duration, slowness: f64) {
+        if slowness >= PATIENT_FROM {
+            self.note(gap, timeout);
+        }
+    }
+
+    /// Records a round trip. `timeout` is the configured minimum election timeout.
     pub(crate) fn note(&self, delay: Duration, timeout: Duration) {
         let part = delay.div_duration_f64(timeout);
         if part < LATE_FROM || part > OUTAGE_FROM * self.factor() {
@@ -76,7 +85,7 @@ mod tests {
     async fn hear_after(tempo: &Tempo, gaps_ms: impl IntoIterator<Item = u64>) {
         for gap in gaps_ms.into_iter().map(Duration::from_millis) {
             advance(gap).await;
-            tempo.note(gap, TIMEOUT);
+            tempo.note_gap(gap, TIMEOUT, PATIENT_FROM);
         }
     }
 
@@ -98,6 +107,16 @@ mod tests {
         }
         assert_eq!(tempo.factor(), FACTOR_MAX);
         hear_after(&tempo, [150; 270]).await;
+        assert_eq!(tempo.stretch(TIMEOUT), TIMEOUT);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_idle_follower_does_not_get_used_to_a_starved_leader() {
+        let tempo = Tempo::default();
+        for gap in [300, 400, 400, 400].map(Duration::from_millis) {
+            advance(gap).await;
+            tempo.note_gap(gap, TIMEOUT, 1.0);
+        }
         assert_eq!(tempo.stretch(TIMEOUT), TIMEOUT);
     }
 

@@ -15,8 +15,12 @@ use rand::{RngExt as _, SeedableRng as _};
 use tokio::runtime::{Handle, RuntimeFlavor};
 
 /// openraft limits each heartbeat and vote by its fixed configuration, which no slow host can meet.
-/// Its limits are moved beyond those of the coordinator's network layer, which adapt. Leases and
-/// the deadlines of reads do not go through `timeout`.
+/// It requires those limits to be shorter than the lease, so only the runtime can move them beyond
+/// those of the coordinator's network layer, which are up to 32 times as long.
+///
+/// openraft also calls `timeout` for a transfer of leadership, and to wait for its core to stop
+/// after an answer was dropped. Leases, reads and waits for metrics do not. Check that list at each
+/// upgrade of openraft.
 const TIMEOUT_FACTOR: u32 = 64;
 
 thread_local! {

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
+use quorate_proto::pace;
 use tokio::time::Instant;
 
 use super::Handle;
@@ -23,7 +24,7 @@ impl Handle {
     pub(crate) fn note_gap(&self, leader: u64) {
         let heard = *self.inner.heard.borrow();
         if let Some((_, at)) = heard.filter(|(from, _)| *from == leader) {
-            self.peers().tempo().note(at.elapsed(), self.lease());
+            self.peers().tempo().note_gap(at.elapsed(), self.lease(), pace::factor());
         }
     }
 

@@ -208,7 +208,16 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
                 let (begun, ttl) = (Instant::now(), option.hard_ttl());
                 let limit = self.limit(ttl);
                 let answer = within(limit, self.beat(&first, ttl)).await??;
-                self.network.peers.tempo().note(begun.elapsed(), ttl * 2);
+                let (took, lease) = (begun.elapsed(), ttl * 2);
+                self.network.peers.tempo().note(took, lease);
+                if took >= lease {
+                    tracing::warn!(
+                        peer = self.to,
+                        ?took,
+                        "a heartbeat took longer than the leader's lease; if writes fail, give the \
+                         coordinators priority or raise raft.election_min_ms and election_max_ms"
+                    );
+                }
                 if matches!(answer, Ok(_) | Err(StreamAppendError::Conflict(_))) {
                     self.network.peers.confirmed().note(self.to, first.vote.leader_id().term, sent);
                 }

@@ -54,7 +54,14 @@ impl Timer {
             let is_alone = view.voters.iter().flatten().all(|id| *id == self.handle.own());
             let unconfirmed = view.quorum_age.unwrap_or_else(|| elected.elapsed());
             let patience = self.handle.patience();
-            let is_quiet = self.is_ahead || !is_alone && makes_way(unconfirmed, patience);
+            // A voter that answered well after the last majority did is within reach.
+            let reaches_a_voter = view.voters.iter().flatten().any(|id| {
+                let answered = view.matched.get(id).and_then(|(_, age)| *age);
+                *id != self.handle.own()
+                    && answered.is_some_and(|age| age + patience / 2 < unconfirmed)
+            });
+            let is_quiet =
+                self.is_ahead || !is_alone && makes_way(unconfirmed, patience, reaches_a_voter);
             self.handle.set_quiet(is_quiet);
             if !is_quiet {
                 self.handle.raft().trigger().heartbeat().await?;
@@ -107,8 +114,12 @@ impl Timer {
 /// Returns whether a leader that has lacked a majority for `unconfirmed` pauses its heartbeats.
 /// Reaching one member of a healthy majority would block its election, but a majority with stalled
 /// disks needs no new leader. So heartbeats and pauses alternate.
-fn makes_way(unconfirmed: Duration, patience: Duration) -> bool {
-    (unconfirmed.as_millis() / patience.as_millis()) % 2 == 1
+///
+/// A voter within reach may be slow, and wait out up to 16 election timeouts. So every fourth pause
+/// then lasts nine times the `patience`, which is at least 18 timeouts.
+fn makes_way(unconfirmed: Duration, patience: Duration, reaches_a_voter: bool) -> bool {
+    let turn = unconfirmed.as_millis() / patience.as_millis();
+    turn % 2 == 1 || reaches_a_voter && turn % 16 >= 8
 }
 
 /// Returns the time since Raft last heard its leader or voted. The core answers only after saving a
@@ -179,8 +190,18 @@ mod tests {
     fn a_leader_without_a_majority_alternates_between_leading_and_yielding() {
         let config = RaftConfig::default();
         let patience = config.patience();
-        let retry_delays = [0, 1, 2, 3].map(|turn| makes_way(patience * turn, patience));
-        assert_eq!(retry_delays, [false, true, false, true]);
-        assert!(!makes_way(config.election_max() * 2, patience), "disks may stall");
+        for turn in 0..32_u32 {
+            assert_eq!(makes_way(patience * turn, patience, false), turn % 2 == 1, "{turn}");
+        }
+        assert!(!makes_way(config.election_max() * 2, patience, true), "disks may stall");
+    }
+
+    #[test]
+    fn a_leader_with_a_minority_pauses_for_longer_than_the_slowest_voter_waits() {
+        let config = RaftConfig::default();
+        let is_quiet = |unconfirmed| makes_way(unconfirmed, config.patience(), true);
+        let begins = config.patience() * 7;
+        assert!((0..=18).all(|timeouts| is_quiet(begins + config.election_max() * timeouts)));
+        assert!([0, 2, 4, 6, 16].into_iter().all(|turn| !is_quiet(config.patience() * turn)));
     }
 }
