@@ -40,6 +40,8 @@ pub(super) const TEST_CLOSED: &str = "quorate.test.closed";
 
 /// The detail that says whether somebody has to act: `true` or `false`.
 pub(super) const ASKS_PERSON: &str = "asks-person";
+/// The detail of a failed action that changed nothing and is no attempt: `true`, or absent.
+pub(super) const FALSE_ALARM: &str = "false-alarm";
 /// The detail with the topic of the page to which an event belongs.
 pub(super) const OUTAGE: &str = "outage";
 
@@ -144,6 +146,7 @@ pub(super) fn asks_by_itself(event: &Event) -> bool {
     match event.kind.as_str() {
         // A rejoin gives up no data, so nobody is woken for the chance to object.
         VETO_OPENED => detail(event, "kind") != Kind::Readmit.as_str(),
+        ACTION_FAILED => detail(event, FALSE_ALARM).is_empty(),
         DRAFT_PROPOSED | PROPOSAL_APPROVED | OUTAGE_UPDATED | TEST => false,
         _ => !is_end(event),
     }

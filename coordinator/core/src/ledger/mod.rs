@@ -260,13 +260,16 @@ impl Ledger {
     fn record_void(&mut self, void: &Void) {
         if void.refused().is_some() {
             // No executor can have started, so restore the earlier chain. The unit stays spent, so
-            // that refusals cannot stretch a budget.
+            // that refusals cannot stretch a budget, except for the few that are false alarms.
             self.running.remove(&void.cluster);
             self.outages.postpone(&void.cluster, void.time);
             if let Some(Some(before)) = self.before.remove(&void.cluster) {
                 self.running.insert(void.cluster.clone(), before);
             }
-            self.excuse(&void.proposal);
+            if self.history.is_false_alarm(&void.proposal) {
+                self.refund(&void.cluster);
+                self.excuse(&void.proposal);
+            }
         }
         if let Some((_, cause)) = void.cancelled().filter(|_| self.is_v2()) {
             self.record_cancel(void, cause);

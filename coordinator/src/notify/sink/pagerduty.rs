@@ -133,6 +133,14 @@ mod tests {
     }
 
     #[test]
+    fn a_false_alarm_opens_no_alert() {
+        let failed = during_outage(event::ACTION_FAILED, OWN);
+        assert_eq!(actions(&failed, false), [(TRIGGER, OWN)]);
+        let excused = event::with(failed, [(event::FALSE_ALARM, "true".to_owned())]);
+        assert_eq!(actions(&excused, false), [(ACKNOWLEDGE, OWN)]);
+    }
+
+    #[test]
     fn a_sink_without_pages_keeps_one_alert_for_each_topic() {
         for (kind, expected) in [
             (event::VOTE_NEEDED, vec![(TRIGGER, OWN)]),

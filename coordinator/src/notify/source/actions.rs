@@ -125,12 +125,15 @@ impl Failure {
 
     fn event(self, ledger: &Ledger, leaf: u64) -> Event {
         let Self { cluster, number, time, proposal, result, cause } = self;
+        let is_false_alarm =
+            proposal.as_ref().is_some_and(|it| ledger.history().is_false_alarm(it));
+        let (result, severity) = rate(result, is_false_alarm);
         let topic = Topic {
             origin: ledger.history().origin(),
             name: topic_name(&cluster, number),
             cluster: cluster.to_string(),
             since: time,
-            severity: if result == "harmful" { Severity::P1 } else { Severity::P2 },
+            severity,
         };
         let named = proposal.map(|it| (it.kind.to_string(), it.target.to_string()));
         let action = named.as_ref().map(|(kind, target)| format!(" ({kind} {target})"));
@@ -144,8 +147,20 @@ impl Failure {
             ("target", target),
             ("result", result.to_owned()),
             ("cause", cause),
+            (event::FALSE_ALARM, if severity == Severity::P4 { "true" } else { "" }.to_owned()),
         ];
         with(topic.event((event::ACTION_FAILED, &leaf), time, &summary, command), details)
+    }
+}
+
+/// Returns the word and the severity of a result. A false alarm is only information, except that
+/// of an executor which let its decision expire.
+fn rate(result: &'static str, is_false_alarm: bool) -> (&'static str, Severity) {
+    match result {
+        "failed" if is_false_alarm => ("declined", Severity::P4),
+        "refused" if is_false_alarm => (result, Severity::P4),
+        "harmful" => (result, Severity::P1),
+        _ => (result, Severity::P2),
     }
 }
 
@@ -205,4 +220,18 @@ pub(super) fn stuck(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
         events.push(with(event, details));
     }
     events
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_declined_or_refused_false_alarm_is_mere_information() {
+        assert_eq!(rate("failed", true), ("declined", Severity::P4));
+        assert_eq!(rate("refused", true), ("refused", Severity::P4));
+        assert_eq!(rate("cancelled", true), ("cancelled", Severity::P2));
+        assert_eq!(rate("failed", false), ("failed", Severity::P2));
+        assert_eq!(rate("harmful", false), ("harmful", Severity::P1));
+    }
 }

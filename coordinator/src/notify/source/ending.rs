@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::{
-    agent_statement::Effect,
+    agent_statement::{Answer, Effect},
     id::{ClusterId, KeyName, ProposalId},
     leaf::{Decision, Leaf, LeafKind},
     log_time::LogTime,
@@ -33,13 +33,18 @@ impl Ending {
     ) -> Option<Self> {
         let (mut effects, mut abandoned) =
             (BTreeMap::<KeyName, Effect>::new(), BTreeSet::<String>::new());
-        let mut is_abandoned = false;
+        let (mut is_abandoned, mut has_started) = (false, false);
         for leaf in leaves {
             if let Leaf::Outcome(outcome) = &leaf
                 && outcome.report.statement.proposal == id
             {
                 // An executor's newest report counts, but its rollback does not hide the harm.
                 let effect = outcome.report.statement.effect;
+                let declines = matches!(
+                    outcome.report.statement.answer,
+                    Answer::RefusedPrecondition | Answer::RefusedStaleFence
+                );
+                has_started |= !declines || effect != Effect::None;
                 let known = effects.entry(outcome.agent.clone()).or_insert(effect);
                 if effect == Effect::Harmful {
                     *known = effect;
@@ -57,8 +62,16 @@ impl Ending {
                 if proposal.id() == id {
                     is_abandoned |=
                         abandoned.contains(&format!("{} decision:{number}", proposal.cluster));
+                    // A refusal of a re-issue does not prove that nothing started before it.
+                    has_started |= decision.continues.is_some();
                     if decision.continues.is_none() {
-                        let outcome = if is_abandoned { "abandoned" } else { worst(&effects) };
+                        let outcome = if is_abandoned {
+                            "abandoned"
+                        } else if has_started || effects.is_empty() {
+                            worst(&effects)
+                        } else {
+                            "declined"
+                        };
                         return Some(Self::decided(outbox, decision, outcome));
                     }
                 } else if proposal.kind == Kind::Abandon {
@@ -134,12 +147,7 @@ pub(super) fn newest(leaves: &LeavesView) -> impl Iterator<Item = Leaf> + Clone 
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::{
-        agent_statement::{Answer, Report},
-        id::Digest,
-        leaf::Outcome,
-        signed::Signed,
-    };
+    use quorate_attest::{agent_statement::Report, id::Digest, leaf::Outcome, signed::Signed};
 
     use super::*;
     use crate::notify::{
@@ -198,6 +206,25 @@ mod tests {
             ([(0, Effect::Effective), (1, Effect::None)], "failed"),
         ] {
             assert_eq!(words(&reports), format!("decision neo-testnet/1: {expected}"));
+        }
+    }
+
+    #[test]
+    fn a_decision_is_declined_only_if_no_executor_started() {
+        let decided = decision("1", Kind::Restart, "member:neo-1");
+        for (answer, expected) in
+            [(Answer::RefusedPrecondition, "declined"), (Answer::Failed, "failed")]
+        {
+            let reports = [(0, Answer::RefusedPrecondition), (1, answer)].map(|(by, answer)| {
+                let Leaf::Outcome(mut one) = outcome(&decided, by, Effect::None) else {
+                    panic!("an outcome")
+                };
+                one.report.statement.answer = answer;
+                Leaf::Outcome(one)
+            });
+            let leaves = reports.into_iter().chain([Leaf::Decision(decided.clone())]);
+            let ending = Ending::of(&Outbox::default(), leaves, decided.proposal.id()).unwrap();
+            assert_eq!(ending.words, format!("decision neo-testnet/1: {expected}"));
         }
     }
 

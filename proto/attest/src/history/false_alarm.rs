@@ -17,7 +17,7 @@ use crate::mutant;
 use crate::proposal::Proposal;
 
 /// The decisions of a series that are free.
-const FREE_MAX: u32 = 2;
+const FREE_MAX: usize = 2;
 /// A series is over when its newest decision ended this long ago.
 const QUIET: Span = Span::from_secs(3_600);
 
@@ -27,24 +27,24 @@ pub(super) type FalseAlarms = BTreeMap<(ClusterId, Word), Series>;
 /// The recent decisions on one target that changed nothing.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(super) struct Series {
-    count: u32,
-    newest: ProposalId,
+    /// The proposals of the first decisions.
+    free: Vec<ProposalId>,
     ended: LogTime,
 }
 
 impl Series {
-    fn is_free(&self) -> bool {
-        let is_within = self.count <= FREE_MAX || mutant::is("false-alarms-are-endless");
+    fn is_next_free(&self) -> bool {
+        let is_within = self.free.len() < FREE_MAX || mutant::is("false-alarms-are-endless");
         is_within && !mutant::is("false-alarm-counts")
     }
 }
 
 impl History {
-    /// Returns whether the decision of an automatic `proposal` has just ended as a false alarm, which
-    /// is not an attempt.
+    /// Returns whether the decision of an automatic `proposal` has ended as a false alarm, which is
+    /// not an attempt. That is known until its series is over.
     pub fn is_false_alarm(&self, proposal: &Proposal) -> bool {
         let series = self.v3.false_alarms.get(&(proposal.cluster.clone(), proposal.target.clone()));
-        series.is_some_and(|it| it.newest == proposal.id() && it.is_free())
+        series.is_some_and(|it| it.free.contains(&proposal.id()))
             && self.charter.agent(&proposal.proposer).is_some()
     }
 
@@ -65,11 +65,14 @@ impl History {
             return;
         };
         let (key, newest) = ((cluster.clone(), slot.target.clone()), slot.proposal);
-        let count = self.v3.false_alarms.get(&key).map_or(0, |it| it.count).saturating_add(1);
-        let series = Series { count, newest, ended };
-        // A void takes back its playbook's attempt in any case.
-        if series.is_free() && matches!(leaf, Leaf::Outcome(_)) {
-            self.incidents.excuse(cluster, newest);
+        let free = self.v3.false_alarms.remove(&key).map(|it| it.free).unwrap_or_default();
+        let mut series = Series { free, ended };
+        if series.is_next_free() {
+            series.free.push(newest);
+            // A void takes back its playbook's attempt in any case.
+            if matches!(leaf, Leaf::Outcome(_)) {
+                self.incidents.excuse(cluster, newest);
+            }
         }
         self.v3.false_alarms.insert(key, series);
     }
