@@ -7,7 +7,7 @@
 use std::any::Any;
 
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::{JoinError, JoinHandle, spawn_blocking};
+use tokio::task::{JoinError, JoinHandle, block_in_place, spawn_blocking};
 
 /// Runs `work` and returns its result.
 ///
@@ -21,6 +21,13 @@ pub async fn run<T: Send + 'static>(
     }
     let result = spawn(Box::new(|| Box::new(work()))).await?;
     Ok(*result.downcast().expect("the work returned a T"))
+}
+
+/// Runs `work` on this thread, for a caller that cannot await. A multi-threaded runtime moves the
+/// thread's other tasks away first.
+pub fn in_place<T>(work: impl FnOnce() -> T) -> T {
+    let flavor = Handle::try_current().ok().map(|runtime| runtime.runtime_flavor());
+    if flavor == Some(RuntimeFlavor::MultiThread) { block_in_place(work) } else { work() }
 }
 
 /// The types are erased so that tokio's task code is compiled once, not for every caller.
@@ -39,6 +46,22 @@ mod tests {
         let own = tokio::spawn(async { (thread::current().id(), run(thread::current).await) });
         let (own, other) = own.await.unwrap();
         assert_ne!(own, other.unwrap().id());
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+    async fn work_in_place_does_not_hold_up_the_other_tasks() {
+        let waiter = tokio::spawn(async {
+            let (sender, receiver) = std::sync::mpsc::channel();
+            tokio::spawn(async move { sender.send(()) });
+            in_place(move || receiver.recv_timeout(std::time::Duration::from_secs(20)))
+        });
+        assert_eq!(waiter.await.unwrap(), Ok(()));
+    }
+
+    #[test]
+    fn work_in_place_needs_no_threads() {
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        assert_eq!((in_place(|| 1), runtime.block_on(async { in_place(|| 2) })), (1, 2));
     }
 
     #[tokio::test]

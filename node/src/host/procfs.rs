@@ -5,7 +5,7 @@ use std::io::BufReader;
 use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, Instant, SystemTime};
 
-use quorate_proto::{file, pace};
+use quorate_proto::{blocking, file, pace};
 
 /// The length of a clock tick in `/proc`, which Linux fixes at 100 Hz.
 const TICK_MS: u64 = 10;
@@ -138,22 +138,29 @@ fn image(pid: i32) -> Option<Image> {
 
 /// Reads a file that is empty during an `exec`, and waits while the image says that more `is_due`.
 ///
-/// This call blocks. A process that was missed would be started twice, or be taken for stopped.
+/// The wait blocks only the calling task. A process that was missed would be started twice, or be
+/// taken for stopped.
 fn read_after_exec(pid: i32, name: &str, is_due: fn(Image) -> bool) -> Vec<u8> {
-    let mut end = None;
-    loop {
+    let read = || {
         let read = fs::File::open(format!("/proc/{pid}/{name}")).and_then(|open| {
             file::read_from(BufReader::with_capacity(WHOLE_BYTES, open), file::SYSTEM_BYTES_MAX)
         });
-        let Ok(bytes) = read else { return Vec::new() };
-        if !bytes.is_empty() || !image(pid).is_some_and(is_due) {
-            return bytes;
+        let Ok(bytes) = read else { return Some(Vec::new()) };
+        (!bytes.is_empty() || !image(pid).is_some_and(is_due)).then_some(bytes)
+    };
+    let wait = || {
+        let end = Instant::now() + pace::stretch(EXEC_MAX);
+        loop {
+            std::thread::sleep(Duration::from_millis(1));
+            // Taken first, so that a pause of the agent does not end the wait on an old reading.
+            let is_late = Instant::now() >= end;
+            let bytes = read();
+            if bytes.is_some() || is_late {
+                return bytes.unwrap_or_default();
+            }
         }
-        if Instant::now() >= *end.get_or_insert_with(|| Instant::now() + pace::stretch(EXEC_MAX)) {
-            return bytes;
-        }
-        std::thread::sleep(Duration::from_millis(1));
-    }
+    };
+    read().unwrap_or_else(|| blocking::in_place(wait))
 }
 
 /// Returns how long the living threads of `pid` and of its descendants have waited for a CPU.
