@@ -20,6 +20,7 @@ use super::stage::Job;
 use super::swap::Swap;
 use super::{Data, measure};
 use crate::action::{Execution, Interruption, Order, Precondition, Prepared, Verdict, Witness};
+use crate::host::patience;
 use crate::probe;
 use crate::toolkit::service::{MANAGERS, Service};
 
@@ -158,7 +159,8 @@ impl Data {
         }
         self.progress.step("starting the member");
         self.start(service, order).await?;
-        let end = (Instant::now() + self.start_limit).min(job.end + order.deadline / 2);
+        let limit = patience::for_process(self.start_limit, None);
+        let end = (Instant::now() + limit).min(job.end + order.deadline / 2);
         let serving = self.await_serving(service, least, end);
         let Some(served) = order.unless_abandoned(serving).await else {
             return Ok(format!("abandoned during the start; {kept}"));

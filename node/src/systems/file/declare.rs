@@ -21,6 +21,7 @@ use super::examine::{MEMORY, SOURCE, start_of};
 use super::pending::Pending;
 use super::script::SHELL;
 use crate::action::{Action, Execution, Order, Precondition, Prepared, Verdict, Witness};
+use crate::host::patience;
 use crate::host::program::Program;
 use crate::remediations::declare::lineage::forked;
 use crate::remediations::declare::survivor::{
@@ -107,8 +108,10 @@ impl FileAdapter {
             let left = self.take_back(order.copy).await.err().map(|left| format!("; {left}"));
             vec![Precondition::of("prepared", Err(why + &left.unwrap_or_default()))]
         };
-        let started = |_| async move {
-            let end = Instant::now() + self.here.file.start_timeout;
+        let started = |last: Instant| async move {
+            // Load extends the wait, but not beyond the permission.
+            let (now, limit) = (Instant::now(), self.here.file.start_timeout);
+            let end = (now + patience::for_process(limit, None)).min(last).max(now + limit);
             self.service.start().await?;
             until_healthy(&self.service, &self.own, end, "start_timeout").await
         };
