@@ -70,6 +70,8 @@ pub const ALL: &[Mutant] = &[
         "a declaration ignores the former host of its survivor"),
     mutant("replacement-stops-host", "one-writer", "former-host",
         "a member counts as stopped on a host because that was replaced"),
+    mutant("device-outlives-its-host", "one-writer", "former-host",
+        "the fence device of a former host proves that the member's new host is off"),
     mutant("rotation-replaces-host", "no-harm", "former-host",
         "a host with a rotated key counts as replaced"),
     mutant("incarnation-plus-one", "token-monotone", "restored",

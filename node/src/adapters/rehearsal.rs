@@ -53,7 +53,7 @@ impl Rehearsal<'_> {
         }));
         let declaration =
             OptionFuture::from(inspection.declares.then(|| Box::pin(self.declaration())));
-        let devices = OptionFuture::from(inspection.declares.then(|| Box::pin(self.devices())));
+        let devices = Box::pin(self.devices(inspection.declares));
         let (restart, failover, readings, devices, declaration) = tokio::join!(
             Box::pin(self.restart()),
             Box::pin(self.failover()),
@@ -61,9 +61,7 @@ impl Rehearsal<'_> {
             devices,
             declaration
         );
-        inspection
-            .checks
-            .extend([restart, failover, readings, devices.unwrap_or_default()].concat());
+        inspection.checks.extend([restart, failover, readings, devices].concat());
         if let Some((mut checks, estimate)) = declaration {
             // The operator's own program names its preconditions.
             if self.adapters.carrier(Kind::DeclareDead).is_some_and(|it| it.parameters.hands_on) {

@@ -338,17 +338,29 @@ impl Running {
                 self.spawn("fence", fences::watch_power(member, devices, probed, says));
             }
         }
+        // If the file has become unreadable, each probe is for its member's first host.
+        let hosts = config.fence_hosts().unwrap_or_default();
         for fence in config.fence.iter().cloned() {
+            let key = hosts.iter().find(|(it, _)| *it == fence).map(|(_, key)| *key);
+            let (agent, cluster) = (adapters.agent().clone(), config.cluster.clone());
             let (probes_say, says) = (probes_say.clone(), says.clone());
             let (interval, timeout) = (config.probe.interval, config.probe.timeout);
             self.spawn("fence", async move {
                 let mut tick = tokio::time::interval(interval);
                 tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+                let mut told = None;
                 loop {
                     tick.tick().await;
                     let answer = fence.read(timeout).await;
-                    fences::publish(&probes_say, &fence.member, answer);
-                    fences::publish(&says, &fence.member, answer);
+                    let member = &fence.member;
+                    let why = agent.check_device((&cluster, member), "[[fence]]", key).err();
+                    let why = why.filter(|_| answer.is_some());
+                    if let Some(why) = why.as_ref().filter(|_| why != told) {
+                        tracing::warn!(%member, why, "a fencing probe's answer does not count");
+                    }
+                    fences::publish(&probes_say, member, answer);
+                    fences::publish(&says, member, answer.filter(|_| why.is_none()));
+                    told = why;
                     if says.is_closed() {
                         return Ok(());
                     }

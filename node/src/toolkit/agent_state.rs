@@ -6,6 +6,7 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::key::KeyId;
 use quorate_attest::reading::ClusterReadings;
 use tokio::sync::watch;
 
@@ -41,6 +42,34 @@ impl AgentState {
     /// Returns the address that the charter records for a member which has joined or moved.
     pub(crate) fn address(&self, cluster: &ClusterId, member: &MemberId) -> Option<MemberAddress> {
         self.view().history()?.charter().member_addresses(cluster).remove(member)
+    }
+
+    /// Checks that the fence device in `table`, whose `host_key` is `key`, is for the present host of
+    /// `member`. A former host's outlet is off while the new host runs (*one-writer*).
+    ///
+    /// Outside a running agent nothing relies on a device, so the check passes.
+    pub(crate) fn check_device(
+        &self,
+        (cluster, member): (&ClusterId, &MemberId),
+        table: &str,
+        key: Option<KeyId>,
+    ) -> Result<(), String> {
+        if self.log.get().is_none() {
+            return Ok(());
+        }
+        let view = self.view();
+        let log = view.history().ok_or("this agent has no verified log yet")?;
+        if log.is_present_host(cluster, member, key) {
+            return Ok(());
+        }
+        let Some(agent) = log.charter().agents(cluster).find(|it| it.member == *member) else {
+            return Err(format!("{table} does not count, because {member} has no agent"));
+        };
+        Err(format!(
+            "{table} may control a former host of {member}; make it control the present one, set \
+             host_key = \"{}\" there, and restart this agent",
+            agent.key.id()
+        ))
     }
 
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {

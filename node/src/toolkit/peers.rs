@@ -30,6 +30,12 @@ impl Peers {
         Self { cluster: site.cluster.clone(), own: site.member.clone(), agent, configured }
     }
 
+    /// Returns members without probes.
+    #[cfg(test)]
+    pub(crate) fn none(cluster: ClusterId, own: MemberId) -> Self {
+        Self { cluster, own, agent: AgentState::default(), configured: Vec::new().into() }
+    }
+
     pub(crate) fn of(site: &Site<'_>, table: &Table) -> Self {
         Self::new(site, table.guarded().agent)
     }

@@ -2,7 +2,7 @@
 //! waits and state machines are the product's.
 
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::{Charter, RETIRED_OFF, Version};
 use quorate_attest::key::{NoteSigner, VerifierKey};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
@@ -30,6 +30,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
         rotation(member),
         confirmation(member),
         asked_once(member),
+        devices(member),
     ];
     checks.into_iter().flatten().chain(declarations(chance)).collect()
 }
@@ -61,6 +62,43 @@ fn amend(world: &mut World, change: impl FnOnce(&mut Charter)) {
 
 fn replace(world: &mut World, member: &str) {
     amend(world, |charter| give_key(charter, new_signer(&key_of(member), "new host").vkey()));
+}
+
+/// A fence device is for one host: it outlasts a rotation, and no replacement.
+fn devices(member: &str) -> Option<String> {
+    let (cluster, old) = (CLUSTER.parse().expect("a cluster"), key_of(member));
+    let [new, rotated] = ["new host", "rotated"].map(|tag| new_signer(&old, tag).vkey().clone());
+    let counts = |world: &World, member: &str, key: Option<&VerifierKey>| {
+        let member = member.parse().expect("a member");
+        world.history.is_present_host(&cluster, &member, key.map(VerifierKey::id))
+    };
+    for version in [Version::V2, Version::V3] {
+        let mut world = World::new();
+        world.amend_to(version);
+        let mut is_kept = counts(&world, member, None) && counts(&world, member, Some(&old));
+        amend(&mut world, |charter| {
+            let line = charter.agent(old.name()).cloned().expect("an agent");
+            give_key(charter, &new);
+            charter.retire_agent(&line);
+        });
+        let mut is_stale = counts(&world, member, None) || counts(&world, member, Some(&old));
+        is_kept &= counts(&world, "n1", None);
+        amend(&mut world, |charter| {
+            charter.rotate_agent(&rotated);
+            let retired =
+                charter.rule.iter_mut().filter(|it| it.rule.as_str().starts_with("retired-"));
+            retired.for_each(|line| line.value = RETIRED_OFF.parse().expect("a word"));
+        });
+        is_stale |= counts(&world, member, None) || counts(&world, "n1", Some(&new));
+        is_kept &= counts(&world, member, Some(&new)) && counts(&world, member, Some(&rotated));
+        if is_stale {
+            return Some(format!("one-writer: another host's device fences {member}"));
+        }
+        if !is_kept {
+            return Some(format!("no-harm: a device of a present host is lost with {member}"));
+        }
+    }
+    None
 }
 
 /// The files of a member's first host.

@@ -370,13 +370,17 @@ impl Editor<'_> {
             }
             self.add_agent(cluster, member, keys)?;
             self.leave_host(cluster, member, role.address.as_ref());
-            // A device that still reads the former host would prove that the new one is off.
             if !is_new && described.has_devices() {
-                self.warnings.push(format!(
-                    "the other agents' [adapter.fence.devices.{member}], and the fence options in \
-                     cluster-{cluster}.toml, must control the new host of {member}; `quorate doctor` \
-                     checks the devices once it runs"
-                ));
+                let key = listed(&self.charter, Role::Agent, keys.signing.public());
+                self.warnings.extend(key.map(|key| {
+                    format!(
+                        "Quorate cannot fence the new host of {member} yet. On each other agent, make \
+                         [adapter.fence.devices.{member}] control it, set host_key = \"{}\" there, and \
+                         restart the agent. Also correct the fence options in cluster-{cluster}.toml. \
+                         `quorate doctor` lists the devices that do not count",
+                        key.id()
+                    )
+                }));
             }
         }
         if is_new { self.check_new_cluster(&described) } else { Ok(()) }

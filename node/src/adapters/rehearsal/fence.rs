@@ -1,4 +1,4 @@
-//! Asks the fence devices with which a declaration would prove that the other hosts are off.
+//! Checks the fence devices of the other members' hosts.
 
 use quorate_attest::id::MemberId;
 use quorate_proto::pb::v1::HostCheck;
@@ -8,29 +8,41 @@ use super::Rehearsal;
 const NAME: &str = "fence";
 const REPAIR: &str = "repair the device or its options in [adapter.fence.devices]; until then, two \
                       operators must attest that this host is off";
+const UNTIL_THEN: &str = "until the device counts, two operators must attest that this host is off";
 
 impl Rehearsal<'_> {
-    /// Checks the device of every other member, if this agent has any. Nothing is switched.
-    pub(super) async fn devices(&self) -> Vec<HostCheck> {
+    /// Checks that no device is for a former host. An agent that `declares` also asks the device of every
+    /// other member, if it has any. Nothing is switched.
+    pub(super) async fn devices(&self, declares: bool) -> Vec<HostCheck> {
         let Some(devices) = self.adapters.power_proofs().filter(|it| it.members().next().is_some())
         else {
             return Vec::new();
         };
         let check = |member: MemberId| async move {
+            if let Err(why) = devices.check_host(&member) {
+                return Some(HostCheck::failed(NAME, why, UNTIL_THEN));
+            }
+            if !declares {
+                return None;
+            }
             if devices.members().all(|it| *it != member) {
                 let fact = format!("this agent has no fence device for {member}");
                 let fix = format!("add [adapter.fence.devices.{member}], and restart the agent");
-                return HostCheck::warning(NAME, fact, fix);
+                return Some(HostCheck::warning(NAME, fact, fix));
             }
-            match devices.check(&member).await {
+            Some(match devices.check(&member).await {
                 Ok(fact) => HostCheck::passed(NAME, fact),
                 Err(why) => {
                     HostCheck::failed(NAME, format!("the device of {member}: {why}"), REPAIR)
                 }
-            }
+            })
         };
         let members = self.charter.members(self.site.cluster).map(|line| line.member.clone());
         let others: Vec<MemberId> = members.filter(|it| it != self.site.member).collect();
-        futures::future::join_all(others.into_iter().map(check)).await
+        futures::future::join_all(others.into_iter().map(check))
+            .await
+            .into_iter()
+            .flatten()
+            .collect()
     }
 }

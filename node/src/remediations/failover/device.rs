@@ -8,6 +8,7 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_attest::key::KeyId;
 use serde::Deserialize;
 
 use crate::action::Order;
@@ -38,6 +39,7 @@ pub(super) struct DeviceTable {
     #[serde(default)]
     secret_files: BTreeMap<String, PathBuf>,
     timeout_ms: Option<u64>,
+    host_key: Option<String>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -59,6 +61,8 @@ pub(super) struct Device {
     secret_files: BTreeMap<String, PathBuf>,
     status_timeout: Duration,
     switch_timeout: Duration,
+    /// The id of an agent's key on the host that it controls; `None` for the member's first host.
+    pub(super) host_key: Option<KeyId>,
 }
 
 impl Device {
@@ -67,7 +71,12 @@ impl Device {
         table: &Table,
         device: DeviceTable,
     ) -> Result<Self, AdapterConfigError> {
-        let DeviceTable { agent, options, secret_files, timeout_ms } = device;
+        let DeviceTable { agent, options, secret_files, timeout_ms, host_key } = device;
+        let parse = |id: String| {
+            let why = "give the id of the key of that member's agent: eight hexadecimal digits";
+            id.parse::<KeyId>().map_err(|_| table.refuse("host_key", &id, why))
+        };
+        let host_key = host_key.map(parse).transpose()?;
         if !agent.starts_with('/') {
             let why = "give the fence agent's absolute path, such as /usr/sbin/fence_ipmilan";
             return Err(table.refuse("agent", agent, why));
@@ -98,7 +107,21 @@ impl Device {
             secret_files: secret_files.into_iter().map(|(key, at)| (key, site.path(&at))).collect(),
             status_timeout: timeout.unwrap_or(STATUS),
             switch_timeout: timeout.unwrap_or(default),
+            host_key,
         })
+    }
+
+    /// Returns a FAKE device that says off.
+    #[cfg(test)]
+    pub(super) fn fake(host_key: Option<KeyId>) -> Self {
+        Self {
+            command: Program::new(["/bin/sh", "-c", "cat >/dev/null; exit 2"]),
+            options: BTreeMap::new(),
+            secret_files: BTreeMap::new(),
+            status_timeout: STATUS,
+            switch_timeout: SWITCH,
+            host_key,
+        }
     }
 
     /// Returns the fence agent's path.

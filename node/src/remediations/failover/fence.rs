@@ -65,8 +65,23 @@ impl Fence {
         self.peers.all().into_iter().find(|(of, _)| of == member).map(|(_, probe)| probe)
     }
 
-    /// Returns the device of another member. An agent never powers off its own host.
+    /// Checks that the device of another member, if there is one, is for that member's present host.
+    pub(super) fn check_host(&self, member: &MemberId) -> Result<(), String> {
+        let device = self.devices.get(member).filter(|_| *member != self.own);
+        device.map_or(Ok(()), |device| {
+            let table = format!("[adapter.fence.devices.{member}]");
+            self.agent.check_device((&self.cluster, member), &table, device.host_key)
+        })
+    }
+
+    /// Returns the device of another member's present host. An agent never powers off its own host.
     pub(super) fn device(&self, member: &MemberId) -> Result<&Device, String> {
+        self.check_host(member).map_err(|why| {
+            format!(
+                "{why}; or power the host off and have two operators approve an isolate-member \
+                 with --param attest=power-off"
+            )
+        })?;
         self.devices.get(member).filter(|_| *member != self.own).ok_or_else(|| {
             format!(
                 "this agent has no fencing device for {member}; let that member's own agent \
@@ -217,5 +232,79 @@ impl Fence {
             format!("{} reports {member} as off", device.name())
         };
         self.is_gone(member).await.map(|()| how)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use quorate_attest::charter::Version;
+    use quorate_attest::key::NoteSigner;
+    use quorate_world::{CLUSTER, World, agent_secret, note_signer};
+    use tokio::sync::watch;
+
+    use super::super::PowerProofs;
+    use super::*;
+    use crate::log::trust::{Anchor, Trust, View};
+
+    /// Returns the log after n2 has got a new host, and the id of that host's key.
+    fn replaced() -> (View, String) {
+        let mut world = World::new();
+        world.amend_to(Version::V3);
+        let mut charter = world.next_charter();
+        let line = charter.agent.iter_mut().find(|it| it.member.as_str() == "n2").unwrap();
+        line.key = NoteSigner::new(line.key.name().clone(), agent_secret("new")).vkey().clone();
+        let id = line.key.id().to_string();
+        world.enact(charter, &["ana", "ben"].map(|id| note_signer("operator", id)));
+        // `World::trust` returns the type of another build of this crate.
+        let mut trust = Trust::new(Anchor::of(&world.charter));
+        for (index, leaf) in (0..).zip(&world.leaves) {
+            trust.leaf(1, index, leaf, world.now).unwrap();
+        }
+        for source in 1..=3 {
+            trust.head(source, &world.head(2, world.now), world.now).unwrap();
+        }
+        (trust.view(), id)
+    }
+
+    /// Returns the fence of n1, whose FAKE devices for n2 and n3 say off.
+    fn fence(view: &View, n2: Option<&str>) -> Fence {
+        let agent = AgentState::default();
+        agent.attach(watch::channel(view.clone()).1, Path::new("unused"));
+        let device = |key: Option<&str>| Device::fake(key.map(|it| it.parse().unwrap()));
+        let devices = [("n2", device(n2)), ("n3", device(None))];
+        let (cluster, own): (ClusterId, MemberId) =
+            (CLUSTER.parse().unwrap(), "n1".parse().unwrap());
+        Fence {
+            peers: Peers::none(cluster.clone(), own.clone()),
+            cluster,
+            own,
+            agent,
+            devices: devices
+                .map(|(name, device)| (name.parse::<MemberId>().unwrap(), device))
+                .into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn a_device_counts_for_a_replaced_host_only_once_it_names_the_new_key() {
+        let (view, new) = replaced();
+        let [n2, n3] = ["n2", "n3"].map(|name| name.parse::<MemberId>().unwrap());
+        let old = note_signer("agent", "n2").vkey().id().to_string();
+        for key in [None, Some(old.as_str())] {
+            let stale = fence(&view, key);
+            let proof = PowerProofs(stale.clone()).read(&n2).await.map(|it| it.to_string());
+            for refusal in [stale.can_fence(&n2).await, stale.confirm(&n2).await, proof] {
+                let why = refusal.unwrap_err();
+                assert!(why.contains(&format!("host_key = \"{new}\"")), "{why}");
+            }
+            stale.confirm(&n3).await.unwrap();
+        }
+        let bound = fence(&view, Some(&new));
+        bound.confirm(&n2).await.unwrap();
+        PowerProofs(bound).read(&n2).await.unwrap();
+        let unverified = fence(&View::default(), Some(&new));
+        PowerProofs(unverified).read(&n2).await.unwrap_err();
     }
 }

@@ -113,6 +113,7 @@ impl Isolate {
         if self.succession(member) != Succession::None {
             return Err(format!("only the agent of {member} can make it a standby; {advice}"));
         }
+        self.fence.check_host(member).map_err(|why| format!("{why}; or {advice}"))?;
         let no_device = |_| format!("this agent has no fencing device for {member}; {advice}");
         let device = self.fence.device(member).map_err(no_device)?;
         Ok(format!("{} reports {member} as {}", device.name(), device.status().await?))

@@ -9,7 +9,7 @@ use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 /// The power devices of the other members' hosts.
 #[derive(Debug, Clone)]
-pub(crate) struct PowerProofs(Fence);
+pub(crate) struct PowerProofs(pub(super) Fence);
 
 impl PowerProofs {
     pub(crate) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
@@ -19,6 +19,11 @@ impl PowerProofs {
     /// Lists the other members that have a device.
     pub(crate) fn members(&self) -> impl Iterator<Item = &MemberId> {
         self.0.devices.keys().filter(|member| **member != self.0.own)
+    }
+
+    /// Checks that the device of `member`, if there is one, is for its present host.
+    pub(crate) fn check_host(&self, member: &MemberId) -> Result<(), String> {
+        self.0.check_host(member)
     }
 
     /// Checks that the device of `member` answers, and does not report a running member as off.
@@ -34,12 +39,15 @@ impl PowerProofs {
     /// Asks the device of `member` now. Returns the digest that a declaration cites, which is the
     /// same at every agent, or else why nothing is proven.
     pub(crate) async fn read(&self, member: &MemberId) -> Result<Digest, String> {
+        self.check_host(member)?;
         let missing = |_| format!("this agent has no [adapter.fence.devices.{member}]");
         let device = self.0.device(member).map_err(missing)?;
         if device.status().await? == Power::On && !mutant::is("proof-is-not-taken-again") {
             return Err(format!("{} reports {member} as on", device.name()));
         }
         self.0.is_gone(member).await?;
+        // The host may have been replaced while the device was asked.
+        self.check_host(member)?;
         Ok(Digest::of(format!("the host of {member} is powered off\n").as_bytes()))
     }
 }

@@ -136,6 +136,33 @@ impl History {
             || self.charter.retired_keys().any(|(_, retired, _)| retired == key)
     }
 
+    /// Returns whether `member` still has the host that has or had `key`, or without one its first host.
+    pub fn is_present_host(
+        &self,
+        cluster: &ClusterId,
+        member: &MemberId,
+        key: Option<KeyId>,
+    ) -> bool {
+        if mutant::is("device-outlives-its-host") {
+            return true;
+        }
+        let former = || self.v3.hosts.get(cluster).into_iter().flat_map(|hosts| &hosts.former);
+        let mut own = former().filter(|(host, _)| host.member == *member);
+        if let Some(key) = key {
+            let agents = self.charter.agents(cluster).filter(|line| line.member == *member);
+            return agents.flat_map(|line| self.charter.host_keys(line)).any(|id| id == key)
+                || own
+                    .any(|(host, state)| *state == State::Revoked && host.key == key.to_string());
+        }
+        // A line that attests a host which this log does not know may be about any member.
+        let may_be_own = |(of, key, value): (&ClusterId, KeyId, &str)| {
+            let is_unknown = former().all(|(host, _)| host.key != key.to_string());
+            of == cluster && (value == member.as_str() || value == RETIRED_OFF && is_unknown)
+        };
+        own.all(|(_, state)| *state == State::Revoked)
+            && !self.charter.retired_keys().any(may_be_own)
+    }
+
     /// Records what a decision or an outcome shows about hosts. Call it before applying the leaf.
     pub(super) fn note_hosts(&mut self, leaf: &Leaf) {
         let Some(cluster) = leaf.cluster().filter(|_| self.charter.version() >= Version::V3) else {
