@@ -59,6 +59,24 @@ impl Question {
         }
     }
 
+    /// Refuses unless the signer has said, or is about to be asked, that `hosts` stay off. `--confirm`
+    /// alone would sign that unread.
+    pub(crate) fn check_staying_off(
+        &self,
+        hosts: &[String],
+        is_attested: bool,
+        flags: &Confirmation,
+    ) -> Result<(), Failure> {
+        if hosts.is_empty() || is_attested || (flags.confirm.is_none() && can_ask()) {
+            return Ok(());
+        }
+        let flags = match flags.confirm {
+            Some(_) => "--stays-off".to_owned(),
+            None => format!("{} --stays-off", self.flags()),
+        };
+        Err(not_staying_off(&self.act, hosts, &flags).with("cluster", &self.cluster))
+    }
+
     /// Returns the flags that confirm without a terminal.
     fn flags(&self) -> String {
         match (self.danger, self.answering) {
@@ -122,6 +140,17 @@ impl Question {
     }
 }
 
+/// Returns the refusal of `act`, which attests that `hosts` stay off and needs `flags` for that.
+pub(crate) fn not_staying_off(act: &str, hosts: &[String], flags: &str) -> Failure {
+    let message = format!(
+        "{act} attests that these hosts are powered off now, and STAY off until the survivor has \
+         started: {}. If one is on, or boots before then, two clusters may take writes. Make sure \
+         of that yourself; add {flags}",
+        hosts.join(", ")
+    );
+    Failure::local(LocalReason::NotConfirmed, message).with("flags", flags)
+}
+
 /// Returns whether a person is there to answer a prompt.
 pub(crate) fn can_ask() -> bool {
     std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
@@ -159,6 +188,17 @@ mod tests {
         for danger in [Danger::Local, Danger::Cluster] {
             assert_eq!(question(danger).by_flag(None, None).ok(), Some(None));
         }
+    }
+
+    #[test]
+    fn a_confirmation_alone_does_not_attest_that_hosts_stay_off() {
+        let (question, hosts) = (question(Danger::Irreversible), ["n2".to_owned()]);
+        let flags = Confirmation { confirm: Some(Some("shop".to_owned())) };
+        assert!(question.check_staying_off(&[], false, &flags).is_ok());
+        assert!(question.check_staying_off(&hosts, true, &flags).is_ok());
+        let failure = question.check_staying_off(&hosts, false, &flags).expect_err("refused");
+        assert_eq!(failure.metadata["flags"], "--stays-off");
+        assert!(failure.message.contains("STAY off until the survivor has started: n2"));
     }
 
     #[test]

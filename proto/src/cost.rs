@@ -243,13 +243,13 @@ mod tests {
     use super::*;
 
     const NOW_MS: u64 = 1_790_000_200_000;
+    const DECLARED: [&str; 3] = ["survivor n1", "dead n2 attest:burnt", "fenced n3 stop:sha256:00"];
+
     #[test]
     fn the_attestation_that_a_host_stays_off_is_spelled_out() {
         let said = with_evidence(&"dead n2 attest:stays-off".parse().unwrap());
         assert_eq!(said, "n2 (attested: stays off until the survivor has started)");
     }
-
-    const DECLARED: [&str; 3] = ["survivor n1", "dead n2 attest:burnt", "fenced n3 stop:sha256:00"];
 
     fn proposal(kind: &str, target: &str, params: &[&str]) -> pb::Proposal {
         let param = |line: &&str| {

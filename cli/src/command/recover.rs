@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use clap::{Args, Subcommand};
 use quorate_ops::failure::{Failure, FailureKind};
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
+use quorate_ops::proposal::former;
 use quorate_ops::recover::{self, Collect, OpenSlot, Plan, Verified};
 use quorate_ops::session::Session;
 use quorate_ops::signing::Signer;
@@ -138,6 +139,10 @@ pub(crate) struct PlanArgs {
 pub(crate) struct SignArgs {
     /// The plan, which is updated in place
     plan: PathBuf,
+    /// Attest yourself that the hosts which the plan lists as stays-off are powered off, and stay
+    /// off until the survivor has started; --confirm needs this for such a plan
+    #[arg(long)]
+    stays_off: bool,
     #[command(flatten)]
     signing: PlanSigningArgs,
 }
@@ -197,7 +202,7 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Plan(args) => plan(&args, env),
         Verb::Sign(args) => {
             let mut plan = Plan::read(&args.plan)?;
-            sign(&mut plan, &args.signing, env)?;
+            sign(&mut plan, &args.signing, args.stays_off, env)?;
             save(&mut plan, &args.plan, env)
         }
         Verb::Apply(args) => apply(&args, env),
@@ -231,7 +236,8 @@ fn plan(args: &PlanArgs, env: &Env) -> CommandResult {
         if args.signing.confirmation.confirm.is_some() {
             check_unread(&plan, &args.out, env)?;
         }
-        sign(&mut plan, &args.signing, env)?;
+        // Only this command's own --stays-off puts that attestation into the plan.
+        sign(&mut plan, &args.signing, true, env)?;
     }
     save(&mut plan, &args.out, env)
 }
@@ -260,7 +266,12 @@ pub(super) fn check_unread(plan: &Plan, path: &Path, env: &Env) -> Result<(), Fa
 }
 
 /// Shows the plan, asks for the attestation, and signs.
-fn sign(plan: &mut Plan, args: &PlanSigningArgs, env: &Env) -> Result<(), Failure> {
+fn sign(
+    plan: &mut Plan,
+    args: &PlanSigningArgs,
+    stays_off: bool,
+    env: &Env,
+) -> Result<(), Failure> {
     sign_after(plan, args, env, |plan| {
         let view = PlanView::of(plan);
         if args.confirmation.confirm.is_none() {
@@ -271,7 +282,11 @@ fn sign(plan: &mut Plan, args: &PlanSigningArgs, env: &Env) -> Result<(), Failur
             attest_plan(listing).for_each(|line| env.printer.explain(line));
         }
         let network = plan.charter().origin.network.to_string();
-        question(plan, &view, network).settle(&args.confirmation, None, &env.printer).map(drop)
+        let question = question(plan, &view, network);
+        let declared = plan.declarations().iter();
+        let staying = Vec::from_iter(declared.flat_map(|it| former::staying_off(it.proposal())));
+        question.check_staying_off(&staying, stays_off, &args.confirmation)?;
+        question.settle(&args.confirmation, None, &env.printer).map(drop)
     })
 }
 

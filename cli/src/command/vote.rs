@@ -11,13 +11,13 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::vote::GuardError;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files;
-use quorate_ops::proposal::{check_time_to_live, fetch, resolve, successor};
+use quorate_ops::proposal::{check_time_to_live, fetch, former, resolve, successor};
 use quorate_ops::signing::Signer;
 use quorate_proto::pb::v1::SubmitVoteRequest;
 
 use super::proposal;
 use crate::args::Submission;
-use crate::confirm::{Danger, Question};
+use crate::confirm::{Danger, Question, not_staying_off};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 
@@ -61,14 +61,18 @@ pub(crate) struct CastArgs {
     /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE", conflicts_with = "notes")]
     key: Option<PathBuf>,
+    /// Attest yourself that the hosts which the declaration lists as stays-off are powered off, and stay
+    /// off until the survivor has started; to approve one, --confirm needs this
+    #[arg(long)]
+    stays_off: bool,
     #[command(flatten)]
     submit: Submission,
 }
 
 impl CastArgs {
-    /// Returns the arguments of a vote on the proposal `id`.
+    /// Returns the arguments of a vote on the proposal `id`. The caller asks for its attestations.
     pub(super) fn on(id: String, key: Option<PathBuf>, submit: Submission) -> Self {
-        Self { id: Some(id), notes: Vec::new(), key, submit }
+        Self { id: Some(id), notes: Vec::new(), key, stays_off: true, submit }
     }
 }
 
@@ -83,6 +87,10 @@ pub(crate) struct SignArgs {
     /// Reject instead of approving
     #[arg(long)]
     reject: bool,
+    /// Attest yourself that the hosts which the declaration lists as stays-off are powered off, and stay
+    /// off until the survivor has started; needed to approve one
+    #[arg(long)]
+    stays_off: bool,
 }
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
@@ -134,6 +142,10 @@ fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {
             .help("quorate proposal show ID --text")
     })?;
     let verdict = if args.reject { Verdict::Reject } else { Verdict::Approve };
+    let staying = former::staying_off(&proposal);
+    if !(args.reject || args.stays_off || staying.is_empty()) {
+        return Err(not_staying_off("this approval", &staying, "--stays-off"));
+    }
     let signer = Signer::open(&args.key)?;
     let note = signed(&signer, &proposal, verdict, env)?;
     env.printer.say(format!(
@@ -199,6 +211,8 @@ fn confirm(args: &CastArgs, statement: &Proposal, env: &Env) -> Result<(), Failu
         impact: vec![format!("reason      {}", statement.reason.to_text())],
         answering: None,
     };
+    let staying = former::staying_off(statement);
+    question.check_staying_off(&staying, args.stays_off, &args.submit.confirmation)?;
     question
         .settle(&args.submit.confirmation, args.submit.expect.expect_answering, &env.printer)
         .map(drop)

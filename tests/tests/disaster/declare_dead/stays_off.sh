@@ -8,6 +8,16 @@ exits 2 quorate declare-dead kv --no-wait --confirm=kv --stays-off n1,n2,n3
 says 'Make sure yourself that these hosts are powered off, and STAY off' \
     quorate declare-dead kv --no-wait --confirm=kv --stays-off n2,n3
 
+# A confirmation alone signs it nowhere.
+id=$(quorate proposal list -o json | jq -r 'first(.proposals[] | select(.kind == "declare-dead")).id')
+exits 6 quorate vote approve "$id" --context ben --confirm=kv
+has 'STAY off until the survivor has started: n2, n3.*add --stays-off'
+exits 6 quorate vote approve "$id" --context ben
+has 'add --confirm=kv --stays-off'
+quorate proposal show "$id" --text > proposal.txt
+exits 6 quorate vote sign --key prod/operators/ben/key.pem proposal.txt
+has 'add --stays-off'
+
 BEN=(quorate declare-dead kv --no-wait --context ben --confirm=kv)
 exits 6 "${BEN[@]}" --powered-off n2,n3
 has 'STAY off until the survivor has started: n2, n3.*help .* --context ben --stays-off n2,n3 --confirm=kv'
