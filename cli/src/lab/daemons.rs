@@ -26,7 +26,7 @@ impl fmt::Display for Daemon {
 }
 
 impl Daemon {
-    fn config(self) -> String {
+    pub(super) fn config(self) -> String {
         format!("/etc/quorate/{self}/{self}.toml")
     }
 
@@ -75,13 +75,18 @@ impl Site {
         self.read_file(host, &daemon.config()).is_ok()
     }
 
-    /// Applies `shorten` to a TOML file, and returns the result.
-    fn edit(&self, host: Host, path: &str, shorten: fn(&mut toml::Table)) -> Result<toml::Table> {
+    /// Applies `change` to a TOML file, and returns the result.
+    pub(super) fn edit(
+        &self,
+        host: Host,
+        path: &str,
+        change: impl FnOnce(&mut toml::Table),
+    ) -> Result<toml::Table> {
         let what = format!("read {path} on {host}");
         let text = self.read_file(host, path).map_err(|why| failed(&what, why))?;
         let before: toml::Table = text.parse().map_err(|why| failed(&what, why))?;
         let mut after = before.clone();
-        shorten(&mut after);
+        change(&mut after);
         if after != before {
             self.write_file(host, path, &after.to_string())?;
         }

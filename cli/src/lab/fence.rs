@@ -3,6 +3,7 @@
 //! The hosts share the read-only folder `/lab/power`. It has a file for each member whose newest host is
 //! on, and a FIFO for requests. Like a management network, it works during a partition.
 
+use std::collections::BTreeMap;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -10,7 +11,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use rustix::fs::{CWD, Mode, mkfifoat};
 
 use super::hosts::Rack;
-use super::{MEMBERS, Result, Site, failed};
+use super::{Daemon, Host, MEMBERS, Result, Site, failed};
 
 /// The flags of `init` that name the device.
 pub(super) const FLAGS: [&str; 2] =
@@ -58,6 +59,24 @@ impl Site {
                 self.note(format_args!("fence device: {}", failure.message));
             }
         }
+    }
+
+    /// Gives each device of the agent on `host` the `host_key` of its member. Returns whether one changed.
+    pub(crate) fn name_hosts(&self, host: Host, keys: &BTreeMap<&str, &str>) -> Result<bool> {
+        let config = self.edit(host, &Daemon::Agent.config(), |_| {})?;
+        let file = config.get("include").and_then(toml::Value::as_str).unwrap_or("agent.toml");
+        let mut has_changed = false;
+        self.edit(host, &format!("/etc/quorate/agent/{file}"), |tables| {
+            let fence = tables.get_mut("adapter").and_then(|it| it.get_mut("fence"));
+            let devices = fence.and_then(|it| it.get_mut("devices")?.as_table_mut());
+            for (member, device) in devices.into_iter().flatten() {
+                if let Some((device, key)) = device.as_table_mut().zip(keys.get(member.as_str())) {
+                    let key = toml::Value::from(*key);
+                    has_changed |= device.insert("host_key".to_owned(), key.clone()) != Some(key);
+                }
+            }
+        })?;
+        Ok(has_changed)
     }
 
     /// Updates what the device reports.

@@ -60,6 +60,8 @@ pub(super) struct Operator<'a, 'b> {
     failed: BTreeSet<String>,
     /// The newest refusal or failed decision, and the part of the system that it concerns.
     setback: Option<(String, Option<Part>)>,
+    /// The time of its newest attestation that hosts are off.
+    attested: Option<u64>,
 }
 
 impl<'a, 'b> Operator<'a, 'b> {
@@ -73,6 +75,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             reviewed: String::new(),
             failed: BTreeSet::new(),
             setback: None,
+            attested: None,
         }
     }
 
@@ -83,6 +86,11 @@ impl<'a, 'b> Operator<'a, 'b> {
             let has_acted = match &status {
                 Err(refusal) => self.recover_coordinators(refusal)?,
                 Ok(page) if !self.has_noticed(page) => self.follow_alarms(page)?,
+                Ok(page)
+                    if goal == Goal::Whole && page.is_whole() && self.name_fenced_hosts()? =>
+                {
+                    true
+                }
                 Ok(page) => {
                     self.review_outcomes(page)?;
                     if let Some(served) = self.served(page, goal) {
@@ -207,8 +215,16 @@ impl<'a, 'b> Operator<'a, 'b> {
         Ok(())
     }
 
-    /// Boots the hosts that were only switched off.
+    /// Boots the hosts that were only switched off, unless it has attested that they stay so. Only a
+    /// later write shows that the survivor has started: a page may be calm before the decision.
     fn power_on(&mut self) -> Checked<bool> {
+        if let Some(since) = self.attested {
+            let is_later =
+                |it: &Write| it.result == WriteResult::Acknowledged && it.began_ms > since;
+            if !self.testbed.lab.writes().iter().any(is_later) {
+                return Ok(false);
+            }
+        }
         let off = self.testbed.switched_off();
         off.iter().try_for_each(|host| self.testbed.lab.boot(*host))?;
         Ok(!off.is_empty())
@@ -308,7 +324,10 @@ impl<'a, 'b> Operator<'a, 'b> {
     /// Notes which attestation the accepted command or plan `text` has.
     fn note_attestation(&mut self, text: &str) {
         for (how, event) in [(STAYS_OFF, Event::StaysOff), (POWERED_OFF, Event::PoweredOff)] {
-            self.testbed.events.extend(text.contains(how).then_some(event));
+            if text.contains(how) {
+                self.testbed.events.insert(event);
+                self.attested = Some(now_ms());
+            }
         }
     }
 
@@ -326,9 +345,9 @@ impl<'a, 'b> Operator<'a, 'b> {
     }
 }
 
-/// Returns whether the operator attests that the hosts stay off. That is always true, because no host
-/// boots before the cluster serves. One survivor in three still gets the attestation with the wait; unlike
-/// a random choice, that stays the same while a failing history is shortened.
+/// Returns whether the operator attests that the hosts stay off, which `power_on` keeps true. One survivor
+/// in three still gets the attestation with the wait; unlike a random choice, that stays the same while a
+/// failing history is shortened.
 fn attests_staying_off(survivor: Option<&str>) -> bool {
     survivor != Some(MEMBERS[1])
 }

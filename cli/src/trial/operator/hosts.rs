@@ -1,11 +1,13 @@
 //! Joins new hosts and coordinators.
 
+use std::collections::BTreeMap;
+
 use super::super::event::Event;
 use super::super::printed;
 use super::super::testbed::{Disk, Fate};
 use super::super::violation::Checked;
 use super::Operator;
-use crate::lab::{Daemon, Host, Layout, NETWORK};
+use crate::lab::{Daemon, Host, Layout, MEMBERS, NETWORK};
 
 /// The directory of an installed host's folders.
 pub(super) const INSTALLED: &str = "/etc/quorate";
@@ -27,6 +29,31 @@ impl Operator<'_, '_> {
             self.insist(Host::WORKSTATION, &format!("{attest} --key KEY --key KEY"))?;
         }
         Ok(())
+    }
+
+    /// Tells the agents that their fence devices control the present hosts, as the lab's always do, once
+    /// the log may show a replacement. Returns whether an agent was restarted for that.
+    pub(super) fn name_fenced_hosts(&mut self) -> Checked<bool> {
+        let events = &self.testbed.events;
+        let is_due = events.contains(&Event::ReplacedHost) || events.contains(&Event::Restore);
+        if !is_due || !self.testbed.subject.is_single_writer() {
+            return Ok(false);
+        }
+        let charter = self.insist(Host::WORKSTATION, "quorate charter show --note")?;
+        let key = |member: &'static str| {
+            let (_, key) = charter.split_once(&format!("{NETWORK}/agent/{member}+"))?;
+            Some((member, key.split('+').next()?))
+        };
+        let keys: BTreeMap<&str, &str> = MEMBERS.into_iter().filter_map(key).collect();
+        let (lab, mut has_acted) = (&self.testbed.lab, false);
+        for (_, host) in self.testbed.members() {
+            if lab.is_on(host) && lab.name_hosts(host, &keys)? {
+                lab.stop_daemon(host, Daemon::Agent)?;
+                lab.start_daemon(host, Daemon::Agent)?;
+                has_acted = true;
+            }
+        }
+        Ok(has_acted)
     }
 
     /// Adds a coordinator if there are fewer than three, with the first command of the manual.

@@ -5,6 +5,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::history::History;
 use quorate_attest::id::Nonce;
 use quorate_attest::key::NoteSigner;
@@ -199,6 +200,8 @@ impl Operators {
         }
         let history = self.follow(host).await?;
         let executors = [host.member];
+        let stays_off = params.iter().any(|param| param.ends_with(STAYS_OFF));
+        let how = if stays_off { STAYS_OFF } else { "power-off" };
         for former in history.unattested_hosts(&self.draft(kind, target, &executors, &params)) {
             let key =
                 |it: &Host| self.world.signer(it.member, it.key.get()).vkey().id().to_string();
@@ -209,7 +212,7 @@ impl Operators {
                 require(it.is_replaced.get(), format!("{} counts as replaced", it.name))?;
                 self.keep_off(&it).await;
             }
-            params.push(format!("former {former} attest:power-off"));
+            params.push(format!("former {former} attest:{how}"));
         }
         // Cosigners refuse a decision if they see a member go down first. Then it is proposed again.
         let state = until(kind.as_str(), async || {

@@ -4,6 +4,7 @@
 
 use std::rc::Rc;
 
+use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::remediation::Kind;
 use quorate_node::gate::Place;
 use quorate_ops::amendment;
@@ -268,6 +269,8 @@ impl Operators {
         let kind = if is_second { "second-choice" } else { "declaration" };
         world.event(kind, format_args!("{}: {fate:?}", survivor.name));
         let mut params = vec![format!("survivor {}", survivor.member)];
+        // Both are true: `keep_off` lasts until the action has ended.
+        let how = if survivor.member == MEMBERS[1] { "power-off" } else { STAYS_OFF };
         params.extend(is_second.then(|| "accept-loss unknown".to_owned()));
         for member in MEMBERS.into_iter().filter(|it| *it != survivor.member) {
             let host = world.host(member);
@@ -275,7 +278,7 @@ impl Operators {
             let identity = Place::look(&host.place()).expect("a directory").identity();
             let identity = identity.filter(|_| world.one_in(2));
             let identity = identity.map_or("-".to_owned(), |it| it.to_string());
-            params.push(format!("dead {member} attest:power-off"));
+            params.push(format!("dead {member} attest:{how}"));
             params.push(format!("identity {member} {identity}"));
         }
         let target = format!("cluster:{CLUSTER}");
