@@ -77,12 +77,12 @@ impl Schedule {
         let (mut pause, every) = (RETRY.0, self.backups.every());
         let last = self.backups.last_verified().await.ok().flatten().and_then(|it| it.known_age());
         let first = every.unwrap_or(PRUNE_EVERY).saturating_sub(last.unwrap_or(Duration::MAX));
-        let (mut due, mut was_early) = (after(first), false);
+        let (mut due, mut was_early, mut is_owed) = (after(first), false, false);
         loop {
             let is_wanted = tokio::select! {
                 () = sleep_until(due) => {
                     was_early = false;
-                    every.is_some()
+                    every.is_some() || is_owed
                 }
                 () = Box::pin(self.fallen()), if every.is_some() && !was_early => {
                     was_early = true;
@@ -90,6 +90,8 @@ impl Schedule {
                 }
                 () = self.quiesced() => true,
             };
+            // Without a schedule, only the retry can take or report the backup of a quiesce.
+            is_owed |= is_wanted;
             self.until_slot(|slot| slot.is_none()).await;
             let was_down = self.recorder.agent.is_member_down();
             let done = tokio::select! {
@@ -100,6 +102,7 @@ impl Schedule {
                 }
                 done = Box::pin(self.round(is_wanted)) => done,
             };
+            is_owed &= done.is_err();
             let is_down = was_down || self.recorder.agent.is_member_down();
             let failure = done.as_ref().err().map(ToString::to_string);
             self.failure.send_replace(failures.note(failure, is_down));
