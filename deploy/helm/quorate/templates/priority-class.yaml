@@ -5,5 +5,7 @@ metadata:
   name: {{ include "quorate.priorityClass" . }}
   labels: {{- include "quorate.labels" . | nindent 4 }}
 value: {{ int .Values.priority }}
+# A coordinator that waits for room must not evict a member that it guards.
+preemptionPolicy: Never
 description: Quorate's coordinators are scheduled before, and evicted after, the systems that they recover.
 {{- end }}
