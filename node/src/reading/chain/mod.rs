@@ -26,7 +26,7 @@ const DEADLINE: Duration = Duration::from_secs(3);
 const KEPT: Duration = Duration::from_secs(5);
 /// The time between two explanations of a stall. Each may ask every node.
 const EXPLAIN_EVERY: Duration = Duration::from_secs(5);
-/// A reading of at most this age is from a live agent, which renews it every 5 s.
+/// A reading of at most this age is from a live agent, which renews it within 7 s.
 const LIVE: Span = Span::from_secs(8);
 const UNEXPLAINED: &str = "the next block is overdue, and the nodes did not tell why in time; \
                            read the validators' logs";
