@@ -6,7 +6,7 @@
 //! `held` keeps vetoes and facts that a leader could withhold, and `liveness` detects backdating.
 //! `tracker` collects cosignatures, `cosign` picks the next size, `clocks` and `dates` pick the
 //! date, and `exchange` talks to the other coordinators. `resume` spares a restart the replay of
-//! the log, and `progress` reports readiness.
+//! the log, `floor` keeps a served declaration across one, and `progress` reports readiness.
 
 mod cancels;
 mod clocks;
@@ -15,6 +15,7 @@ mod dates;
 pub mod exchange;
 #[cfg(test)]
 mod fixture;
+pub mod floor;
 mod head_cache;
 pub mod held;
 mod liveness;

@@ -38,7 +38,7 @@ impl Task {
             self.forget_vetoes();
             let history = self.verifier.as_ref().and_then(Verifier::history);
             let may_rely = history.is_some_and(History::relies_on_served_heads);
-            match self.head_cache.admit(&certified.head, may_rely).await {
+            match self.floor.admit(&certified.head, may_rely).await {
                 Ok(true) => drop(self.certified.send_replace(Some(certified))),
                 Ok(false) => {}
                 Err(error) => tracing::error!(

@@ -31,7 +31,8 @@ use super::{
     cancels::ConfirmedClaims,
     clocks::PeerClocks,
     exchange::Outbox,
-    head_cache::HeadCache,
+    floor::HeadFloor,
+    head_cache::{HEADS_FOLDER, HeadCache},
     held::ReceivedStatements,
     liveness::Liveness,
     refusals::Refusals,
@@ -83,6 +84,7 @@ pub(crate) async fn start_resuming(
     stop: CancellationToken,
 ) -> Result<SignerHandle, StartError> {
     let head_cache = HeadCache::open(&parts.data_dir)?;
+    let floor = HeadFloor::open(&parts.data_dir.join(HEADS_FOLDER));
     let policy = head_policy(&parts.charter)?;
     let signed = parts.sign_once.head().await?;
     let refusals = parts.sign_once.refusals().await?;
@@ -127,6 +129,7 @@ pub(crate) async fn start_resuming(
         installed,
         unverified: 0,
         head_cache,
+        floor,
         state_file,
         resumed: 0,
         progress,
@@ -219,6 +222,7 @@ pub(super) struct Task {
     /// unverified.
     pub(super) unverified: u64,
     pub(super) head_cache: HeadCache,
+    pub(super) floor: HeadFloor,
     pub(super) state_file: Option<StateFile>,
     /// The number of leaves that the saved state covered at the start.
     pub(super) resumed: u64,
