@@ -3,6 +3,9 @@
 //! A gate's permission does not survive a boot: its agent must first hear n - k + 1 + f coordinators.
 //! Those may lag, so the hosts must be off at some moment *after* no such set can show a fresh head
 //! without the declaration (*one-writer*). `tests/model/src/power.rs` checks this order.
+//!
+//! The wait only closes gates. A host that had power again before its end may have started its member,
+//! so a survivor that has waited declines while a device contradicts a proof.
 
 use std::time::Duration;
 
@@ -10,6 +13,7 @@ use quorate_attest::certificate::{Certificate, OutsideWindow};
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::history::Orders;
 use quorate_attest::id::MemberId;
+use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 
@@ -83,7 +87,43 @@ async fn take_proofs(adapters: &Adapters, certificate: &Certificate) -> Result<S
     Ok(grounds.collect::<Vec<_>>().join(", "))
 }
 
+/// Checks, after the wait, that no device reports a host as on which `decision` cites as off. Each gets
+/// `limit` to answer.
+///
+/// # Errors
+/// The reason why the survivor declines, and the next step.
+pub async fn judge_still_off(
+    adapters: &Adapters,
+    decision: &Decision,
+    now: LogTime,
+    limit: Duration,
+) -> Result<(), String> {
+    let Some(devices) = adapters.power_proofs() else { return Ok(()) };
+    let age = Duration::from_millis(now.since(decision.time).get());
+    let mut checks = Vec::new();
+    for (member, how) in Declaration::hows(&decision.proposal) {
+        if let How::Proof(proof) = how {
+            checks.push(async move { devices.check_not_on((&member, proof), age, limit).await });
+        }
+    }
+    futures::future::try_join_all(checks).await.map(drop)
+}
+
 impl Executor {
+    /// Applies [`judge_still_off`] if this agent's member is a survivor that has not skipped its wait.
+    pub(super) async fn check_still_off(&self, order: &VerifiedDecision) -> Result<(), String> {
+        let view = self.view.borrow().clone();
+        let own = view.history().and_then(|history| history.charter().agent(&self.name));
+        let is_survivor =
+            own.is_some_and(|line| order.action.param("survivor") == Some(line.member.as_str()));
+        let has_skipped = matches!(order.wait, GateWait::Skipped(_));
+        if !is_survivor || has_skipped || order.orders != Orders::Action {
+            return Ok(());
+        }
+        let (now, limit) = (self.clock.now(), self.deadlines.measure);
+        judge_still_off(&self.adapters, order.decision(), now, limit).await
+    }
+
     /// Finds out whether a declaration that only its wait holds back may start now.
     pub(super) async fn gate_wait(&self, order: &VerifiedDecision) -> GateWait {
         let (view, now) = (self.view.borrow().clone(), self.clock.now());

@@ -131,9 +131,8 @@ impl Executor {
         let (view, decision) = (self.view.borrow().clone(), order.decision());
         let Some(history) = view.history().filter(|log| log.charter().is_v2()) else { return true };
         let mut from = decision.not_before;
-        // The not-before does not include a wait that could have been skipped.
-        if history.may_skip_wait(&decision.proposal) && !matches!(order.wait, GateWait::Skipped(_))
-        {
+        // The not-before does not include a wait that may be skipped, and skipping may come late in it.
+        if history.may_skip_wait(&decision.proposal) {
             let charter = history.charter();
             from =
                 from.saturating_add(charter.outdated(&self.cluster)).saturating_add(charter.skew);

@@ -45,7 +45,7 @@ use tokio::sync::watch;
 
 use self::act::PrepareError;
 use self::claim::ClaimResult;
-pub use self::hosts_off::judge_hosts_off;
+pub use self::hosts_off::{judge_hosts_off, judge_still_off};
 use self::judge::StartCheck;
 pub use self::original::{nonce_under, process_nonce};
 use self::record::Records;
@@ -233,6 +233,9 @@ impl Executor {
                 return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
             }
         };
+        if let Err(why) = Box::pin(self.check_still_off(&order)).await {
+            return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
+        }
         if let GateWait::Skipped(grounds) = &order.wait {
             prepared.witness = prepared.witness.with(NO_WAIT, Measure::Value(grounds.clone()));
         }

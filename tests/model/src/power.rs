@@ -3,8 +3,8 @@
 //! One dead host, which may be a member's present or former one, loses power and boots at any time
 //! that the evidence allows. Three coordinators each serve the newest certified head that they know;
 //! they lag, and they restart from their disks. An amendment comes before the declaration. It may have
-//! replaced a coordinator, which then serves the old charter's head for ever, and an agent of an earlier
-//! release reads nothing after it.
+//! replaced a coordinator, which then serves a head from before the declaration for ever. An agent of an
+//! earlier release reads nothing after the amendment.
 //!
 //! Peer statements and permits answer a nonce in the gate's memory, so they are part of `permission`.
 //! After a boot the survivor's agent withholds its statement, which [`recovery`](crate::recovery) covers.
@@ -13,7 +13,7 @@ use stateright::{Model, Property};
 
 /// No gate of a dead host opens once the survivor has started.
 pub const CLOSED: &str = "dead-stays-dead";
-/// A survivor that has not waited never runs beside the dead member.
+/// A survivor that relies on the host being off never runs beside the dead member.
 pub const ALONE: &str = "one-writer";
 
 /// The coordinators of the present charter. The one after them was replaced.
@@ -49,12 +49,16 @@ pub enum Guard {
     HearAfterBoot,
     /// Coordinators that showed only a stale head do not count under a later charter.
     HearUnderThisCharter,
+    /// A replaced coordinator does not count under the charter that replaced it.
+    HearPresentOnly,
     /// A certificate's worth of coordinators serve the declaration.
     Served,
     /// A coordinator never serves a smaller head after a restart.
     ServedDurably,
     /// The heads from before the newest amendment are stale.
     OutlastAmendment,
+    /// The wait does not excuse a host that its device reports as on.
+    OnRefuses,
 }
 
 /// The model.
@@ -102,7 +106,7 @@ pub struct System {
     is_signed: bool,
     is_certified: bool,
     is_proven: bool,
-    /// Whether the survivor has started, and if so whether it skipped the wait.
+    /// Whether the survivor has started, and if so whether it relies on the host being off.
     started: Option<bool>,
     has_opened_late: bool,
 }
@@ -114,6 +118,8 @@ pub enum Action {
     PowerOff,
     /// The host boots.
     Boot,
+    /// Its agent restarts, and keeps only that it has heard enough coordinators.
+    RestartAgent,
     /// Its agent reads the newest head of a coordinator.
     Hear(usize),
     /// Its gate decides.
@@ -136,8 +142,10 @@ pub enum Action {
     Prove,
     /// The survivor starts without the wait.
     Skip,
-    /// The survivor starts after the wait.
+    /// The survivor starts after the wait, on an attestation or without an answer of its device.
     StartAfterWait,
+    /// The survivor's device answers after the wait.
+    AnswerAfterWait,
 }
 
 fn count(flags: &[bool]) -> usize {
@@ -184,7 +192,8 @@ impl PowerOff {
             memory.sources = Default::default();
             memory.is_heard = memory.has_heard_fresh;
         }
-        memory.sources[source] = true;
+        memory.sources[source] |=
+            source < PRESENT || head == Head::OldCharter || !self.has(Guard::HearPresentOnly);
         memory.is_heard |= count(&memory.sources) >= QUORUM;
         memory.has_heard_fresh |= memory.is_heard && head >= state.fresh_from;
         (state.stored, state.memory) = (head, Some(memory));
@@ -240,9 +249,9 @@ impl Model for PowerOff {
     fn actions(&self, _: &System, actions: &mut Vec<Action>) {
         use Action as A;
         actions.extend([A::PowerOff, A::Boot, A::Gate, A::Exec, A::Sign, A::Certify, A::Age]);
-        actions.extend([A::Prove, A::Skip, A::StartAfterWait]);
-        actions.extend((0..=PRESENT).map(A::Hear));
-        actions.extend((0..PRESENT).flat_map(|id| [A::Learn(id), A::Restart(id), A::Show(id)]));
+        actions.extend([A::Prove, A::Skip, A::StartAfterWait, A::AnswerAfterWait, A::RestartAgent]);
+        actions.extend((0..=PRESENT).flat_map(|id| [A::Hear(id), A::Learn(id)]));
+        actions.extend((0..PRESENT).flat_map(|id| [A::Restart(id), A::Show(id)]));
     }
 
     fn next_state(&self, last: &System, action: Action) -> Option<System> {
@@ -258,6 +267,10 @@ impl Model for PowerOff {
                 }
                 state.memory.get_or_insert_default();
             }
+            Action::RestartAgent => {
+                let memory = state.memory.as_mut()?;
+                (memory.sources, memory.has_heard_fresh) = Default::default();
+            }
             Action::Hear(source) => self.hear(&mut state, source)?,
             Action::Gate => self.gate(&mut state)?,
             Action::Exec => {
@@ -269,6 +282,7 @@ impl Model for PowerOff {
                 state.is_signed |= is_off || is_idle && state.evidence == Evidence::Stopped;
             }
             Action::Certify => state.is_certified = state.is_signed,
+            Action::Learn(PRESENT) => state.served[PRESENT] = Head::Amended,
             Action::Learn(id) => {
                 state.served[id] = state.served[id].next().min(newest);
                 if state.served[id] < Head::Declared || self.has(Guard::ServedDurably) {
@@ -286,6 +300,13 @@ impl Model for PowerOff {
             Action::Skip if self.may_skip(&state) => _ = state.started.get_or_insert(true),
             Action::StartAfterWait if state.fresh_from == Head::Declared => {
                 state.started.get_or_insert(false);
+            }
+            Action::AnswerAfterWait => {
+                let is_due =
+                    state.evidence == Evidence::Proof && state.fresh_from == Head::Declared;
+                if is_due && (is_off || !self.has(Guard::OnRefuses)) {
+                    state.started.get_or_insert(true);
+                }
             }
             Action::Skip | Action::StartAfterWait => {}
         }

@@ -282,9 +282,11 @@ fn every_weaker_rule_for_a_host_without_power_breaks_a_guarantee() {
         Guard::ProofComesLast,
         Guard::HearAfterBoot,
         Guard::HearUnderThisCharter,
+        Guard::HearPresentOnly,
         Guard::Served,
         Guard::ServedDurably,
         Guard::OutlastAmendment,
+        Guard::OnRefuses,
     ] {
         let checker = PowerOff { without: Some(guard) }.checker();
         let broken = HasDiscoveries::AnyOf([power::ALONE].into());

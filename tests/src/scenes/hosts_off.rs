@@ -1,13 +1,17 @@
 //! A survivor skips its wait whenever its agent allows it, and then the host of n2 tries to start its
 //! member (*one-writer*). Under rules version 3. The power device is a FAKE.
 
+use std::time::Duration;
+
 use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::charter::Version;
+use quorate_attest::head::CosignedHead;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::Span;
+use quorate_coordinator::signer::floor::HeadFloor;
 use quorate_node::adapters::Adapters;
 use quorate_node::config::Config;
-use quorate_node::execute::judge_hosts_off;
+use quorate_node::execute::{judge_hosts_off, judge_still_off};
 use quorate_node::gate::{GateConfig, Known, Permits, Place, Who, judge_alone, judge_start};
 use quorate_node::trust::{Anchor, Trust};
 use quorate_world::{CLUSTER, NETWORK, World};
@@ -26,7 +30,10 @@ const LONG: Span = Span::from_secs(700);
 #[derive(Debug, Clone, Copy)]
 enum Moment {
     BeforeAmendment,
+    Amendment,
     BeforeDeclaration,
+    /// After it has shown the declaration, and has restarted with its older cached heads.
+    Restart,
     Now,
 }
 
@@ -50,8 +57,8 @@ struct Log {
 }
 
 pub(super) fn play(_: Seed) -> Vec<String> {
-    use Moment::{BeforeAmendment, BeforeDeclaration, Now};
-    let proof = format!("proof:{}", Digest::of(b"off"));
+    use Moment::{Amendment, BeforeAmendment, BeforeDeclaration, Now, Restart};
+    let proof = format!("proof:{}", Digest::of(b"the host of n2 is powered off\n"));
     let off = Case {
         how: STAYS_OFF,
         is_off: true,
@@ -65,7 +72,12 @@ pub(super) fn play(_: Seed) -> Vec<String> {
     let cases = [
         off,
         Case { how: &proof, ..off },
-        Case { hears: &[(REPLACED, BeforeAmendment), (3, BeforeDeclaration)], ..off },
+        Case {
+            hears: &[(REPLACED, BeforeAmendment), (3, BeforeAmendment), (3, BeforeDeclaration)],
+            ..off
+        },
+        Case { hears: &[(REPLACED, Amendment), (3, BeforeDeclaration)], ..off },
+        Case { hears: &[(3, BeforeDeclaration), (2, Restart)], ..off },
         Case { how: "attest:power-off", is_off: false, ..waits },
         Case { how: &proof, is_off: false, ..waits },
         Case { shown_by: &[1], ..waits },
@@ -84,7 +96,8 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
     let (mut survivor, mut dead) = (Trust::new(anchor.clone()), Trust::new(anchor.clone()));
     (1..=3).for_each(|source| old.show(&mut dead, source, &world));
     world.amend_to(Version::V3);
-    (1..=3).for_each(|source| Log::of(&world).show(&mut survivor, source, &world));
+    let amended = Log::of(&world);
+    (1..=3).for_each(|source| amended.show(&mut survivor, source, &world));
     world.advance(case.since_amendment);
     let before = Log::of(&world);
     world.advance(Span::from_secs(1));
@@ -104,7 +117,18 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
     let adapters = with_device(folder.path(), case.is_off);
     let judged = real_time().block_on(judge_hosts_off(&view, &adapters, &certificate, world.now));
     if judged.is_err() || judge_alone(&who("n1"), &view, &bytes, None, world.now).is_err() {
-        return if case.skips { Err("progress: the survivor waits") } else { Ok(()) };
+        if case.skips {
+            return Err("progress: the survivor waits");
+        }
+        // Nobody has attested anything for a host with a proof, so its member may run by now.
+        let may_run = case.how.starts_with("proof:") && !case.is_off;
+        let (later, limit) = (world.now.saturating_add(LONG), Duration::from_secs(40));
+        let asked = judge_still_off(&adapters, &certificate.decision, later, limit);
+        return match (real_time().block_on(asked), may_run) {
+            (Ok(()), true) => Err("one-writer: the survivor starts beside a host that is on"),
+            (Err(_), false) => Err("progress: the survivor declines after its wait"),
+            (Ok(()), false) | (Err(_), true) => Ok(()),
+        };
     }
 
     if case.is_off {
@@ -113,8 +137,10 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
     for (source, moment) in case.hears {
         let log = match moment {
             Moment::BeforeAmendment => &old,
+            Moment::Amendment => &amended,
             Moment::BeforeDeclaration => &before,
-            Moment::Now => &declared,
+            Moment::Restart if before.is_served_after(&declared, &world) => &before,
+            Moment::Restart | Moment::Now => &declared,
         };
         log.show(&mut dead, *source, &world);
     }
@@ -131,6 +157,17 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
 impl Log {
     fn of(world: &World) -> Self {
         Self { leaves: world.leaves.clone(), head: world.head(2, world.now) }
+    }
+
+    /// Returns whether a coordinator that has served `shown` serves this log after a restart.
+    fn is_served_after(&self, shown: &Self, world: &World) -> bool {
+        let folder = tempfile::tempdir().expect("a folder");
+        let admits = |log: &Self, may_rely: bool| {
+            let head = CosignedHead::parse(&log.head).expect("a head");
+            let mut floor = HeadFloor::open(folder.path());
+            real_time().block_on(floor.admit(&head, may_rely)).expect("a disk")
+        };
+        admits(shown, world.history.relies_on_served_heads()) && admits(self, false)
     }
 
     /// Lets the coordinator `source` send this log to an agent.

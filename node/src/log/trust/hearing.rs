@@ -50,7 +50,11 @@ impl HeadConfirmations {
             self.sources.clear();
             self.enough = self.was_fresh;
         }
-        self.sources.insert(source, history.size());
+        // One that has left may hold the amendment that removed it, but no later declaration.
+        let has_left = charter.is_v3() && charter.node_ids().all(|id| id != source);
+        if !has_left || mutant::is("replaced-coordinator-is-heard") {
+            self.sources.insert(source, history.size());
+        }
         self.enough |= self.sources.len() >= enough(charter);
         self.was_fresh |= self.enough && judge_freshness(charter, head, now).is_ok();
         self.served = self.shown_by_threshold(history);

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use quorate_attest::key::KeyId;
 use serde::Deserialize;
+use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::action::Order;
 use crate::host::program::{Output, Program};
@@ -63,6 +65,8 @@ pub(super) struct Device {
     switch_timeout: Duration,
     /// The id of an agent's key on the host that it controls; `None` for the member's first host.
     pub(super) host_key: Option<KeyId>,
+    /// The time of its newest answer, if that was on. Clones share it.
+    said_on: watch::Sender<Option<Instant>>,
 }
 
 impl Device {
@@ -108,6 +112,7 @@ impl Device {
             status_timeout: timeout.unwrap_or(STATUS),
             switch_timeout: timeout.unwrap_or(default),
             host_key,
+            said_on: watch::Sender::new(None),
         })
     }
 
@@ -121,6 +126,7 @@ impl Device {
             status_timeout: STATUS,
             switch_timeout: SWITCH,
             host_key,
+            said_on: watch::Sender::new(None),
         }
     }
 
@@ -131,11 +137,18 @@ impl Device {
 
     pub(super) async fn status(&self) -> Result<Power, String> {
         let output = self.call("status", None).await?;
-        match output.status.code() {
-            Some(0) => Ok(Power::On),
-            Some(2) => Ok(Power::Off),
-            Some(_) | None => Err(self.failed("status", &output)),
-        }
+        let power = match output.status.code() {
+            Some(0) => Power::On,
+            Some(2) => Power::Off,
+            Some(_) | None => return Err(self.failed("status", &output)),
+        };
+        self.said_on.send_replace((power == Power::On).then(Instant::now));
+        Ok(power)
+    }
+
+    /// Returns the age of the newest answer to [`status`](Self::status), if that was on.
+    pub(super) fn said_on(&self) -> Option<Duration> {
+        self.said_on.borrow().as_ref().map(Instant::elapsed)
     }
 
     /// Returns the longest time of a [`switch`](Self::switch).

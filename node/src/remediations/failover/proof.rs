@@ -1,7 +1,10 @@
 //! Asks the devices of `[adapter.fence]` whether a member's host is off. Nothing is switched.
 
+use std::time::Duration;
+
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::mutant;
+use tokio::time::Instant;
 
 use super::device::Power;
 use super::fence::Fence;
@@ -48,6 +51,35 @@ impl PowerProofs {
         self.0.is_gone(member).await?;
         // The host may have been replaced while the device was asked.
         self.check_host(member)?;
-        Ok(Digest::of(format!("the host of {member} is powered off\n").as_bytes()))
+        Ok(proof_of(member))
     }
+
+    /// Checks that the device of `member` does not contradict a `proof` that is `age` old. It is asked
+    /// once more, for at most `limit`; if it fails, its last answer since that proof counts.
+    pub(crate) async fn check_not_on(
+        &self,
+        (member, proof): (&MemberId, Digest),
+        age: Duration,
+        limit: Duration,
+    ) -> Result<(), String> {
+        // Any other proof is that of a `[[fence]]` probe, whose host may keep its power.
+        let device = self.0.device(member).ok().filter(|_| proof == proof_of(member));
+        let Some(device) = device else { return Ok(()) };
+        let asked = Instant::now();
+        let _answered = tokio::time::timeout(limit, device.status()).await;
+        let is_on = device.said_on().is_some_and(|ago| ago <= age.saturating_add(asked.elapsed()));
+        if is_on && !mutant::is("wait-excuses-a-host-that-is-on") {
+            return Err(format!(
+                "{} has reported {member} as on since its fencing proof, so that member may run; \
+                 power that host off and declare again, or stop the member and have two operators \
+                 attest that",
+                device.name()
+            ));
+        }
+        Ok(())
+    }
+}
+
+fn proof_of(member: &MemberId) -> Digest {
+    Digest::of(format!("the host of {member} is powered off\n").as_bytes())
 }
