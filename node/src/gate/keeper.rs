@@ -8,6 +8,9 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use borsh::BorshDeserialize as _;
+use quorate_attest::history::History;
+use quorate_attest::id::CharterId;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::number::{FencingToken, TreeSize};
 use quorate_proto::hosts::Wait;
@@ -70,6 +73,8 @@ pub struct Gatekeeper {
     dead_since: Option<LogTime>,
     /// The boot in which this agent or its predecessor last heard from enough coordinators.
     heard: Option<Boot>,
+    /// The charter that was in force then.
+    heard_under: Option<CharterId>,
     written: Option<StateFileSummary>,
     holding: Option<Holding>,
     obstacle: Option<watch::Receiver<Option<String>>>,
@@ -109,6 +114,9 @@ impl Gatekeeper {
             GateState::read(&GateState::path(&data_dir), &context.who.cluster, &context.who.member);
         let before = before.ok();
         let dead_since = before.as_ref().and_then(|state| state.dead_since);
+        let heard_under = before.as_ref().and_then(|state| {
+            Some(History::deserialize(&mut state.pinned.history.as_slice()).ok()?.charter_id())
+        });
         let heard = before.and_then(|state| state.heard);
         let written = None;
         Ok(Self {
@@ -118,6 +126,7 @@ impl Gatekeeper {
             view,
             dead_since,
             heard,
+            heard_under,
             written,
             holding: None,
             obstacle: None,
@@ -208,10 +217,13 @@ impl Gatekeeper {
             // Nothing is verified yet, so there is no state for a gate.
             return Ok(());
         };
+        // Those heard under an earlier charter may have left. Under version 3 a survivor that skips its
+        // wait relies on the present ones (*one-writer*).
+        let charter = Some(history.charter_id());
+        let is_amended = history.charter().is_v3() && self.heard_under != charter;
         if view.is_heard() {
-            self.heard = Boot::current();
-        } else if history.charter().is_v3() || view.is_dated_ahead(self.context.clock.now()) {
-            // Under version 3 a survivor may not wait for cached heads, so only this process's word counts.
+            (self.heard, self.heard_under) = (Boot::current(), charter);
+        } else if is_amended || view.is_dated_ahead(self.context.clock.now()) {
             self.heard = None;
         }
         let now = StateFileSummary {
