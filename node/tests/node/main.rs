@@ -24,6 +24,7 @@ mod gate_execute;
 mod gate_join;
 mod guard;
 mod hold;
+mod hosts_off;
 mod http;
 mod journal;
 mod judge;

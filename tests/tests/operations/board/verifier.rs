@@ -290,6 +290,33 @@ fn variants(draft: &str, from: usize, random: &mut fastrand::Rng) -> Vec<String>
     all
 }
 
+/// Returns declarations that may skip the wait and some that may not, with start windows at and beyond
+/// the limits of both.
+fn hosts_off(charter: &Charter) -> Vec<String> {
+    let window = |from: u64, to: u64| {
+        format!("not-before {}\nexpires {}", START_MS + from * 1_000, START_MS + to * 1_000)
+    };
+    let mut all = Vec::new();
+    for n2 in ["attest:stays-off", "attest:powered-off", "proof:#", "stop:#"] {
+        for former in ["", "attest:stays-off", "attest:off"] {
+            let former = match former {
+                "" => String::new(),
+                how => format!("param former n2/0a0b0c0d {how};"),
+            };
+            let lines = format!(
+                "executor n1;param dead n2 {n2};param fenced n3 stop:#;param fenced n4 stop:#;{former}\
+                 param identity n2 -;param identity n3 -;param identity n4 -;param survivor n1"
+            );
+            let text = draft(charter, "declare-dead", "cluster:demo", &lines);
+            assert!(text.contains(&window(902, 1_502)), "{text}");
+            for (from, to) in [(300, 900), (300, 1_502), (300, 1_503), (902, 1_502), (902, 1_503)] {
+                all.push(text.replace(&window(902, 1_502), &window(from, to)));
+            }
+        }
+    }
+    all
+}
+
 /// Returns certificates with valid cosignatures around valid and invalid decisions. With
 /// `is_thorough`, also with changed lines and flipped bits.
 fn certificates(charter: &Charter, note: &[u8], is_thorough: bool) -> Vec<Vec<u8>> {
@@ -329,6 +356,7 @@ fn certificates(charter: &Charter, note: &[u8], is_thorough: bool) -> Vec<Vec<u8
         };
         leaves.extend(changed.iter().map(|it| approved(charter, it, 0x3f)));
     }
+    leaves.extend(hosts_off(charter).iter().map(|it| approved(charter, it, EVERYBODY)));
     leaves.push(approved(charter, &drafts[3], EVERYBODY));
     let keys = World::new().coordinators;
     let certify = |leaf| {
