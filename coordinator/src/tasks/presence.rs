@@ -18,7 +18,7 @@ use quorate_attest::{
     signed::Signed,
 };
 use quorate_core::{Body, Machine};
-use quorate_proto::{pace, pb::v1::AgentState};
+use quorate_proto::{client::CheckIns, pace, pb::v1::AgentState};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -26,9 +26,11 @@ use super::readings::HeldReadings;
 use crate::replica::handle::{Handle, Submission};
 use crate::storage::positions;
 
-/// An agent is silent after this time without a check-in. A slow host extends it, so that its own
-/// backlog silences nobody.
+/// An agent that checks in every second is silent after this time without a check-in. A slow host
+/// extends it, so that its own backlog silences nobody.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
+/// The interval of check-ins that [`SILENT_AFTER`] allows for.
+const USUAL_PAUSE: Duration = Duration::from_secs(1);
 /// A position is replicated after this time without a newer one. Agents renew theirs within 7 s.
 const REPLICATE_AFTER: Duration = Duration::from_secs(10);
 /// The interval between two looks for positions to replicate.
@@ -45,10 +47,27 @@ pub(crate) const DRY_RUNS_MAX: usize = 16;
 struct CheckIn {
     at: Instant,
     time: LogTime,
+    /// The time by which this coordinator has let the next check-in exceed the usual pause.
+    respite: Duration,
     /// The newest position, and when it arrived.
     position: Option<(Signed<Position>, Instant)>,
     /// A decision number, and the agent's description of its work on it.
     progress: Option<(u64, String)>,
+}
+
+impl CheckIn {
+    fn is_live(&self) -> bool {
+        self.at.elapsed() < pace::extend(SILENT_AFTER) + self.respite
+    }
+
+    /// Makes the next check-in due `pause` after this one. Time that the agent was allowed to wait
+    /// stays excused, and a silent agent stays silent.
+    fn expect_next(&mut self, pause: Duration) {
+        if self.is_live() {
+            let used = self.respite.min(self.at.elapsed().saturating_sub(USUAL_PAUSE));
+            self.respite = used.max(pause.saturating_sub(USUAL_PAUSE));
+        }
+    }
 }
 
 #[derive(Debug)]
@@ -158,12 +177,24 @@ impl Presence {
         position: Option<Signed<Position>>,
         progress: Option<(u64, String)>,
     ) {
-        let at = Instant::now();
+        let (at, respite) = (Instant::now(), Duration::ZERO);
         self.memory.send_modify(|memory| {
-            let first = CheckIn { at, time, position: None, progress: None };
+            let first = CheckIn { at, time, respite, position: None, progress: None };
             let last = memory.agents.entry(agent).or_insert(first);
             let position = position.map(|position| (position, at)).or(last.position.take());
-            *last = CheckIn { at, time, position, progress: progress.or(last.progress.take()) };
+            let progress = progress.or(last.progress.take());
+            *last = CheckIn { at, time, respite, position, progress };
+        });
+    }
+
+    /// Records whether `agent` has an open stream on which it was told to check in less often. A stall
+    /// must then last as long as a busy agent's to make it silent.
+    pub(crate) fn set_quiet(&self, agent: &KeyName, is_quiet: bool) {
+        let pause = if is_quiet { CheckIns::QUIET_EVERY } else { USUAL_PAUSE };
+        self.memory.send_modify(|memory| {
+            if let Some(last) = memory.agents.get_mut(agent) {
+                last.expect_next(pause);
+            }
         });
     }
 
@@ -175,9 +206,7 @@ impl Presence {
         must_check_in: bool,
     ) -> (AgentState, Option<LogTime>) {
         match self.memory.borrow().agents.get(agent) {
-            Some(last) if last.at.elapsed() < pace::extend(SILENT_AFTER) => {
-                (AgentState::Live, Some(last.time))
-            }
+            Some(last) if last.is_live() => (AgentState::Live, Some(last.time)),
             Some(last) => (AgentState::Silent, Some(last.time)),
             None if must_check_in && self.started.elapsed() >= pace::extend(SILENT_AFTER) => {
                 (AgentState::Silent, None)
@@ -258,5 +287,46 @@ impl Presence {
                 run.results.insert(agent.clone(), signed);
             }
         });
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::advance;
+
+    use super::*;
+
+    const STEP: Duration = Duration::from_millis(250);
+    const QUIET: Duration = CheckIns::QUIET_EVERY;
+
+    /// Returns the times, in milliseconds after its last check-in, at which an agent's liveness
+    /// changes. `told` has the pauses that it is given, each with its time.
+    async fn changes(told: &[(u128, Duration)]) -> Vec<u128> {
+        let (at, time, respite) = (Instant::now(), LogTime::MIN, Duration::ZERO);
+        let mut last = CheckIn { at, time, respite, position: None, progress: None };
+        let (mut was_live, mut changes) = (true, Vec::new());
+        for _ in 0..40 {
+            let now = at.elapsed().as_millis();
+            for (_, pause) in told.iter().filter(|(when, _)| *when == now) {
+                last.expect_next(*pause);
+            }
+            if last.is_live() != was_live {
+                was_live = !was_live;
+                changes.push(now);
+            }
+            advance(STEP).await;
+        }
+        changes
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn an_agent_is_silent_four_seconds_after_its_check_in_was_due() {
+        assert_eq!(changes(&[]).await, [5_000]);
+        assert_eq!(changes(&[(0, QUIET)]).await, [7_250]);
+        // The stream ends, or the cluster turns busy.
+        for (when, silent) in [(500, 5_000), (3_000, 7_000), (6_000, 7_250)] {
+            assert_eq!(changes(&[(0, QUIET), (when, USUAL_PAUSE)]).await, [silent], "{when}");
+        }
+        assert_eq!(changes(&[(6_000, QUIET)]).await, [5_000], "a quiet cluster revives nobody");
     }
 }

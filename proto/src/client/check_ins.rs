@@ -1,7 +1,7 @@
 //! An agent's check-ins, on one stream to each coordinator.
 //!
 //! A change is sent at once. Otherwise the agent checks in once a second while its cluster is busy, and
-//! just often enough to stay live while it is quiet. The coordinator tells it at once when that changes,
+//! less often while it is quiet. The coordinator tells it at once when that changes,
 //! so a quiet agent has no need to poll.
 
 use std::collections::BTreeMap;
@@ -50,7 +50,7 @@ pub struct CheckIns {
 }
 
 impl CheckIns {
-    /// The interval of a quiet agent's check-ins. It counts as silent after five seconds without one.
+    /// The interval of a quiet agent's check-ins. It counts as silent once one is four seconds late.
     pub const QUIET_EVERY: Duration = Duration::from_millis(3_250);
 
     /// Prepares check-ins with the coordinators of `client`. Nothing is sent before [`Self::run`].

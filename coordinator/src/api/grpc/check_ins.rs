@@ -88,9 +88,18 @@ impl CheckInStream {
 
     fn answer(&mut self) -> Result<StreamCheckInsResponse, Status> {
         let busy = *self.is_busy.borrow_and_update();
-        let check_in = Some(self.context.tasks_of(&self.caller.key_name())?);
+        let agent = self.caller.key_name();
+        self.context.presence.set_quiet(&agent, !busy);
+        let check_in = Some(self.context.tasks_of(&agent)?);
         let current = self.context.handle.age() <= AGE_MAX;
         Ok(StreamCheckInsResponse { check_in, busy, current })
+    }
+}
+
+impl Drop for CheckInStream {
+    /// A running agent opens another stream at once, so its next check-in is due now.
+    fn drop(&mut self) {
+        self.context.presence.set_quiet(&self.caller.key_name(), false);
     }
 }
 
