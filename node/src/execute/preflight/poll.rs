@@ -26,6 +26,8 @@ use crate::reading::{Attempt, Doubt, Memory, Readings};
 
 /// An unchanged reading is signed again after this time, so that every check-in of a quiet agent renews it.
 const RENEW_AFTER: Span = Span::from_millis(1_500);
+/// A renewal after this time is sent at once, so that a held reading stays under 7 s old.
+const LATE_AFTER: Span = Span::from_millis(3_500);
 /// A position that only moves is saved after this time.
 const SAVE_AFTER: Span = Span::from_secs(5);
 /// The time that the reading of a stopped member's disk may take.
@@ -38,7 +40,7 @@ const DISK_RETRY: Duration = Duration::from_secs(60);
 pub(super) struct Notes {
     pub(super) reading: Option<Signed<ReadingNote>>,
     pub(super) position: Option<Signed<Position>>,
-    /// Whether the reading has changed, or an executor may be waiting for it.
+    /// Whether the reading has changed or is late, or an executor may be waiting for it.
     pub(super) is_urgent: bool,
 }
 
@@ -246,10 +248,16 @@ impl Poller {
             let statement = Position { origin, cluster, agent, observed, position };
             notes.position = Some(self.signer.signed(statement));
         }
-        notes.is_urgent = is_urgent || age.is_none();
+        notes.is_urgent = is_urgent || is_news(age);
         notes.reading = Some(self.signer.signed(note.clone()));
         true
     }
+}
+
+/// Returns whether a note must not wait for a quiet agent's next check-in. `age` is that of the last
+/// one, if it said the same. A slow member, a starved agent or a long `interval` renews it late.
+fn is_news(age: Option<Span>) -> bool {
+    age.is_none_or(|age| age >= LATE_AFTER)
 }
 
 /// A position that only moves is saved every few seconds, and an idle member's never.
@@ -259,4 +267,20 @@ fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
             && new.observed.distance(old.observed) >= SAVE_AFTER
     });
     has_moved || !memory.is_like(saved)
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::client::CheckIns;
+
+    use super::*;
+
+    #[test]
+    fn a_renewal_waits_for_a_quiet_check_in_only_while_the_held_reading_stays_under_7_s_old() {
+        assert!(is_news(None));
+        assert!(!is_news(Some(Span::from_secs(2))), "an idle member causes no further call");
+        for ms in (0..10_000).step_by(50).filter(|ms| !is_news(Some(Span::from_millis(*ms)))) {
+            assert!(Duration::from_millis(ms) + CheckIns::QUIET_EVERY < Duration::from_secs(7));
+        }
+    }
 }

@@ -133,9 +133,13 @@ impl Readings {
     }
 }
 
-/// Returns the heights that the live agents of `validators` report.
+/// Returns the heights in the fresh readings of `validators`. Those are trusted for longer than
+/// [`LIVE`], because the overload that makes a validator lag also delays its agent.
 fn heights(all: &ClusterReadings, validators: &[&MemberId]) -> BTreeMap<MemberId, u64> {
-    let height = |member: &MemberId| Some((member.clone(), all.renewed(member)?.reading.position?));
+    let height = |member: &MemberId| {
+        let note = all.of(member).filter(|note| note.is_fresh(all.now()))?;
+        Some((member.clone(), note.reading.position?))
+    };
     validators.iter().copied().filter_map(height).collect()
 }
 
@@ -213,10 +217,10 @@ mod tests {
     }
 
     #[test]
-    fn no_silent_agent_enforcer_or_offender_sets_the_newest_block() {
+    fn a_late_reading_counts_but_no_stale_one_enforcer_or_offender_sets_the_newest_block() {
         let now = LogTime::new(1_790_000_000_000).unwrap();
         let mut all = ClusterReadings::new((0..7).map(member), now);
-        let reports = [(900, 0), (10, 0), (10, 0), (9, 0), (3, 9), (900, 0), (900, 0)];
+        let reports = [(900, 0), (10, 0), (10, 0), (9, 15), (3, 16), (900, 0), (900, 0)];
         for (at, (height, age)) in reports.into_iter().enumerate() {
             let origin = "example.org/prod/1-9b47cdd44c6b21e63f764a44f8899f53".parse().unwrap();
             let agent = format!("example.org/prod/agent/{}", member(at)).parse().unwrap();
