@@ -9,13 +9,14 @@ use quorate_attest::shell;
 use quorate_node::playbook::Playbook;
 use quorate_ops::draft;
 use quorate_ops::failure::Failure;
-use quorate_ops::proposal::fetch;
+use quorate_ops::proposal::{fetch, former};
 use quorate_ops::session::Session;
 use quorate_proto::pb::v1::{DismissDraftRequest, Draft, DraftState, ListDraftsRequest};
 
 use super::proposal::{self, CreateArgs};
 use super::vote;
 use crate::args::{Proposing, Submission};
+use crate::confirm::not_staying_off;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::view::short;
@@ -122,6 +123,12 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> CommandResu
     if found.state() == DraftState::Proposed {
         let (open, _) = fetch(session, &found.proposal_id).await?;
         draft::check_answers(&found, &playbook, &open)?;
+        let staying = former::staying_off(&open);
+        if !staying.is_empty() {
+            let vote = shell::quorate("vote approve").argument(open.id()).flag("--stays-off");
+            let act = "`quorate vote approve` of this draft's proposal";
+            return Err(not_staying_off(act, &staying, "--stays-off").help(vote));
+        }
         env.printer.explain(format!("{} {} is already proposed; voting", open.kind, open.target));
         // A retry's request id may be that of the opening. A vote needs none: it counts once.
         let mut submit = args.submit;

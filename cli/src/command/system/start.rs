@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::charter::{Charter, WORK_MAX, WORK_PARAM};
+use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::{Loss, Preflight};
@@ -68,6 +69,10 @@ pub(crate) struct Args {
     /// proof (an agent's fencing proof) or stop (its agent stops it)
     #[arg(long, value_name = "MEMBER=HOW")]
     dead: Vec<String>,
+    /// Attest yourself that the hosts which another operator's start lists as stays-off are powered off,
+    /// and stay off until the survivor has started; to approve one, --confirm needs this
+    #[arg(long)]
+    stays_off: bool,
     #[command(flatten)]
     proposing: Proposing,
     /// Show the plan by the last readings, without stopping or proposing anything
@@ -445,7 +450,10 @@ impl Start<'_> {
         let mut impact =
             vec![format!("survivor    {}", plan.survivor), format!("accept loss {}", plan.loss)];
         impact.extend(out.map(|(member, why)| format!("stays out   {member}: {why}")));
-        let is_harmless = plan.is_lossless() && !self.charter.attests_hosts(proposal);
+        let staying = former::staying_off(proposal);
+        impact.extend(staying.iter().map(|host| format!("stays off   {host}")));
+        let is_harmless =
+            plan.is_lossless() && !self.charter.attests_hosts(proposal) && staying.is_empty();
         if is_harmless || self.confirmed == impact {
             return Ok(());
         }
@@ -453,6 +461,11 @@ impl Start<'_> {
         let act = format!("a cold start from {} with a data loss of {}", plan.survivor, plan.loss);
         let (danger, cluster) = (Danger::Irreversible, self.cluster.to_string());
         let question = Question { danger, cluster, act, impact, answering: None };
+        // The plan takes over the evidence of an open start, which this operator may not have read.
+        let is_typed =
+            |host: &String| self.args.dead.contains(&format!("{host}=attest:{STAYS_OFF}"));
+        let is_attested = self.args.stays_off || staying.iter().all(is_typed);
+        question.check_staying_off(&staying, is_attested, &self.args.confirmation)?;
         question.settle(&self.args.confirmation, None, &self.env.printer)?;
         self.confirmed = question.impact;
         Ok(())

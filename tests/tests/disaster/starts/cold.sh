@@ -49,6 +49,10 @@ start_agents 2
 advises 'quorate system start --dead n3=attest:powered-off'
 exits 7 quorate system start
 has 'no agent reports for n3.*--dead n3=attest:powered-off'
+# A second operator's run takes over the evidence, but a confirmation alone does not attest this one.
+quorate system start --dead n3=attest:stays-off --confirm=kv
+exits 6 quorate system start --context ben --confirm=kv
+has 'STAY off until the survivor has started: n3.*add --stays-off'
 holds '.acceptLoss | endswith("unknown")' system start --dead n3=attest:powered-off --confirm=kv
 ID=$(jq -r .proposal answer.json)
 WAIT_SECONDS=240 decide
