@@ -47,7 +47,10 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
         if matches!(hosts.status(), WaitStatus::Retired { .. }) {
             all.clear();
         }
-        let services = Arc::new(streaks.see(&all, notifier.handle.clock().now()));
+        let mut services = streaks.see(&all, notifier.handle.clock().now());
+        discard_old_starts(&mut services, &notifier.own.read());
+        discard_old_starts(&mut services, &notifier.outboxes.read());
+        let services = Arc::new(services);
         notifier.services.send_replace(Arc::clone(&services));
         let contact = if !notifier.handle.may_be_behind() {
             alone_at = Instant::now() + ALONE_AFTER;
@@ -66,6 +69,20 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
             if let Ok(Err(error)) = blocking::run(move || pages::save(&data_dir, &own)).await {
                 tracing::warn!(%error, "cannot save the file `pages`; a restart would forget them");
             }
+        }
+    }
+}
+
+/// Replaces a start that precedes the end of an earlier page. After a restart, the saved readings may be
+/// those of that outage; the new page would take its start, and perhaps its id, which receivers ignore.
+fn discard_old_starts(services: &mut Services, outbox: &Outbox) {
+    for (cluster, service) in services {
+        let topic = page::topic_name(cluster);
+        let is_old = outbox.entries().any(|(_, it)| {
+            it.event.topic == topic && event::is_end(&it.event) && it.event.time > service.since
+        });
+        if is_old {
+            service.since = service.changed;
         }
     }
 }
@@ -187,6 +204,20 @@ mod tests {
         let up = Scene::new(Condition::Up, 60);
         assert_eq!(boxes.look(&up, Contact::Quorum).unwrap(), event::RECOVERY_CLOSED);
         assert_eq!(boxes.look(&up, Contact::Alone), None);
+    }
+
+    #[test]
+    fn an_outage_does_not_take_the_start_of_an_earlier_one() {
+        let mut boxes = Boxes::default();
+        boxes.look(&Scene::new(Condition::Down, 0), Contact::Alone);
+        boxes.look(&Scene::new(Condition::Up, 60), Contact::Alone);
+        for (read, start) in [(0, 900), (880, 880)] {
+            let Scene { cluster, mut service, .. } = Scene::new(Condition::Down, 900);
+            service.since = at(read);
+            let mut services = Services::from([(cluster.clone(), service)]);
+            discard_old_starts(&mut services, &boxes.own);
+            assert_eq!(services[&cluster].since, at(start));
+        }
     }
 
     #[test]

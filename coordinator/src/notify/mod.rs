@@ -91,8 +91,13 @@ impl Notifier {
             tokio::spawn(stop.clone().run_until_cancelled_owned(task));
         };
         for sink in &self.settings.sinks {
-            for outboxes in [self.outboxes.clone(), self.own.clone()] {
-                until_stop(Box::pin(deliver::run(self.handle.clone(), outboxes, Arc::clone(sink))));
+            let (shared, own) = (self.outboxes.clone(), self.own.clone());
+            for (outboxes, other) in [
+                (shared.clone(), deliver::Other::Own(own.clone())),
+                (own, deliver::Other::Leaders(shared)),
+            ] {
+                let (handle, sink) = (self.handle.clone(), Arc::clone(sink));
+                until_stop(Box::pin(deliver::run(handle, outboxes, other, sink)));
             }
         }
         if !self.settings.sinks.is_empty() {

@@ -500,7 +500,8 @@ async fn readings_follow_the_quorum_the_alarms_and_the_disk() {
     stage.has_leader(0).await;
     while etcd::put(&url, "large", &"x".repeat(30_000)).await {}
     let full = read_until("it is full", (Some(true), Some(false))).await;
-    assert!(full.problem.is_some_and(|problem| problem.contains("NOSPACE")));
+    let problem = full.problem.expect("a problem");
+    assert!(problem.contains("NOSPACE") && problem.contains("`alarm disarm`"), "{problem}");
     assert_ne!(full.history, id);
 }
 

@@ -155,7 +155,8 @@ async fn health(
             let why = step.why.replace('\n', " ");
             format!("{why} `{}`; `quorate status` has all steps", step.command)
         }
-        None if missing.is_empty() => "see the details in `quorate status`".to_owned(),
+        // Without advice, `status` points to `doctor`, so this must not point back.
+        None if missing.is_empty() => "remove the cause that this finding names".to_owned(),
         None => "start these members and their agents; `quorate status` has the details".to_owned(),
     };
     let message = match missing.is_empty() {

@@ -17,6 +17,17 @@ use super::{EtcdAdapter, POSITION, wal};
 use crate::action::{MemberReader, Preflight};
 
 const UNREADABLE: &str = "cannot read the write-ahead log";
+/// The alarms under which etcd refuses writes, each with its cure. The graver one is first.
+const ALARMS: [(&str, &str); 2] = [
+    (
+        "CORRUPT",
+        "wipe and rejoin the member that `etcdctl alarm list` names, then run `alarm disarm`",
+    ),
+    (
+        "NOSPACE",
+        "with etcdctl, `compact` its history, then run `defrag --cluster` and `alarm disarm`",
+    ),
+];
 
 /// Returns the name of the history of the cluster `id`, in hexadecimal.
 pub(super) fn history(id: u64) -> Option<Word> {
@@ -39,9 +50,9 @@ impl MemberReader for EtcdAdapter {
         }
         let header = status.header.unwrap_or_default();
         let leads = status.leader != 0 && status.leader == header.member_id;
-        let alarm = ["NOSPACE", "CORRUPT"]
+        let alarm = ALARMS
             .into_iter()
-            .find(|alarm| status.errors.iter().any(|error| error.contains(alarm)));
+            .find(|(alarm, _)| status.errors.iter().any(|error| error.contains(alarm)));
         let mut reading = self.data_at(header.cluster_id, header.revision);
         reading.role = Some(if leads { Role::Writer } else { Role::Follower });
         reading.participating = Some(absence.is_none());
@@ -51,8 +62,8 @@ impl MemberReader for EtcdAdapter {
             (Some(_), None) if status.leader != 0 && !status.is_learner => None,
             (Some(_), _) | (None, Some(_)) => Some(false),
         };
-        reading.problem = absence.or(alarm.map(|alarm| {
-            format!("etcd refuses writes because of its {alarm} alarm; see `etcdctl alarm list`")
+        reading.problem = absence.or(alarm.map(|(alarm, cure)| {
+            format!("etcd refuses writes because of its {alarm} alarm; {cure}")
         }));
         Ok(reading)
     }
