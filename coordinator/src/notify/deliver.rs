@@ -118,9 +118,17 @@ fn is_superseded(event: &Event, shared: &Outbox, sink: &str) -> bool {
         // The leader resolves the page that it has open.
         return shared.open().contains_key(&event.topic) && theirs.next().is_some();
     }
+    // A survivor often pages after the leader, and with another id.
+    let has_ended_since = |page: &Event| {
+        shared.entries().any(|(_, it)| {
+            let end: &Event = &it.event;
+            reaches(it) && event::is_end(end) && end.since == page.since && end.time >= event.time
+        })
+    };
     theirs.any(|it| {
-        it.event.kind == event::OUTAGE_OPENED
-            && (it.event.id == event.id || it.event.time >= event.time)
+        let page: &Event = &it.event;
+        page.kind == event::OUTAGE_OPENED
+            && (page.id == event.id || page.time >= event.time || has_ended_since(page))
     })
 }
 
@@ -190,6 +198,14 @@ mod tests {
         assert!(is_superseded(&mine, &lacking(&[&later, &end(&later)]), "pager"));
         assert!(!is_superseded(&mine, &lacking(&[&later]), "chat"));
         assert!(!is_superseded(&page(90, 100), &lacking(&[&later, &end(&later)]), "pager"));
+    }
+
+    #[test]
+    fn a_survivors_later_page_does_not_reopen_an_outage_that_a_leader_has_ended() {
+        let (theirs, mine) = (page(0, 8), page(6, 14));
+        assert_ne!(mine.id, theirs.id);
+        assert!(!is_superseded(&mine, &lacking(&[&theirs]), "pager"));
+        assert!(is_superseded(&mine, &lacking(&[&theirs, &end(&theirs)]), "pager"));
     }
 
     #[test]

@@ -42,7 +42,7 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
     let mut alone_at = Instant::now() + ALONE_AFTER_START;
     loop {
         sleep(LOOK_EVERY).await;
-        let mut all = verdicts.current(None).await;
+        let mut all = verdicts.judge(None, super::service::verdict).await;
         // The agents have left a coordinator of a replaced incarnation, so its verdicts mean nothing.
         if matches!(hosts.status(), WaitStatus::Retired { .. }) {
             all.clear();

@@ -49,16 +49,23 @@ impl Pager<'_> {
     pub(super) fn current(&self, last: Option<&Event>) -> Option<Event> {
         let (service, facts) = (self.service, &self.service.facts);
         let Some(last) = last else {
-            return service.is_out().then(|| self.event(event::OUTAGE_OPENED, None, ""));
+            return service.is_out().then(|| self.event(event::OUTAGE_OPENED, None, "", true));
         };
         let has_changed = detail(last, "cause") != facts.cause || last.command != facts.command;
         let is_due = service.is_out() && has_changed && self.now.since(last.time) >= UPDATE_AFTER;
         Some(if is_due { self.update(event::OUTAGE_UPDATED, last, "") } else { last.clone() })
     }
 
-    /// Builds the event that follows `last`. `news` is empty, or whole sentences after a space.
+    /// Builds the event that follows `last`, and asks for nobody. `news` is empty, or whole sentences
+    /// after a space.
     pub(super) fn update(&self, kind: &str, last: &Event, news: &str) -> Event {
-        with(self.event(kind, Some(last), news), [(TIMER, detail(last, TIMER).to_owned())])
+        with(self.event(kind, Some(last), news, false), [(TIMER, detail(last, TIMER).to_owned())])
+    }
+
+    /// Builds the event for a `timer` that has run out, with `news` like an update's.
+    pub(super) fn overdue(&self, last: &Event, timer: &str, news: &str, asks: bool) -> Event {
+        let event = self.event(event::RECOVERY_OVERDUE, Some(last), news, asks);
+        with(event, [(TIMER, timer.to_owned()), (event::ASKS_PERSON, asks.to_string())])
     }
 
     /// Builds the last event, with `outcome` like the `news` of an update.
@@ -73,7 +80,7 @@ impl Pager<'_> {
             format!("The outage has ended after {lasted}.")
         };
         let summary = format!("{verdict}. {end}{outcome}");
-        let event = self.event(event::RECOVERY_CLOSED, Some(last), "");
+        let event = self.event(event::RECOVERY_CLOSED, Some(last), "", false);
         Event { summary: clip(&summary, TEXT_BYTES_MAX), ..event }
     }
 
@@ -87,16 +94,21 @@ impl Pager<'_> {
         Facts { verdict, state, cause, missing, command: last.command.clone() }
     }
 
-    fn event(&self, kind: &str, last: Option<&Event>, news: &str) -> Event {
+    fn event(&self, kind: &str, last: Option<&Event>, news: &str, asks: bool) -> Event {
         let Facts { verdict, state, cause, missing, command } = self.facts(last);
         let since = last.map_or(self.service.since, |last| last.since);
         let began = since.to_cosign_time().utc();
-        let mut summary =
-            format!("{verdict}. It began at {began}.{news} Run `{command}` on {OPERATOR_MACHINE}.");
+        let run = if asks { "Run" } else { "This is only an update: whoever handles it uses" };
+        let mut summary = format!(
+            "{verdict}. It began at {began}.{news} {run} `{command}` on {OPERATOR_MACHINE}."
+        );
         if let Some(sender) = self.sender {
             summary += &format!(
                 " Sent by {sender}, which reaches no quorum of coordinators; it may be the one that is cut off."
             );
+            if command.starts_with("quorate declare-dead ") {
+                summary += " The command checks that first, and asks before it changes anything.";
+            }
         }
         let (name, cluster) = (topic_name(self.cluster), self.cluster.to_string());
         let details = [
@@ -192,6 +204,28 @@ mod tests {
         let survivor = Pager { sender: Some("coordinator 2"), ..scene.pager(14) };
         assert_eq!(survivor.current(None).unwrap().id, page.id);
         assert_ne!(Scene::new(Condition::Down, 90).pager(99).current(None).unwrap().id, page.id);
+    }
+
+    #[test]
+    fn only_an_event_that_asks_for_a_person_says_run() {
+        let scene = Scene::new(Condition::Down, 0);
+        let (page, pager) = (scene.pager(10).current(None).unwrap(), scene.pager(200));
+        let update = pager.update(event::OUTAGE_UPDATED, &page, "");
+        for Event { summary, .. } in [update, pager.overdue(&page, "rto-target", "", false)] {
+            assert!(summary.contains("only an update") && !summary.contains("Run"), "{summary}");
+        }
+        assert!(pager.overdue(&page, "rto-target", "", true).summary.contains(" Run `quorate "));
+    }
+
+    #[test]
+    fn a_survivor_vouches_only_for_the_command_that_checks_the_quorum() {
+        let mut scene = Scene::new(Condition::Down, 0);
+        for (command, checks) in [("quorate declare-dead kv", true), ("quorate doctor", false)] {
+            scene.service.facts.command = command.to_owned();
+            let survivor = Pager { sender: Some("coordinator 2"), ..scene.pager(14) };
+            let summary = survivor.current(None).unwrap().summary;
+            assert_eq!(summary.contains("checks that first"), checks, "{summary}");
+        }
     }
 
     #[test]

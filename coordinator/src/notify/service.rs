@@ -5,7 +5,7 @@ use std::{collections::BTreeMap, time::Duration};
 use quorate_attest::{
     id::{ClusterId, MemberId},
     log_time::LogTime,
-    reading::{Cause, ServiceState, Verdict},
+    reading::{Cause, ClusterReport, MemberReport, ServiceState, Source, Verdict},
     shell,
 };
 use tokio::time::Instant;
@@ -54,6 +54,26 @@ impl Condition {
             Self::Up | Self::Unclear => 3,
         })
     }
+}
+
+/// Judges a cluster for its page. After a lost quorum, a survivor is idle or stopped, but is not listed
+/// as missing: readers take that list for the hosts that are off.
+pub(super) fn verdict(report: &ClusterReport) -> Verdict {
+    let mut verdict = report.verdict();
+    let is_left = |one: &MemberReport| {
+        one.has_agent == Some(true)
+            && one.note.as_ref().is_some_and(|note| {
+                let is_idle =
+                    note.source == Source::Running && note.reading.participating == Some(false);
+                note.is_fresh(report.now) && (is_idle || note.source == Source::Disk)
+            })
+    };
+    if verdict.cause == Some(Cause::QuorumLost) {
+        verdict
+            .missing
+            .retain(|name| !report.members.iter().any(|it| it.name == *name && is_left(it)));
+    }
+    verdict
 }
 
 /// The parts of a verdict that a page repeats.
@@ -166,7 +186,10 @@ impl Streaks {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::log_time::Span;
+    use quorate_attest::{
+        log_time::Span,
+        reading::{Reading, ReadingNote},
+    };
 
     use super::*;
 
@@ -189,6 +212,28 @@ mod tests {
             let is_out = matches!(streak.condition, Condition::Down | Condition::Silent);
             (is_settled && is_out).then_some(second)
         })
+    }
+
+    #[test]
+    fn the_survivor_of_a_lost_quorum_is_not_missing_whether_idle_or_stopped() {
+        let (now, cluster): (_, ClusterId) = (LogTime::MIN, "kv".parse().unwrap());
+        for source in [Source::Running, Source::Disk] {
+            let origin = "example.org/prod/1-000102030405060708090a0b0c0d0e0f".parse().unwrap();
+            let agent = "example.org/prod/agent/n1".parse().unwrap();
+            let mut note =
+                ReadingNote::new((origin, cluster.clone(), agent), now, Reading::at(Some(9)));
+            (note.source, note.reading.participating) = (source, Some(false));
+            let members = ["n1", "n2", "n3"].map(|name| {
+                let (mut one, is_left) = (MemberReport::new(name.parse().unwrap()), name == "n1");
+                (one.has_agent, one.answers) = (Some(is_left), Some(false));
+                one.note = is_left.then(|| note.clone());
+                one
+            });
+            let mut report = ClusterReport::new(cluster.clone(), members.to_vec(), now);
+            (report.declares, report.has_run) = (true, true);
+            let facts = Facts::of(&cluster, &verdict(&report));
+            assert_eq!((facts.cause.as_str(), facts.missing.as_str()), ("quorum-lost", "n2 n3"));
+        }
     }
 
     #[test]

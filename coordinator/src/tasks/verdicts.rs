@@ -49,6 +49,15 @@ impl Verdicts {
     /// Judges every cluster of the charter, or the one that is named. A replica that has stopped, or has
     /// no charter yet, judges none.
     pub(crate) async fn current(&self, only: Option<ClusterId>) -> BTreeMap<ClusterId, Verdict> {
+        self.judge(only, ClusterReport::verdict).await
+    }
+
+    /// Like [`Self::current`], with the caller's own judgement of each report.
+    pub(crate) async fn judge(
+        &self,
+        only: Option<ClusterId>,
+        verdict: fn(&ClusterReport) -> Verdict,
+    ) -> BTreeMap<ClusterId, Verdict> {
         let wanted = only.clone();
         let is_wanted = move |it: &Observe| wanted.as_ref().is_none_or(|of| it.cluster == *of);
         let held = self.signer.observations(is_wanted).await;
@@ -62,7 +71,7 @@ impl Verdicts {
             let names = ledger.charter().cluster.iter().map(|line| &line.name);
             let names = names.filter(|name| only.as_ref().is_none_or(|only| only == *name));
             let judge = |name: &ClusterId| {
-                (name.clone(), sources.report(name, &restrictions.of(name, now)).verdict())
+                (name.clone(), verdict(&sources.report(name, &restrictions.of(name, now))))
             };
             names.map(judge).collect()
         });

@@ -36,6 +36,8 @@ const REPORTS_WITHIN: Span = Span::from_secs(20);
 pub(super) struct Page {
     pub(super) event: Event,
     verdict: String,
+    /// Whether that verdict would end the outage.
+    is_up: bool,
 }
 
 /// The pages that are open or end now, by cluster.
@@ -68,6 +70,7 @@ fn of_cluster(
         let unchanged = |last: &Event| Page {
             event: last.clone(),
             verdict: detail(last, "verdict").to_owned(),
+            is_up: false,
         };
         return last.map(unchanged);
     };
@@ -94,7 +97,7 @@ fn of_cluster(
         (None, None) => pager.current(None)?,
     };
     let verdict = pager.facts(Some(&event)).verdict;
-    Some(Page { event, verdict })
+    Some(Page { event, verdict, is_up: service.condition == Condition::Up })
 }
 
 /// Returns whether a view change, a restart or a failover may still end the outage without anybody.
@@ -175,7 +178,16 @@ pub(super) fn join(pages: &Pages, event: Event) -> Event {
             && detail(&event, "result") != "harmful");
     let asks = if is_symptom { "false" } else { "" };
     let own = event.summary.strip_prefix(&format!("{}: ", event.cluster)).unwrap_or(&event.summary);
-    let summary = format!("{}. Now: {own}", clip(&page.verdict, VERDICT_BYTES_MAX));
+    // The verdict trails an effective declaration by some seconds, and would contradict it.
+    let has_recovered = event.kind == event::PROPOSAL_CLOSED
+        && detail(&event, "kind") == Kind::DeclareDead.as_str()
+        && detail(&event, "outcome") == "effective";
+    let verdict = if has_recovered && !page.is_up {
+        format!("{} is expected back: this page ends once its agents see it serve", event.cluster)
+    } else {
+        clip(&page.verdict, VERDICT_BYTES_MAX)
+    };
+    let summary = format!("{verdict}. Now: {own}");
     let event = Event { summary: clip(&summary, TEXT_BYTES_MAX), ..event };
     with(event, [(OUTAGE, page.event.topic.clone()), (ASKS_PERSON, asks.to_owned())])
 }
@@ -195,7 +207,8 @@ mod tests {
         let scene = Scene::new(Condition::Down, 0);
         let topic = Topic { name: topic.to_owned(), ..Topic::of(scene.pager(0).origin, page) };
         let event = topic.event((kind, &""), at(20), "news", shell::quorate("status"));
-        let page = Page { event: page.clone(), verdict: "kv is not serving".to_owned() };
+        let page =
+            Page { event: page.clone(), verdict: "kv is not serving".to_owned(), is_up: false };
         let pages = Pages::from([("kv".to_owned(), page)]);
         event::finish(join(&pages, with(event, [("kind", of.to_owned())])))
     }
@@ -216,6 +229,23 @@ mod tests {
             assert_eq!(event.summary, "kv is not serving. Now: news");
             assert_eq!(detail(&event, OUTAGE), page.topic);
             assert_eq!(detail(&event, ASKS_PERSON), asks, "{what:?}");
+        }
+    }
+
+    #[test]
+    fn an_effective_declaration_does_not_begin_with_the_verdict_that_it_ends() {
+        let page = Scene::new(Condition::Down, 0).pager(10).current(None).unwrap();
+        for (kind, outcome, is_up, start) in [
+            ("declare-dead", "effective", false, "kv is expected back"),
+            ("declare-dead", "effective", true, "the verdict"),
+            ("declare-dead", "failed", false, "the verdict"),
+            ("restart", "effective", false, "the verdict"),
+        ] {
+            let mut end = with(page.clone(), [("kind", kind.into()), ("outcome", outcome.into())]);
+            (end.kind, end.topic) = (event::PROPOSAL_CLOSED.to_owned(), "proposal/1".to_owned());
+            let open = Page { event: page.clone(), verdict: "the verdict".to_owned(), is_up };
+            let summary = join(&Pages::from([("kv".to_owned(), open)]), end).summary;
+            assert!(summary.starts_with(start), "{summary}");
         }
     }
 

@@ -106,8 +106,7 @@ fn reminder(
     }
     let idle = if asks { ", and the recovery makes no progress" } else { "" };
     let news = format!(" That is longer ago than its {timer} of {}{idle}.", allowed.words());
-    let event = pager.update(event::RECOVERY_OVERDUE, last, &news);
-    Some(with(event, [(TIMER, passed.to_owned()), (ASKS_PERSON, asks.to_string())]))
+    Some(pager.overdue(last, passed, &news, asks))
 }
 
 fn topic_name(cluster: &ClusterId, target: &str) -> String {
