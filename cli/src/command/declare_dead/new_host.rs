@@ -13,7 +13,7 @@ use quorate_proto::identity::Role;
 use super::attested::Attested;
 use super::report::{Next, Place, Reporter, Turn};
 use super::{Args, here};
-use crate::command::join::newcomer::{self, CARRY_OVER};
+use crate::command::join::newcomer;
 use crate::exit::{CommandResult, Exit};
 
 /// The file that completes a new host's directory.
@@ -77,9 +77,7 @@ pub(super) async fn run(
         ));
     }
     summary.extend(accepted.warnings.iter().map(|warning| format!("warning: {warning}")));
-    if request.coordinator().is_some() {
-        summary.push(format!("Before you start its coordinator: {CARRY_OVER}."));
-    }
+    summary.extend(newcomer::carry_over(&accepted.roles));
     let next = daemons(&accepted, member, &directory);
     reporter.end(("accepted", summary.join("\n")), next, Exit::Ok)?;
     Ok(Exit::Ok)

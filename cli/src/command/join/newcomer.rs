@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args};
 use quorate_attest::id::{Digest, MemberId, NetworkName};
 use quorate_ops::deployment::{HostPort, PORT_DEFAULT, parse_host};
 use quorate_ops::failure::Failure;
+use quorate_ops::files::COORDINATOR_CONFIG;
 use quorate_ops::join::{self, AgentRole, CoordinatorRole, Grant, Joined, MemberName, Roles};
 use quorate_proto::identity::Role;
 use quorate_proto::{file, shell};
@@ -16,10 +17,23 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
 
-/// The settings to copy to a new coordinator, because a grant holds no secret.
-pub(in crate::command) const CARRY_OVER: &str = "if other coordinators notify or take alerts, first \
-    copy their [notify] tables with the secret files, webhook.pem and alertmanager.token; add this \
-    host to Prometheus and Alertmanager";
+/// Returns the steps that let a new coordinator notify, if one has joined. A grant holds no secret.
+pub(in crate::command) fn carry_over(roles: &[Joined]) -> Option<String> {
+    let joined = roles.iter().find(|it| it.identity.role() == Role::Coordinator)?;
+    let (config, folder) = (joined.config.display(), file::parent(&joined.config).display());
+    Some(format!(
+        "A new coordinator pages nobody until it has the others' sinks. Before you start it, look at \
+         another coordinator's configuration ({COORDINATOR_CONFIG} if installed):\n\
+         - If it has [notify] or [alertmanager] tables, append them to {config}.\n\
+         - Copy each file that they name (url_file, routing_key_file, secret_file, ca, a program) to \
+         the same path here; a relative one goes into {folder}. Secrets need mode 0600.\n\
+         - Only for a webhook sink: copy webhook.pem from beside it to {folder}/webhook.pem.\n\
+         - If alertmanager.token is beside it, copy that to {folder}/alertmanager.token; only \
+         Alertmanager needs it. Add this host to any Prometheus and Alertmanager.\n\
+         Once it runs, check on an operator's machine with `quorate notify sinks` and \
+         `quorate notify test`."
+    ))
+}
 
 /// Arguments of `join request`.
 #[derive(Debug, Args)]
@@ -207,7 +221,7 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
         name: one.identity.key_name().to_string(),
         config: one.config.clone(),
     };
-    let has_coordinator = accepted.roles.iter().any(|it| it.identity.role() == Role::Coordinator);
+    let sinks = carry_over(&accepted.roles);
     env.printer.print(&AcceptView {
         fingerprint: fingerprint.to_string(),
         charter: accepted.charter.to_string(),
@@ -215,8 +229,8 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
         next_steps: accepted.roles.iter().flat_map(next_steps).collect(),
         warnings: accepted.warnings,
     })?;
-    if has_coordinator {
-        env.printer.explain(CARRY_OVER);
+    if let Some(sinks) = sinks {
+        env.printer.explain(sinks);
     }
     Ok(Exit::Ok)
 }
