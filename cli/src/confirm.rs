@@ -131,7 +131,7 @@ impl Question {
         }
         let Some((answering, members)) = self.answering else { return Ok(expected) };
         let typed = ask(&format!(
-            "{answering} of {members} members answered recently. Type that number: "
+            "{answering} of {members} members answered recently. If you expect that, type {answering}: "
         ))?;
         match typed.parse() {
             Ok(number) if number == answering => Ok(Some(expected.unwrap_or(number))),

@@ -116,6 +116,12 @@ pub struct Context {
 }
 
 impl Context {
+    /// Returns the host of the coordinator `id`, without its port.
+    pub fn host_of(&self, id: u64) -> Option<&str> {
+        let endpoint = self.endpoints.iter().find(|it| it.id == id)?;
+        endpoint.address.rsplit_once(':').map(|(host, _)| host)
+    }
+
     /// Merges the options and the file.
     ///
     /// # Errors

@@ -19,6 +19,7 @@ use std::time::Duration;
 use quorate_attest::id::{ClusterId, KeyName, NetworkName};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
+use quorate_attest::shell;
 use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::{Failure, FailureKind};
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
@@ -318,8 +319,13 @@ impl Guide<'_> {
 
     /// Returns the step in which the caller runs this command again, and is asked again.
     fn by_caller(&self, why: &str) -> Next {
+        self.by_caller_as(self.reporter.line(), why)
+    }
+
+    /// Like [`Self::by_caller`], for a `line` that has further options.
+    fn by_caller_as(&self, line: shell::Command, why: &str) -> Next {
         let contexts = self.env.global.connection.context.iter();
-        let line = contexts.fold(self.reporter.line(), |line, it| line.option("--context", it));
+        let line = contexts.fold(line, |line, it| line.option("--context", it));
         let line = self.args.keys.iter().fold(line, |line, it| line.option("--key", it.display()));
         let name = self.own_name();
         let name = name.as_ref().map(|it| last(it.as_str()));

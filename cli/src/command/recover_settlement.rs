@@ -10,7 +10,7 @@ use quorate_attest::number::Incarnation;
 use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
-use quorate_ops::recover::{Known, Plan};
+use quorate_ops::recover::{Known, Plan, agent_addresses};
 use quorate_ops::settle::{self, Inquiry};
 use quorate_ops::signing::{Signer, guard};
 use quorate_proto::shell;
@@ -92,7 +92,9 @@ impl SettlementArgs {
     ) -> Result<(), Failure> {
         let context = env.context()?;
         let mut known = Known::default();
-        known.survey = settle::survey(&context, plan.previous_charter(), &self.sources.inquiry())?;
+        let mut inquiry = self.sources.inquiry();
+        inquiry.addresses.extend(agent_addresses(logs, &context));
+        known.survey = settle::survey(&context, plan.previous_charter(), &inquiry)?;
         if plan.resume(out, &known.survey) {
             return Ok(());
         }

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::bundle::BundleView;
 use super::last;
-use super::settlement::OpenSettlement;
+use super::settlement::{OpenSettlement, draw_listing};
 use crate::output::{Paper, Tone, View};
 
 /// The duty of operators whose old hosts do not wait for a suspended survivor.
@@ -98,6 +98,9 @@ pub(crate) struct PlanView {
     abandons: Vec<AbandonView>,
     /// For each cluster, the leaf up to which the agents' reports of joins are carried over.
     roster_known: BTreeMap<String, u64>,
+    /// Whether `declare-dead` shows it, which lacks the options of `recover plan`.
+    #[serde(skip)]
+    is_guided: bool,
 }
 
 /// An abandon that is signed with a plan.
@@ -130,6 +133,7 @@ impl PlanView {
         let known = new.cluster.iter().map(|line| (&line.name, new.roster_known(&line.name)));
         let known = known.filter(|(_, index)| *index > LeafIndex::MIN);
         Self {
+            is_guided: false,
             abandons: abandons.collect(),
             roster_known: known
                 .map(|(cluster, index)| (cluster.to_string(), index.get()))
@@ -156,6 +160,11 @@ impl PlanView {
                 .filter_map(|it| BundleView::of(it, new))
                 .collect(),
         }
+    }
+
+    /// Leaves out the advice that only `recover plan` can follow.
+    pub(crate) fn guided(self) -> Self {
+        Self { is_guided: true, ..self }
     }
 
     /// Returns the facts that an operator attests by signing.
@@ -214,7 +223,7 @@ impl View for PlanView {
         }
         warn(paper, &report.warnings);
         warn(paper, self.wipe_old_hosts.then(|| WIPE.to_owned()).as_slice());
-        report.settlement.iter().for_each(|listing| listing.draw(paper));
+        report.settlement.iter().for_each(|it| draw_listing(it, self.is_guided, paper));
         self.settles.iter().for_each(|line| paper.line(format_args!("The plan sets {line}")));
         self.declarations.iter().for_each(|declaration| declaration.draw(paper));
         if self.missing_signatures > 0 {

@@ -36,40 +36,53 @@ pub(crate) fn attest_plan(listing: &Listing) -> impl Iterator<Item = String> {
 
 impl View for Listing {
     fn draw(&self, paper: &mut Paper) {
-        paper.heading("Compared with what was verified");
-        let heard = if self.heard.is_empty() { "none".to_owned() } else { self.heard.join(", ") };
-        let count = self.differences.len() + self.postponed;
-        paper.facts(&[("agents heard", heard), ("differences", count.to_string())]);
-        for unknown in &self.unknown {
-            let text = format!("unknown: agent {}: {}", unknown.agent, unknown.why);
-            paper.line(paper.tone(Tone::Warn, text));
+        draw_listing(self, false, paper);
+    }
+}
+
+/// Draws `listing`. If it `is_guided`, the command that shows it has no option that names an agent.
+pub(super) fn draw_listing(listing: &Listing, is_guided: bool, paper: &mut Paper) {
+    paper.heading("Compared with what was verified");
+    let heard = if listing.heard.is_empty() { "none".to_owned() } else { listing.heard.join(", ") };
+    let count = listing.differences.len() + listing.postponed;
+    paper.facts(&[("agents heard", heard), ("differences", count.to_string())]);
+    for unknown in &listing.unknown {
+        let cause = unknown.why.split_once("; add --agent").filter(|_| is_guided);
+        let why = cause.map_or(unknown.why.as_str(), |(cause, _)| cause);
+        let text = format!("unknown: agent {}: {why}", unknown.agent);
+        paper.line(paper.tone(Tone::Warn, text));
+    }
+    let is_unheard = listing.heard.is_empty() && !listing.unknown.is_empty();
+    if is_unheard && is_guided {
+        paper.line(format_args!(
+            "{NONE_HEARD} You can go on: each agent that runs compares the recovered log with \
+             its own, and `quorate status` then reports any difference."
+        ));
+    } else if is_unheard {
+        paper.line(format_args!(
+            "{NONE_HEARD} If their hosts were replaced, name a current one at its \
+             peer_statements.listen: repeat `recover plan` with `{AGENT_OPTION}` and another \
+             --out. If anybody has signed, go on, and give that option to `recover settle`."
+        ));
+    }
+    for one in &listing.differences {
+        let result = if one.kept { "stays as in the log" } else { "takes the later value" };
+        paper.line(format_args!("{} {result}", one.subject));
+        paper.line(format_args!("  in the log: {}", one.log));
+        if !one.by.is_empty() {
+            paper.line(format_args!("  later, says {}: {}", one.by.join(", "), one.remembered));
         }
-        if self.heard.is_empty() && !self.unknown.is_empty() {
-            paper.line(format_args!(
-                "{NONE_HEARD} If their hosts were replaced, name a current one at its \
-                 peer_statements.listen: repeat `recover plan` with `{AGENT_OPTION}` and another \
-                 --out. If anybody has signed, go on, and give that option to `recover settle`."
-            ));
+        for other in &one.outweighed {
+            paper.line(paper.tone(Tone::Warn, format!("  in between, says {other}")));
         }
-        for one in &self.differences {
-            let result = if one.kept { "stays as in the log" } else { "takes the later value" };
-            paper.line(format_args!("{} {result}", one.subject));
-            paper.line(format_args!("  in the log: {}", one.log));
-            if !one.by.is_empty() {
-                paper.line(format_args!("  later, says {}: {}", one.by.join(", "), one.remembered));
-            }
-            for other in &one.outweighed {
-                paper.line(paper.tone(Tone::Warn, format!("  in between, says {other}")));
-            }
-        }
-        if self.postponed > 0 {
-            let text = format!(
-                "{} more do not fit into one charter; afterwards, run `{}`",
-                self.postponed,
-                settle::COMMAND
-            );
-            paper.line(paper.tone(Tone::Warn, text));
-        }
+    }
+    if listing.postponed > 0 {
+        let text = format!(
+            "{} more do not fit into one charter; afterwards, run `{}`",
+            listing.postponed,
+            settle::COMMAND
+        );
+        paper.line(paper.tone(Tone::Warn, text));
     }
 }
 
@@ -169,7 +182,7 @@ mod tests {
 
     #[test]
     fn a_listing_asks_for_an_address_only_if_no_agent_was_heard() {
-        let asks = |heard: &[&str]| {
+        let asks = |heard: &[&str], is_guided: bool| {
             let listing = serde_json::json!({
                 "heard": heard,
                 "unknown": [{ "agent": "n1", "why": "connection timed out" }],
@@ -178,11 +191,13 @@ mod tests {
             });
             let mut paper =
                 Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Iso8601).paper();
-            serde_json::from_value::<Listing>(listing).unwrap().draw(&mut paper);
+            let listing = serde_json::from_value::<Listing>(listing).unwrap();
+            draw_listing(&listing, is_guided, &mut paper);
             let text = paper.into_text();
             text.contains(NONE_HEARD) && text.contains(AGENT_OPTION)
         };
-        assert!(asks(&[]));
-        assert!(!asks(&["n2"]));
+        assert!(asks(&[], false));
+        assert!(!asks(&["n2"], false));
+        assert!(!asks(&[], true));
     }
 }

@@ -218,7 +218,10 @@ impl View for StatusPage {
         draw_status(&self.status, &self.readings, &self.restrictions, paper);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {
-            draw_recovery(recovery, paper);
+            let own = self.readings.iter().filter(|it| it.cluster == recovery.cluster);
+            let mut verdicts = own.filter_map(|it| it.verdict.as_ref());
+            let has_guide = verdicts.any(|it| it.command.starts_with("quorate declare-dead"));
+            draw_recovery(recovery, has_guide, paper);
         }
         self.unheard.iter().for_each(|unheard| unheard.draw(paper));
         self.settlement.iter().for_each(|open| open.draw(paper));
@@ -226,7 +229,8 @@ impl View for StatusPage {
 }
 
 /// Draws the advice for a recovery: the damage, the possible survivors, the next steps.
-fn draw_recovery(recovery: &Recovery, paper: &mut Paper) {
+/// If it `has_guide`, the cluster's verdict has named `declare-dead`.
+fn draw_recovery(recovery: &Recovery, has_guide: bool, paper: &mut Paper) {
     let (tone, sign) = if recovery.quorum_lost { (Tone::Bad, "✖") } else { (Tone::Warn, "●") };
     let summary = paper.tone(tone, format!("{sign} {}", recovery.summary));
     paper.heading(summary);
@@ -237,6 +241,11 @@ fn draw_recovery(recovery: &Recovery, paper: &mut Paper) {
     }
     if !recovery.next.is_empty() {
         paper.heading("Next");
+        if has_guide {
+            paper.line(
+                "Either run the command at the top, which guides you, or take these steps by hand.",
+            );
+        }
     }
     let mut said = "";
     for step in &recovery.next {

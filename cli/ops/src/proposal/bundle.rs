@@ -364,8 +364,13 @@ impl Bundle {
             format!("its preflight will refuse a loss of {loss}; run `quorate recover plan` again")
         });
         let behind = self.is_left_behind.then(|| left_behind(&declaration.survivor));
-        let reused =
-            bump.filter(|it| proposal.single(&it.param).is_none()).map(|it| it.warning.clone());
+        let reused = bump.filter(|it| proposal.single(&it.param).is_none()).map(|it| {
+            format!(
+                "{}. If doctor has warned that the installed version cannot do this, leave the \
+                 parameter out: the preflight would refuse it",
+                it.warning
+            )
+        });
         Ok(Review {
             loss,
             accepted,

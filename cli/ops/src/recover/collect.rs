@@ -24,6 +24,7 @@ use super::collection::{self, Collection, Log, LostLeaf};
 use super::host::{Host, refused};
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::{self, AGENT_CONFIG};
+use crate::names::last;
 
 /// The time that a running coordinator gets to notice its suspension and close its store.
 const RELEASED_WITHIN: Duration = Duration::from_secs(60);
@@ -219,7 +220,11 @@ fn suspend(host: &Host, origin: &Origin, agents: &[AgentConfig]) -> Result<Colle
     let folders: Vec<PathBuf> = agents.iter().map(|agent| agent.data_dir.clone()).collect();
     // A retired origin never runs again. The host's agents may follow its successor.
     let successor = host.successor_of(origin, &folders)?;
+    let listener = |agent: &AgentConfig| {
+        Some((last(agent.name.as_str()).to_owned(), agent.peer_statements.as_ref()?.listen))
+    };
     Ok(Collection {
+        listeners: agents.iter().filter_map(listener).collect(),
         coordinator: host.config.id,
         key: host.signer.vkey().to_string(),
         suspension: host.suspend(successor.as_ref().unwrap_or(origin), &folders)?.to_string(),

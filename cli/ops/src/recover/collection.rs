@@ -1,19 +1,23 @@
 //! The collection file: a format line, one line of JSON about the survivor, then an export of its log.
 
+use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader, Read, Write};
-use std::path::Path;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::export::{Root, VerifiedExport};
-use quorate_attest::id::{CharterId, Origin};
+use quorate_attest::id::{CharterId, MemberId, Origin};
 use quorate_attest::leaf::{CanonicalLeaf, Leaf};
 use quorate_attest::number::LeafIndex;
 use quorate_attest::operator_statement::IncarnationStatement;
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signatures;
 use serde::{Deserialize, Serialize};
 
 use crate::audit;
 use crate::failure::{Failure, chain};
+use crate::session::Context;
 
 const FORMAT_PREFIX: &str = "quorate-collection/";
 const FORMAT_1: &str = "quorate-collection/v1\n";
@@ -66,6 +70,9 @@ pub struct Collection {
     /// The origin of a later incarnation that this host has seen, and whose log it lacks.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub replaced_by: Option<String>,
+    /// The listener for peer statements of each agent on this host, by the agent's id.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub listeners: BTreeMap<String, SocketAddr>,
 }
 
 /// A leaf that a new incarnation does not keep.
@@ -113,6 +120,8 @@ pub struct Log {
     pub export: VerifiedExport,
     charters: Vec<CharterId>,
     incarnations: Vec<IncarnationStatement>,
+    /// The ids of the declarations that it has decided.
+    pub(super) declared: Vec<String>,
 }
 
 impl Log {
@@ -150,12 +159,16 @@ impl Log {
         } else if !begin.starts_with(quorate_attest::export::HEADER.as_bytes()) {
             return Err(damaged("it is neither a collection nor an export of the log".to_owned()));
         }
-        let (mut charters, mut incarnations) = (Vec::new(), Vec::new());
+        let (mut charters, mut incarnations, mut declared) = (Vec::new(), Vec::new(), Vec::new());
         let mut note = |leaf: &CanonicalLeaf| {
             if let Leaf::Charter(signed) = &**leaf {
                 charters.push(signed.statement.id());
             } else if let Leaf::Incarnation(signed) = &**leaf {
                 incarnations.push(signed.statement.clone());
+            } else if let Leaf::Decision(decision) = &**leaf
+                && decision.proposal.kind == Kind::DeclareDead
+            {
+                declared.push(decision.proposal.id().to_string());
             }
             on_leaf(leaf);
         };
@@ -174,7 +187,7 @@ impl Log {
             appended.map_err(|why| damaged(chain(&why)))?;
             note(&leaf);
         }
-        Ok(Self { collection, export, charters, incarnations })
+        Ok(Self { collection, export, charters, incarnations, declared })
     }
 
     /// Returns the last leaf that this log shares with the log of `origin`, if it continues that one.
@@ -223,6 +236,23 @@ pub(super) fn summary(path: &Path) -> Option<Collection> {
     let mut line = Vec::new();
     file.take(SUMMARY_BYTES_MAX).read_until(b'\n', &mut line).ok()?;
     serde_json::from_slice(&line).ok()
+}
+
+/// Returns the agents on the hosts of the collections among `files`, each as `ID=HOST:PORT`. One that
+/// listens on every address is at the host that `context` has for its coordinator.
+pub fn agent_addresses(files: &[PathBuf], context: &Context) -> Vec<String> {
+    let mut all = Vec::new();
+    for one in files.iter().filter_map(|path| summary(path)) {
+        for (id, listen) in one.listeners.iter().filter(|(id, _)| id.parse::<MemberId>().is_ok()) {
+            if listen.ip().is_unspecified() {
+                let host = context.host_of(one.coordinator);
+                all.extend(host.map(|host| format!("{id}={host}:{}", listen.port())));
+            } else {
+                all.push(format!("{id}={listen}"));
+            }
+        }
+    }
+    all
 }
 
 fn is_format(line: &[u8]) -> bool {

@@ -31,7 +31,7 @@ mod verify;
 pub use self::abort::{abort, release};
 pub use self::apply::{Applied, apply};
 pub use self::collect::{Collect, collect};
-pub use self::collection::{Collection, Log, LostLeaf};
+pub use self::collection::{Collection, Log, LostLeaf, agent_addresses};
 pub use self::declare::{Declare, declare};
 pub use self::exchange::{Exchange, SurvivingHost};
 pub use self::host::is_suspended;

@@ -40,6 +40,9 @@ pub struct Report {
     /// The rules and budgets that would hold up the plan's proposals.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub obstacles: Vec<Obstacle>,
+    /// The ids of the declarations that the kept log has decided.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) declared: Vec<String>,
 }
 
 /// A rule or budget that would hold up one of a plan's proposals.
@@ -148,6 +151,7 @@ impl Report {
             restored: survivors.iter().any(|one| one.restored),
             settlement: None,
             obstacles: Vec::new(),
+            declared: kept.declared.clone(),
         }
     }
 }

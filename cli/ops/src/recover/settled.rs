@@ -11,6 +11,7 @@ use quorate_attest::memory::{Subject, Topic};
 use quorate_attest::number::Incarnation;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
+use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
 use quorate_node::log::trust::{Accounts, Replay};
 use quorate_node::vote::{Guard, GuardError};
@@ -230,6 +231,9 @@ impl Plan {
             proposal.origin != statement.origin
                 && proposal.origin.continues(&statement.old_origin)
                 && proposal.expires.get() > report.certified_ms
+                && !report.declared.contains(&proposal.id().to_string())
+                // A first start declares nobody dead.
+                && StartKind::of(self.previous_charter(), proposal) != Some(StartKind::First)
         });
         let warning = |proposal: quorate_attest::proposal::Proposal| {
             format!(

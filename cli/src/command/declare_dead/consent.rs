@@ -77,14 +77,17 @@ impl Guide<'_> {
             "These hosts must be powered off now, and their members must not run until the survivor \
              has restarted. A paused or disconnected host is not off.",
         );
-        let word = offer(format!("add the word {STAYS_OFF} to their names"));
+        let word =
+            offer(format!("add the word {STAYS_OFF} to their names, as in `{names} {STAYS_OFF}`"));
         word.into_iter()
             .chain(attest_staying_off(&hosts.staying))
             .for_each(|line| printer.say(line));
-        let more =
-            if hosts.staying.is_empty() { String::new() } else { format!(" and {STAYS_OFF}") };
-        let typed =
-            ask(&format!("If you have made sure of that, type their names ({names}){more}: "))?;
+        let answer = if hosts.staying.is_empty() {
+            format!("({names})")
+        } else {
+            format!("and the word {STAYS_OFF} ({names} {STAYS_OFF})")
+        };
+        let typed = ask(&format!("If you have made sure of that, type their names {answer}: "))?;
         match answered(&hosts, &typed, seconds.is_some()) {
             Some(hosts) => Ok((hosts, Confirmation { confirm })),
             None => Err(unattested(&hosts)),

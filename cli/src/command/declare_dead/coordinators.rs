@@ -29,6 +29,13 @@ fn is_overtaken(plan: &Plan, charter: &Charter) -> bool {
     planned.network == charter.origin.network && planned.incarnation <= charter.origin.incarnation
 }
 
+/// Returns the operators who have not signed `plan`.
+fn unsigned(plan: &Plan) -> Vec<&str> {
+    let signers = plan.signers();
+    let operators = plan.charter().operator.iter().map(|line| line.key.name());
+    operators.filter(|it| !signers.contains(*it)).map(|it| it.as_str()).collect()
+}
+
 impl Guide<'_> {
     /// Takes one turn before the coordinators are known to have a quorum and no plan is left to submit.
     pub(super) async fn without_quorum(&mut self) -> Result<Turn, Failure> {
@@ -107,19 +114,21 @@ impl Guide<'_> {
             "The coordinators have no quorum, so nothing can be decided yet: {}.\n{START_THEM}",
             refusal.message
         );
-        let ids = Vec::from_iter(quorum.answers.iter().map(|it| it.coordinator_id.to_string()));
-        let why = if ids.is_empty() {
+        summary += "\nOtherwise power off the lost hosts, and leave the surviving ones on.";
+        let named = |id: u64| match self.session.context.host_of(id) {
+            Some(host) => format!("coordinator {id} on {host}"),
+            None => format!("coordinator {id}"),
+        };
+        let running = Vec::from_iter(quorum.answers.iter().map(|it| named(it.coordinator_id)));
+        let mut why = "This asks, takes Quorate's coordinator there out of service until the \
+                       recovery, and copies its log. The machine keeps running:"
+            .to_owned();
+        if running.is_empty() {
             summary +=
                 "\nIf every coordinator's store is lost, begin with `quorate restore BACKUP`.";
-            "Otherwise power them off. This asks, then suspends the host and copies its log:"
-                .to_owned()
         } else {
-            format!(
-                "Otherwise power them off. This asks, then suspends the host and copies its log \
-                 (still running: coordinator {}):",
-                ids.join(", ")
-            )
-        };
+            why = format!("Still running: {}.\n{why}", running.join(", "));
+        }
         let next = self.on_survivors(&why).answered(vec!["--suspend".to_owned()]);
         self.reporter.end(("no-quorum", summary), vec![next], Exit::NoQuorum)
     }
@@ -179,7 +188,7 @@ impl Guide<'_> {
             }
             let ask = |plan: &mut Plan| -> Result<(), Failure> {
                 self.env.printer.explain(format!("The plan for {} to sign:", last(name.as_str())));
-                self.env.printer.print(&PlanView::of(plan))?;
+                self.env.printer.print(&PlanView::of(plan).guided())?;
                 self.env.printer.explain(START_THEM);
                 let is_own = self.memory.has_planned && plan.signers().is_empty();
                 let (shown, saved) = (Attested::by_signing(plan), plan.avoidable_seconds());
@@ -232,19 +241,20 @@ impl Guide<'_> {
     async fn pass_on(&mut self, plan: &Plan, has_signed: bool) -> Result<Turn, Failure> {
         let (missing, waits) = (plan.missing_signatures() as usize, self.reporter.waits());
         let (heading, next) = if missing > 0 {
-            let signers = plan.signers();
-            let operators = plan.charter().operator.iter().map(|line| line.key.name());
-            let names = operators.filter(|it| !signers.contains(*it)).map(|it| it.as_str());
             let hosts = Attested::by_signing(plan);
             let answers = hosts.answers(Some(self.name_for(plan).as_str()));
             let why = hosts.introduce("This shows it, and signs:".to_owned());
-            let steps = self.by_each(&Vec::from_iter(names), missing, &why);
+            let steps = self.by_each(&unsigned(plan), missing, &why);
             let steps = steps.into_iter().map(|it| it.with_files([Exchange::PLAN]));
-            let summary = format!(
+            let mut summary = format!(
                 "{} needs {}. Copy it back here once it is signed.",
                 Exchange::PLAN,
                 more(missing, "signature")
             );
+            if !plan.declarations().is_empty() && unsigned(plan).len() > missing {
+                summary += "\nCall the other operators too: if all approve the declaration once it \
+                            is open, there is no veto window to wait for.";
+            }
             (("sign-plan", summary), steps.map(|it| it.answered(answers.clone())).collect())
         } else {
             let log =
@@ -268,6 +278,17 @@ impl Guide<'_> {
             return self.reporter.hand_over(heading, next, Exit::Ok).await;
         }
         self.reporter.end(heading, next, Exit::Ok)
+    }
+
+    /// Prints the lines with which the operators who have not signed `plan` end its veto window.
+    fn invite_approvals(&self, plan: &Plan) {
+        let why = "Optional: if every operator approves, there is no veto window to wait for. This \
+                   needs no file, shows the cost, and votes:";
+        for name in unsigned(plan) {
+            let mut paper = self.env.printer.aside();
+            self.by_operator(last(name), why).draw(&mut paper);
+            self.env.printer.explain_page(paper);
+        }
     }
 
     /// Verifies the recovered log and opens the plan's proposals, if a plan here is in force.
@@ -322,6 +343,9 @@ impl Guide<'_> {
                 }
                 failure
             })?;
+            if is_unopened && !opened.is_empty() {
+                self.invite_approvals(plan);
+            }
             // One that an earlier run opened is followed only while it is under way.
             let opened = opened.into_iter().filter(|_| is_unopened);
             for proposal in opened.map(|it| it.proposal()) {

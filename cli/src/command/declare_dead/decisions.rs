@@ -8,7 +8,9 @@ use quorate_ops::declare_dead::{Choice, Due};
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::proposal::{fetch, start_wait};
 use quorate_ops::recovery::Action;
-use quorate_proto::pb::v1::{Proposal, ProposalState, Tally, ValidatorRole};
+use quorate_proto::pb::v1::{
+    Consistency, ListBudgetsRequest, Proposal, ProposalState, Tally, ValidatorRole,
+};
 
 use super::Guide;
 use super::attested::Attested;
@@ -18,7 +20,8 @@ use crate::args::Confirmation;
 use crate::command::proposal::guide::{self, Guiding};
 use crate::command::proposal::wait_for;
 use crate::exit::Exit;
-use crate::view::{last, short};
+use crate::output::time::rfc3339;
+use crate::view::{last, ms, short};
 
 /// Returns how many more operators must approve, because the observers cannot make up for them.
 fn operators_needed(proposal: &Proposal) -> usize {
@@ -213,10 +216,29 @@ impl Guide<'_> {
         Ok(Turn::Again)
     }
 
+    /// Returns a further line for a summary if the irreversible budget is used up, and else nothing.
+    async fn budget_note(&self) -> String {
+        let (cluster, consistency) = (self.cluster.to_string(), Consistency::Linearizable.into());
+        let request = ListBudgetsRequest { cluster, consistency };
+        // The recovery has succeeded, so a failure to read the budgets must not end the run.
+        let budgets = self.session.client.list_budgets(request).await.map(|it| it.budgets);
+        let budgets = budgets.iter().flatten().filter(|it| it.key.ends_with("/irreversible"));
+        let until = budgets.filter_map(|it| ms(it.next_allowed.as_ref())).max();
+        until.map_or_else(String::new, |until| {
+            format!(
+                "\nThe irreversible budget is used up: another declaration before {} needs an \
+                 override (`quorate override sign --rule budget`), and `quorate doctor` fails that \
+                 check until then.",
+                rfc3339(until)
+            )
+        })
+    }
+
     /// Reports what is left when there is nothing to propose, vote on or follow.
     async fn conclude(&mut self, charter: &Charter, due: &Due) -> Result<Turn, Failure> {
         if [&due.lost, &due.joined, &due.returned].iter().any(|members| !members.is_empty()) {
-            return self.ask_for_hosts(charter, due);
+            let budget = self.budget_note().await;
+            return self.ask_for_hosts(charter, due, &budget);
         }
         let has_acted = !self.memory.targets.is_empty();
         let is_whole = due.serves && due.dead.is_empty();
@@ -252,7 +274,9 @@ impl Guide<'_> {
             next.extend(
                 are_few.then(|| Next::new(Place::NewHost, None, why, &join).optional(true)),
             );
-            let summary = format!("Cluster {} serves, and has no dead member.", self.cluster);
+            let budget = self.budget_note().await;
+            let summary =
+                format!("Cluster {} serves, and has no dead member.{budget}", self.cluster);
             return self.reporter.end(("done", summary), next, Exit::Ok);
         }
         let help = if !due.steps.is_empty() {

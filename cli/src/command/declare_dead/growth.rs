@@ -214,14 +214,18 @@ impl Guide<'_> {
                 .explain(format!("{}: {roles}; fingerprint {fingerprint}", request_file(member)));
         }
         charter::explain(old, new, self.env);
+        let check = if requests.is_empty() {
+            "with the first signer, who has the requests, that their fingerprints matched"
+        } else {
+            "that each new host has printed the fingerprint of its request, as shown above"
+        };
         let question = Question {
             danger: Danger::Irreversible,
             cluster: self.cluster.to_string(),
             act: format!("adding the new hosts in epoch {}", new.epoch),
             impact: vec![
                 "ends        all open proposals".to_owned(),
-                "check       that each new host has printed the fingerprint of its request"
-                    .to_owned(),
+                format!("check       {check}"),
             ],
             answering: None,
         };
@@ -317,15 +321,43 @@ impl Guide<'_> {
             next.push(self.by_caller("Once their daemons run, this proposes the rejoins:"));
         }
         let summary = format!(
-            "The new hosts of {} have joined, and their agents do not run yet. If one is lost, replace \
-             its request here by a new one.",
+            "The charter now lists the new hosts of {}. Each must accept its grant and start its \
+             daemons. If one is lost, replace its request here by a new one.",
             joined.join(", ")
         );
         self.reporter.hand_over(("start-hosts", summary), next, Exit::Ok).await
     }
 
-    /// Ends the run with the steps that give each dead member a host.
-    pub(super) fn ask_for_hosts(&mut self, charter: &Charter, due: &Due) -> Result<Turn, Failure> {
+    /// Returns the caller's line that approves new hosts, and the words on the directory that it needs.
+    fn approval(&self) -> (shell::Command, String) {
+        let record = format!("cluster-{}.toml", self.cluster);
+        let (mut line, mut files) = (self.reporter.line(), vec![record.as_str()]);
+        if self.args.own_ca {
+            line = line.flag("--own-ca");
+        } else {
+            files.push("ca.key");
+        }
+        let mut needs = format!(
+            "New hosts need the deployment's directory that `quorate init` wrote, with {}.",
+            files.join(" and ")
+        );
+        if let Some(directory) = self.args.deployment.value_for(&files, self.env) {
+            if directory == "DIR" {
+                needs +=
+                    " It is not here, and is often kept offline: fetch it, and give it for DIR.";
+            }
+            line = line.option("--deployment", directory);
+        }
+        (line, needs)
+    }
+
+    /// Ends the run with the steps that give each dead member a host. `budget` ends the summary.
+    pub(super) fn ask_for_hosts(
+        &mut self,
+        charter: &Charter,
+        due: &Due,
+        budget: &str,
+    ) -> Result<Turn, Failure> {
         let mut next = Vec::new();
         for member in &due.lost {
             let agent = charter.agents(&self.cluster).find(|line| line.member.as_str() == member);
@@ -336,9 +368,12 @@ impl Guide<'_> {
             if is_beside || (charter.shares_hosts() && charter.coordinators() < 3) {
                 line = line.option("--coordinator", "HOST");
             }
-            let why = "Give its address for HOST, and the member's client port for PORT. This makes \
-                       its keys and a request:";
-            next.push(Next::new(Place::NewHost, Some(member.as_str()), why, &line));
+            let why = format!(
+                "Give its address for HOST, and the port on which the member serves clients for PORT. \
+                 If both are as on the lost host, `--join {member}` is enough.\n\
+                 This makes its keys and a request:"
+            );
+            next.push(Next::new(Place::NewHost, Some(member.as_str()), &why, &line));
         }
         if !due.lost.is_empty() {
             let why =
@@ -351,11 +386,17 @@ impl Guide<'_> {
         let rejoins = rejoins.filter(|it| it.member.as_ref().is_some_and(is_returned));
         let mut why =
             Vec::from_iter(rejoins.map(|it| format!("{}.", it.why.trim_end_matches(':'))));
+        let mut line = self.reporter.line();
+        if !due.lost.is_empty() {
+            let (approval, needs) = self.approval();
+            line = approval;
+            why.push(needs);
+        }
         why.push("This brings the members back:".to_owned());
         let files = due.lost.iter().map(|member| request_file(member));
-        next.push(self.by_caller(&why.join("\n")).with_files(files));
+        next.push(self.by_caller_as(line, &why.join("\n")).with_files(files));
         let summary = format!(
-            "Cluster {} serves. Still declared dead: {}.",
+            "Cluster {} serves. Still declared dead: {}.{budget}",
             self.cluster,
             due.dead.join(", ")
         );

@@ -52,7 +52,8 @@ pub(super) async fn run(
             request.fingerprint(),
             path.display()
         );
-        let why = "Once the requests of all new hosts are there, this approves them:";
+        let why = "Once the requests of all new hosts are there, this approves them. Add \
+                   `--deployment DIR` if the directory from `quorate init`, with ca.key, is elsewhere:";
         let next = Next::new(Place::Operator, None, why, &reporter.line());
         // The report that led here has named that step already.
         let next =

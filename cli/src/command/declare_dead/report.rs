@@ -83,7 +83,7 @@ impl Next {
             name: name.map(str::to_owned),
             why: why.to_owned(),
             copy: Vec::new(),
-            placeholders: ["HOST", "PORT"].into_iter().filter(has).collect(),
+            placeholders: ["HOST", "PORT", "DIR"].into_iter().filter(has).collect(),
             command: shell::command(&arguments),
             arguments,
             answers: Vec::new(),

@@ -208,8 +208,10 @@ impl<'a> Survivor<'a> {
                 None => {}
             }
         }
-        let mut summary =
-            format!("Coordinator {id} is recovered. Start it and its agent, unless they run.");
+        let mut summary = format!(
+            "Coordinator {id} is recovered. If it and its agent still run, nothing is needed \
+             here; otherwise start them."
+        );
         if !was_suspended && !self.is_collected {
             summary += &format!(
                 "\nAn earlier run has applied {0}. If the quorum is lost again, move {0} away and \

@@ -127,8 +127,9 @@ impl Record {
         };
         if !path.exists() {
             return Err(invalid("there is no such file to configure an agent from".to_owned()).help(
-                "name its folder with --deployment, or create it with `quorate join cluster` and \
-                 the cluster's flags as for `quorate init`",
+                "add --deployment DIR, the directory that `quorate init` or `quorate join found` \
+                 wrote; it also holds ca.key, and is often kept offline. Only if it lacks this file, \
+                 create that with `quorate join cluster` and the cluster's flags as for `quorate init`",
             ));
         }
         let mut record: Self = toml::from_str(&files::read_edited(&path)?)

@@ -44,6 +44,14 @@ impl DeploymentArg {
         })
     }
 
+    /// Returns the value of `--deployment` for a later command that needs `files`: the given one, or a
+    /// placeholder if the default directory lacks one of them.
+    pub(in crate::command) fn value_for(&self, files: &[&str], env: &Env) -> Option<String> {
+        let has_all = |directory: PathBuf| files.iter().all(|it| directory.join(it).exists());
+        let given = self.deployment.as_ref().map(|it| it.display().to_string());
+        given.or_else(|| (!self.directory(env).is_ok_and(has_all)).then(|| "DIR".to_owned()))
+    }
+
     pub(in crate::command) fn describe(
         &self,
         query: &Query,

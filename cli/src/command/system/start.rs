@@ -565,6 +565,13 @@ impl Start<'_> {
         loop {
             let joining = survey.joining(&past);
             if joining.is_empty() {
+                // The readings may lag behind the outcome.
+                let state = if survey.serves() {
+                    "has started, and serves"
+                } else {
+                    "has started; `quorate status` shows whether it serves yet"
+                };
+                self.env.printer.explain(format!("Cluster {} {state}.", self.cluster));
                 return Ok(Exit::Ok);
             }
             survey = self.pause(format!("{} to join", joining.join(", "))).await?;
