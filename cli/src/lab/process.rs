@@ -87,11 +87,16 @@ fn inherited_descriptors() -> Vec<u32> {
 /// Returns the words before a command that keep the inherited descriptors from it, since those lead to
 /// real files and sockets. Safe Rust cannot close them, and only bash can name those above 9.
 pub(super) fn without_descriptors() -> Vec<String> {
-    let inherited = inherited_descriptors();
-    let Some(highest) = inherited.iter().max() else { return Vec::new() };
-    let closed: Vec<String> = inherited.iter().map(|number| format!("{number}>&-")).collect();
-    let shell = if *highest > 9 { "bash" } else { "sh" };
-    [shell, "-c", &format!("exec \"$@\" {}", closed.join(" ")), shell].map(str::to_owned).into()
+    closing(&inherited_descriptors())
+}
+
+fn closing(descriptors: &[u32]) -> Vec<String> {
+    let Some(highest) = descriptors.iter().max() else { return Vec::new() };
+    let closed: Vec<String> = descriptors.iter().map(|number| format!("{number}>&-")).collect();
+    let script = format!("exec \"$@\" {}", closed.join(" "));
+    // bash takes a socket as its input for a remote login, and would run the user's .bashrc.
+    let shell: &[&str] = if *highest > 9 { &["bash", "--norc"] } else { &["sh"] };
+    [shell, &["-c", &script, "sh"]].concat().into_iter().map(str::to_owned).collect()
 }
 
 /// Returns a file in memory. Unlike a pipe, it needs no reader and no daemon can hold it open.
@@ -161,5 +166,25 @@ impl Drop for FirstProcess {
     fn drop(&mut self) {
         self.kill();
         drop(self.launcher.wait());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::os::fd::OwnedFd;
+    use std::os::unix::net::UnixStream;
+
+    use super::*;
+
+    #[test]
+    fn closing_descriptors_runs_no_startup_file_when_the_input_is_a_socket() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::write(home.path().join(".bashrc"), "echo startup").unwrap();
+        let (_near, far) = UnixStream::pair().unwrap();
+        let words = closing(&[10]);
+        let mut command = Command::new(&words[0]);
+        command.args(&words[1..]).args(["echo", "carried"]).stdin(OwnedFd::from(far));
+        command.env_remove("SHLVL").env_remove("BASH_ENV").env("HOME", home.path());
+        assert_eq!(command.output().unwrap().stdout, b"carried\n");
     }
 }
