@@ -146,6 +146,7 @@ async fn a_restart_that_other_agents_facts_support_is_proposed_once_and_approved
     let world = World::new();
     let watch = watchman(&world, Automation::Restart);
     watch.see("n2", Up).await;
+    watch.see("n4", Up).await;
     watch.see("n4", Down).await;
     let observed = watch
         .until("its facts are sent", |told| {

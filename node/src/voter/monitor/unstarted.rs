@@ -7,6 +7,10 @@ use quorate_attest::log_time::{LogTime, Span};
 
 use crate::probe::detect::Suspicion;
 
+/// Reports are fetched only for a suspect, which may have started just then. The probes get this time
+/// to notice that.
+const NOTICE_WITHIN: Span = Span::from_secs(2);
+
 /// This agent's record of the members' first starts.
 #[derive(Debug, Default)]
 pub(super) struct Unstarted {
@@ -14,6 +18,8 @@ pub(super) struct Unstarted {
     reported: BTreeMap<MemberId, LogTime>,
     /// The agents that the coordinators have an observation of, if that is known.
     reporters: Option<BTreeSet<KeyName>>,
+    /// The time at which this process first fetched the reports.
+    first_fetched: Option<LogTime>,
     /// The members that have answered this process.
     answered: BTreeSet<MemberId>,
 }
@@ -27,6 +33,7 @@ impl Unstarted {
     ) {
         self.reported.extend(members.into_iter().map(|member| (member, now)));
         self.reporters = reporters;
+        self.first_fetched.get_or_insert(now);
     }
 
     pub(super) fn note_answer(&mut self, member: &MemberId) {
@@ -47,13 +54,14 @@ impl Unstarted {
         let reported = self.reported.get(&suspicion.member);
         let is_absent =
             agent.zip(self.reporters.as_ref()).is_some_and(|(it, all)| !all.contains(it));
+        let is_early = self.first_fetched.is_some_and(|at| now.since(at) < NOTICE_WITHIN);
         reported.is_some_and(|at| suspicion.since <= *at && now.since(*at) <= freshness)
-            || is_absent && !self.answered.contains(&suspicion.member)
+            || (is_absent || is_early) && !self.answered.contains(&suspicion.member)
     }
 
     /// Returns every recorded time, to be moved when the clock steps.
     pub(super) fn times_mut(&mut self) -> impl Iterator<Item = &mut LogTime> {
-        self.reported.values_mut()
+        self.reported.values_mut().chain(&mut self.first_fetched)
     }
 }
 
@@ -81,6 +89,17 @@ mod tests {
         assert!(explains(&known, 0, 601));
         assert!(!explains(&known, 602, 605), "it has answered in between");
         assert!(!explains(&known, 0, 616), "its agent no longer says so");
+    }
+
+    #[test]
+    fn a_member_that_starts_just_before_the_reports_are_fetched_has_not_failed() {
+        let mut known = Unstarted::default();
+        known.take(BTreeSet::new(), None, at(3));
+        assert!(explains(&known, 0, 4));
+        known.take(BTreeSet::new(), None, at(5));
+        assert!(!explains(&known, 0, 5), "it still does not answer");
+        known.note_answer(&"n3".parse().unwrap());
+        assert!(!explains(&known, 0, 4));
     }
 
     #[test]
