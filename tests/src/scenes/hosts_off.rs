@@ -120,7 +120,7 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
         if case.skips {
             return Err("progress: the survivor waits");
         }
-        // Nobody has attested anything for a host with a proof, so its member may run by now.
+        // No attestation keeps a proven host off, so its member may run by now.
         let may_run = case.how.starts_with("proof:") && !case.is_off;
         let (later, limit) = (world.now.saturating_add(LONG), Duration::from_secs(40));
         let asked = judge_still_off(&adapters, &certificate.decision, later, limit);

@@ -142,7 +142,7 @@ impl Records {
     fn is_known(&self, fault: &Fault, time: u64) -> bool {
         let read = time.saturating_sub(READINGS_MS);
         let look = |from: u64| self.samples.iter().find(|it| it.at >= from);
-        // Nobody looks during some steps, and a later look still gives a least height.
+        // Some steps take no samples; a later sample still gives a lower bound on the height.
         let least = look(read).map(|it| it.tip.saturating_sub((it.at - read).div_ceil(BLOCK_MS)));
         let needed = look(*fault.time.end()).map(|it| it.tip + fault.shows_after);
         needed.is_some() && least.max(self.tip_at(read)) >= needed
