@@ -313,7 +313,10 @@ impl Guide<'_> {
             next.push(accept.with_files([grant_file(member)]).optional(waits));
         }
         if requests.is_empty() {
-            let why = self.reporter.resumes("writes the grants for the new hosts");
+            let why = format!(
+                "Keep any --deployment and --own-ca of the run that drafted {AMENDMENT}.\n{}",
+                self.reporter.resumes("writes the grants for the new hosts")
+            );
             let by = self.memory.drafter.as_ref().map(|name| self.by_operator(name, &why));
             let files = joined.iter().map(|member| request_file(member));
             next.push(by.unwrap_or_else(|| self.by_caller(&why).with_files(files)).optional(waits));
