@@ -193,4 +193,30 @@ mod tests {
              --ignore-agent n3 --keep gate:kv/n1"
         );
     }
+
+    #[test]
+    fn a_collection_gives_the_addresses_of_its_agents() {
+        let mut collection = quorate_ops::recover::Collection::default();
+        collection.coordinator = 2;
+        for (id, listen) in
+            [("n1", "192.0.2.1:7710"), ("n2", "0.0.0.0:7711"), ("n=3", "192.0.2.3:7712")]
+        {
+            collection.listeners.insert(id.to_owned(), listen.parse().unwrap());
+        }
+        let folder = tempfile::tempdir().unwrap();
+        let logs = ["collection", "export"].map(|name| folder.path().join(name));
+        let summary = serde_json::to_string(&collection).unwrap();
+        std::fs::write(&logs[0], format!("quorate-collection/v1\n{summary}\n")).unwrap();
+        std::fs::write(&logs[1], quorate_attest::export::HEADER).unwrap();
+        let mut context = quorate_ops::session::Context::default();
+        assert_eq!(agent_addresses(&logs, &context), ["n1=192.0.2.1:7710"]);
+        for (id, address) in [(1, "other.example:7700"), (2, "[2001:db8::2]:7700")] {
+            let address = address.to_owned();
+            context.endpoints.push(quorate_proto::client::Endpoint { id, address });
+        }
+        assert_eq!(
+            agent_addresses(&logs, &context),
+            ["n1=192.0.2.1:7710", "n2=[2001:db8::2]:7711"]
+        );
+    }
 }

@@ -200,4 +200,24 @@ mod tests {
         assert!(!asks(&["n2"], false));
         assert!(!asks(&[], true));
     }
+
+    #[test]
+    fn a_guided_listing_keeps_the_cause_and_drops_the_options() {
+        let why = "its address is unknown; add --agent ID=HOST:PORT or --agent-state FILE";
+        for is_guided in [false, true] {
+            let listing = serde_json::json!({
+                "heard": ["n2"],
+                "unknown": [{ "agent": "n1", "why": why }],
+                "differences": [],
+                "postponed": 0,
+            });
+            let mut paper =
+                Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Iso8601).paper();
+            let listing = serde_json::from_value::<Listing>(listing).unwrap();
+            draw_listing(&listing, is_guided, &mut paper);
+            let text = paper.into_text();
+            assert!(text.contains("agent n1: its address is unknown"), "{text}");
+            assert_eq!(text.contains("--agent"), !is_guided, "{text}");
+        }
+    }
 }

@@ -295,3 +295,18 @@ pub(super) fn with_same_command(failure: Failure) -> Failure {
     }
     failure
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_script_is_told_of_a_missing_deployment_directory() {
+        let placeholders = |directory: &str| {
+            let line = shell::quorate("declare-dead").option("--deployment", directory);
+            Next::new(Place::Operator, None, "why", &line).placeholders
+        };
+        assert_eq!(placeholders("DIR"), ["DIR"]);
+        assert!(placeholders("/media/DIR").is_empty());
+    }
+}

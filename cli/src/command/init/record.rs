@@ -216,3 +216,17 @@ fn relocate(
     let default = port.map(|port| HostPort { host: place.client.host.clone(), port });
     agents.extend(place.agent.clone().or(default).map(|at| (member.clone(), at)));
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_missing_record_asks_for_the_directory_before_it_offers_a_new_record() {
+        let folder = tempfile::tempdir().unwrap();
+        let failure = Record::read(folder.path(), &"kv".parse().unwrap()).err().unwrap();
+        let help = failure.help.as_deref().unwrap();
+        let (first, _) = help.split_once("`quorate join cluster`").unwrap();
+        assert!(first.contains("--deployment DIR") && first.contains("Only if"), "{help}");
+    }
+}

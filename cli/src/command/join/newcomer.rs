@@ -20,8 +20,12 @@ use crate::output::{Paper, View};
 /// Returns the steps that let a new coordinator notify, if one has joined. A grant holds no secret.
 pub(in crate::command) fn carry_over(roles: &[Joined]) -> Option<String> {
     let joined = roles.iter().find(|it| it.identity.role() == Role::Coordinator)?;
-    let (config, folder) = (joined.config.display(), file::parent(&joined.config).display());
-    Some(format!(
+    Some(sink_steps(&joined.config))
+}
+
+fn sink_steps(config: &Path) -> String {
+    let (config, folder) = (config.display(), file::parent(config).display());
+    format!(
         "A new coordinator pages nobody until it has the others' sinks. Before you start it, look at \
          another coordinator's configuration ({COORDINATOR_CONFIG} if installed):\n\
          - If it has [notify] or [alertmanager] tables, append them to {config}.\n\
@@ -32,7 +36,7 @@ pub(in crate::command) fn carry_over(roles: &[Joined]) -> Option<String> {
          Alertmanager needs it. Add this host to any Prometheus and Alertmanager.\n\
          Once it runs, check on an operator's machine with `quorate notify sinks` and \
          `quorate notify test`."
-    ))
+    )
 }
 
 /// Arguments of `join request`.
@@ -251,4 +255,19 @@ fn next_steps(joined: &Joined) -> Vec<String> {
         }
     });
     steps
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_coordinator_is_told_where_each_notification_file_goes() {
+        let steps = sink_steps(Path::new("new/coordinator/coordinator.toml"));
+        for file in ["coordinator.toml", "webhook.pem", "alertmanager.token"] {
+            assert!(steps.contains(&format!(" to new/coordinator/{file}")), "{steps}");
+        }
+        assert!(steps.contains("`quorate notify test`"), "{steps}");
+        assert_eq!(carry_over(&[]), None);
+    }
 }
