@@ -266,7 +266,8 @@ pub(crate) fn checks(
     if checks.is_empty() {
         checks.push(HostCheck::passed(name, "the adapter's preflight passes"));
     }
-    let consider = "remove its cause, or allow for it in the runbook and pass --ignore adapter";
+    let consider = "a recovery would run with this limitation; correct the setting or member \
+                    concerned, or note the limitation in your runbook and pass --ignore adapter";
     checks.extend(
         preflight.warnings.iter().map(|fact| HostCheck::warning("adapter", fact, consider)),
     );
