@@ -21,7 +21,7 @@ use crate::session::Context;
 
 const FORMAT_PREFIX: &str = "quorate-collection/";
 const FORMAT_1: &str = "quorate-collection/v1\n";
-/// Adds readings, roster reports, applied incarnations and `replacedBy`.
+/// Adds readings, roster reports, applied incarnations, `replacedBy` and listeners.
 const FORMAT_2: &str = "quorate-collection/v2\n";
 /// The longest line of JSON.
 const SUMMARY_BYTES_MAX: u64 = 16 << 20;
@@ -104,7 +104,8 @@ impl Collection {
         let is_first = self.readings.is_empty()
             && self.roster_reports.is_empty()
             && self.applied.is_empty()
-            && self.replaced_by.is_none();
+            && self.replaced_by.is_none()
+            && self.listeners.is_empty();
         if is_first { FORMAT_1 } else { FORMAT_2 }
     }
 }
@@ -273,4 +274,20 @@ pub(super) fn open_export(path: &Path) -> std::io::Result<impl Read> {
 pub(super) fn applied(leaves: &[Leaf]) -> &[Leaf] {
     let is_pair = |pair: &&[Leaf]| matches!(pair, [Leaf::Incarnation(_), Leaf::Charter(_)]);
     &leaves[..2 * leaves.chunks(2).take_while(is_pair).count()]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn listeners_need_version_2() {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
+        for (name, format, listeners) in
+            [("recovery/collection", FORMAT_1, 0), ("recovery-2/listeners.collection", FORMAT_2, 1)]
+        {
+            let collection = Log::read(&fixtures.join(name)).unwrap().collection.unwrap();
+            assert_eq!((collection.format(), collection.listeners.len()), (format, listeners));
+        }
+    }
 }

@@ -33,7 +33,8 @@ use crate::proposal::{former, start_wait};
 use crate::signing::Signer;
 
 const FORMAT_1: &str = "quorate-recovery-plan/v1";
-/// Adds roster reports, abandons, obstacles, overrides and readings.
+/// Adds roster reports, abandons, overrides and readings, and to the report `obstacles`,
+/// `settlement`, `restored` and `declared`.
 const FORMAT_2: &str = "quorate-recovery-plan/v2";
 /// The largest plan: it holds two charters of up to a mebibyte each.
 const BYTES_MAX: u64 = 16 << 20;
@@ -89,7 +90,10 @@ impl Stored {
         let is_first = self.abandons.is_empty()
             && self.roster_reports.is_empty()
             && !self.declarations.iter().any(|it| it.is_left_behind() || it.has_readings())
-            && self.report.obstacles.is_empty();
+            && self.report.obstacles.is_empty()
+            && self.report.settlement.is_none()
+            && !self.report.restored
+            && self.report.declared.is_empty();
         if is_first { FORMAT_1 } else { FORMAT_2 }
     }
 }

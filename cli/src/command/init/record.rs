@@ -20,7 +20,9 @@ use serde::{Deserialize, Serialize};
 use super::cluster::ClusterArgs;
 use super::system::SystemArgs;
 
-const FORMAT: &str = "quorate-cluster/v1";
+const FORMAT_1: &str = "quorate-cluster/v1";
+/// Adds `service`, `container`, `cometbft_home` and `full_nodes`.
+const FORMAT_2: &str = "quorate-cluster/v2";
 const HEADER: &str =
     "# The flags of a guarded cluster. `quorate join` configures new agents from them.\n";
 
@@ -55,6 +57,7 @@ impl Record {
     ) -> Result<Self, Failure> {
         let mut system = args.system.clone();
         system.anchor()?;
+        let format = if system.fits_format_1() { FORMAT_1 } else { FORMAT_2 };
         let absolute =
             |path: &PathBuf| std::path::absolute(path).map_err(|error| Failure::file(path, error));
         let member = |one: &NamedMember| match one.url.as_ref().or(one.address.as_ref()) {
@@ -63,7 +66,7 @@ impl Record {
         };
         let agents = args.members.iter().zip(agents);
         Ok(Self {
-            format: FORMAT.to_owned(),
+            format: format.to_owned(),
             cluster: args.cluster.to_string(),
             adapter: args.adapter.to_string(),
             members: args.members.iter().map(member).collect(),
@@ -134,9 +137,10 @@ impl Record {
         }
         let mut record: Self = toml::from_str(&files::read_edited(&path)?)
             .map_err(|error| invalid(redact::parser_message(&error)))?;
-        if record.format != FORMAT || record.cluster != cluster.as_str() {
+        let is_known = matches!(record.format.as_str(), FORMAT_1 | FORMAT_2);
+        if !is_known || record.cluster != cluster.as_str() {
             return Err(invalid(format!(
-                "expected format = \"{FORMAT}\" and cluster = \"{cluster}\""
+                "expected format = \"{FORMAT_1}\" or \"{FORMAT_2}\", and cluster = \"{cluster}\""
             )));
         }
         if record.adapter == file::NAME {
@@ -220,6 +224,21 @@ fn relocate(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_frozen_records_of_both_versions_are_written_back_whole() {
+        let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures");
+        for (folder, cluster, is_first) in
+            [("join", "kv", true), ("cluster-2", "kv", false), ("cluster-2", "chain", false)]
+        {
+            let folder = fixtures.join(folder);
+            let record = Record::read(&folder, &cluster.parse().unwrap()).unwrap();
+            assert_eq!(record.system.fits_format_1(), is_first);
+            let text = files::read_edited(&folder.join(format!("cluster-{cluster}.toml"))).unwrap();
+            let written: toml::Table = toml::to_string(&record).unwrap().parse().unwrap();
+            assert_eq!(written, text.parse::<toml::Table>().unwrap());
+        }
+    }
 
     #[test]
     fn a_missing_record_asks_for_the_directory_before_it_offers_a_new_record() {

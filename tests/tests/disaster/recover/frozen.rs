@@ -7,6 +7,7 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_ops::amendment;
 use quorate_ops::recover::{self, Declare, Known, Plan};
+use serde_json::Value;
 
 fn fixture(name: &str) -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("fixtures/recovery-2").join(name)
@@ -65,6 +66,26 @@ fn a_plan_keeps_its_approved_abandon() {
     let [abandon] = plan.abandons() else { panic!("one action was under way") };
     assert_eq!(abandon.proposal().target.as_str(), "decision:1");
     assert_eq!(abandon.votes().map(|votes| votes.lines.len()), Some(2));
+}
+
+#[test]
+fn a_report_that_version_1_cannot_hold_is_written_as_version_2() {
+    let folder = tempfile::tempdir().unwrap();
+    let json = |path: &Path| serde_json::from_slice::<Value>(&fs::read(path).unwrap()).unwrap();
+    let written = |name: &str, plan: &Value| {
+        let path = folder.path().join(name);
+        fs::write(&path, plan.to_string()).unwrap();
+        Plan::read(&path).unwrap().write(&path).unwrap();
+        json(&path)
+    };
+    let (first, second) = (json(&fixture("../recovery/plan")), json(&fixture("report.plan")));
+    assert_eq!(written("first", &first)["format"], "quorate-recovery-plan/v1");
+    assert_eq!(written("second", &second), second);
+    for key in ["restored", "settlement", "declared"] {
+        let mut plan = first.clone();
+        plan["report"][key] = second["report"][key].clone();
+        assert_eq!(written(key, &plan)["format"], "quorate-recovery-plan/v2", "{key}");
+    }
 }
 
 #[test]

@@ -155,7 +155,7 @@ fn altered_truncated_and_foreign_files_are_refused() {
     let over_charter = format!("recover collect {} --out @charter.leaf", config(1));
     console.fails(0, &over_charter, 1, "not overwritten");
 
-    for (from, to) in [("size 103", "size 102"), ("skew ", "skew 1"), ("plan/v1", "plan/v9")] {
+    for (from, to) in [("size 103", "size 102"), ("skew ", "skew 1"), ("plan/v", "plan/v9")] {
         assert!(plan.contains(from));
         write(&plan.replace(from, to));
         console.fails(0, &apply(1, "bad"), UNVERIFIED, "no valid recovery plan");
