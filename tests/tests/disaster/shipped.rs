@@ -1,5 +1,7 @@
 //! The shipped system files, on the real programs, and the mistakes in a file that `system test` finds.
 
+use quorate_attest::shell;
+use quorate_harness::namespaces::Namespaces;
 use quorate_tests::{binary, manual};
 use serde_json::Value;
 
@@ -73,6 +75,29 @@ fn galera_passes_the_checks_and_random_histories() {
 fn galera_loses_no_write_when_two_members_return_to_one_that_lags() {
     let (code, report) = test(&["galera", "--steps", "dedicated, lag n3, off n1 n2, recover"]);
     assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
+}
+
+#[test]
+#[ignore = "five minutes, mostly the default charter's waits; needs root, iproute2, jq, MariaDB and Galera"]
+fn galera_keeps_every_write_when_operators_follow_the_page_for_two_lost_hosts() {
+    let hosts = Namespaces::new(3).expect("network namespaces");
+    let file: toml::Table = shipped("galera").parse().expect("TOML");
+    let mut settings = Vec::new();
+    for at in 0..3 {
+        let (n, name, address) = (at + 1, hosts.name(at), hosts.address(at));
+        settings.push(format!("NAMESPACE[{n}]={name} ADDRESS[{n}]={address}"));
+    }
+    for key in ["create", "setup", "write", "read"] {
+        let command = shell::command([file["test"][key].as_str().expect("a command")]);
+        settings.push(format!("TEST_{}={command}", key.to_uppercase()));
+    }
+    let scripts = [
+        "disaster/recover/shared/hosts",
+        "operations/notify/outage/receiver",
+        "disaster/declare_dead/printed",
+        "disaster/declare_dead/galera",
+    ];
+    manual::run_script(&scripts, &settings.join("\n"), "20m");
 }
 
 #[test]

@@ -54,7 +54,11 @@ fn the_survivor_does_not_wait_once_each_operator_attests_that_the_hosts_stay_off
 #[test]
 #[ignore = "five minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
 fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
-    let scripts = ["disaster/recover/shared/hosts", "disaster/declare_dead/shared"];
+    let scripts = [
+        "disaster/recover/shared/hosts",
+        "disaster/declare_dead/printed",
+        "disaster/declare_dead/shared",
+    ];
     let said = manual::run_script(&scripts, "", "20m");
     let typed: Vec<&str> = said.lines().filter_map(|line| line.strip_prefix("typed: ")).collect();
     assert!((8..=12).contains(&typed.len()), "{typed:#?}");

@@ -1,0 +1,84 @@
+# shellcheck shell=bash
+# Operators who run only the lines that declare-dead prints. Each machine is a directory.
+
+touch reports
+REPORTS_READ=0
+
+# Starts a line of declare-dead in the background on the machine $1. Its reports go to `reports`.
+# A machine with namespaces of its own has the program `enter`, which runs a command in them.
+type_at() {
+    echo "typed: $*"
+    (
+        cd "$1" || exit
+        [[ $1 == ana || $1 == ben ]] || unset QUORATE_CONFIG
+        [ ! -x enter ] || set -- "$1" ./enter "${@:2}"
+        exec "${@:2}" -o jsonl >> ../reports 2>> "../$1.log"
+    ) &
+    PIDS[$1]=$!
+}
+
+# Copies the newest file named $1 to the machine $2.
+copy_to() {
+    local file newest=
+    for file in {ana,ben,host1,new-n2,new-n3}/"$1"; do
+        if [ -e "$file" ] && [[ -z $newest || $file -nt $newest ]]; then newest=$file; fi
+    done
+    [ -n "$newest" ] && { [ "$newest" = "$2/$1" ] || cp "$newest" "$2/$1"; }
+}
+
+# Takes one step of a report, given as JSON.
+take() {
+    local on name machine file words n
+    read -r on name < <(jq -r '"\(.on) \(.name // "ana")"' <<< "$1")
+    case $on in
+        operator) machine=$name ;;
+        survivor) machine=host1 ;;
+        new-host) machine=new-$name ;;
+        *) return ;;
+    esac
+    # The third operator is away.
+    [ "$machine" != chen ] || return 0
+    for file in $(jq -r '.copy[]' <<< "$1"); do
+        # An optional line may name a file that has been used up.
+        if jq -e .optional <<< "$1"; then copy_to "$file" "$machine" || true; else eventually copy_to "$file" "$machine"; fi
+    done
+    if jq -e .optional <<< "$1"; then return; fi
+    mapfile -t words < <(jq -r '.arguments[], .answers[]' <<< "$1")
+    words=("${words[@]/#\/etc\/quorate\//}")
+    if [ "$on" = new-host ]; then
+        n=${name#n}
+        words=("${words[@]/%HOST:PORT/$(address "$n")}")
+        words=("${words[@]/#HOST/$(at $((26 + 2 * n)))}")
+    fi
+    if [ "${words[2]}" = run ]; then
+        echo "typed: $machine ${words[*]}"
+        start "$machine/${words[4]}"
+    else
+        type_at "$machine" "${words[@]}"
+    fi
+}
+
+# Waits for the next report, and sets STAGE. A report of a failure ends the test.
+next_report() {
+    REPORTS_READ=$((REPORTS_READ + 1))
+    eventually awk -v line="$REPORTS_READ" 'NR == line { print; found = 1 } END { exit !found }' reports > report
+    cat report
+    STAGE=$(jq -r .stage report)
+    [[ $STAGE != failed && $STAGE != advice ]] || exit 1
+}
+
+# Takes every step of the last report.
+take_steps() {
+    local step steps
+    mapfile -t steps < <(jq -c '.next[]' report)
+    for step in "${steps[@]}"; do take "$step"; done
+}
+
+# Waits for the last run on each of these machines, which must succeed.
+await_runs() {
+    local machine
+    for machine; do
+        wait "${PIDS[$machine]}"
+        unset "PIDS[$machine]"
+    done
+}
