@@ -10,8 +10,9 @@ use std::{
 
 use quorate_attest::{
     drill::ASK_FACT,
-    id::{ClusterId, KeyName},
+    id::{ClusterId, KeyName, ProposalId},
     log_time::{LogTime, Span},
+    preflight,
 };
 use quorate_core::Machine;
 use tokio::{
@@ -103,6 +104,7 @@ impl Activity {
     async fn follow(self, handle: Handle) {
         let mut applied = handle.applied();
         let (mut drilling, mut look_at) = (BTreeSet::new(), Instant::now());
+        let mut woken = BTreeSet::new();
         loop {
             // Finding drills reads every agent's facts, which is too much for each entry.
             if look_at <= Instant::now() {
@@ -113,11 +115,23 @@ impl Activity {
             let mut clusters = handle.machine(deciding).unwrap_or_default();
             clusters.extend(drilling.iter().cloned());
             self.publish(clusters);
+            let executors = handle.machine(preflighting).unwrap_or_default();
+            for (_, agent) in executors.difference(&woken) {
+                self.wake(agent);
+            }
+            woken = executors;
             tokio::select! {
                 Ok(()) = applied.changed() => sleep(PAUSE).await,
                 () = self.asked.notified() => {}
                 () = sleep_until(look_at) => {}
             }
+        }
+    }
+
+    /// Answers `agent` now, so that a new task does not wait for its next check-in.
+    fn wake(&self, agent: &KeyName) {
+        if let Some((_, told)) = self.memory.borrow().agents.get(agent) {
+            told.send_modify(|_| {});
         }
     }
 
@@ -147,6 +161,19 @@ fn deciding(machine: &Machine) -> BTreeSet<ClusterId> {
     let names = ledger.charter().cluster.iter().map(|line| &line.name);
     let open = machine.state().open().values().map(|open| &open.proposal().cluster);
     names.filter(|name| ledger.slot(name).is_some()).chain(open).cloned().collect()
+}
+
+/// Returns each open proposal that needs a preflight, with each of its executors.
+fn preflighting(machine: &Machine) -> BTreeSet<(ProposalId, KeyName)> {
+    let mut executors = BTreeSet::new();
+    let Some(ledger) = machine.state().ledger() else { return executors };
+    for open in machine.state().open().values() {
+        let proposal = open.proposal();
+        if preflight::is_required(ledger.charter(), proposal) {
+            executors.extend(proposal.executor.iter().map(|agent| (open.id(), agent.clone())));
+        }
+    }
+    executors
 }
 
 /// Returns the clusters in which an agent asks for votes on its drill.
@@ -187,6 +214,16 @@ mod tests {
         activity.rouse(Some(&"b".parse().unwrap()));
         assert_eq!(told(&["c"]), [Some(false), None]);
         assert!(*subscribe(&activity, "c").unwrap().borrow(), "a later agent is told too");
+    }
+
+    #[test]
+    fn an_agent_of_a_busy_cluster_can_be_woken_alone() {
+        let activity = Activity::default();
+        activity.publish(["a", "b"].iter().map(|name| name.parse().unwrap()).collect());
+        let [a, b] = ["a", "b"].map(|cluster| subscribe(&activity, cluster).unwrap());
+        activity.wake(&"net/agent/a".parse().unwrap());
+        assert_eq!([&a, &b].map(|it| it.has_changed().unwrap()), [true, false]);
+        assert!(*a.borrow(), "its cluster stays busy");
     }
 
     #[test]
