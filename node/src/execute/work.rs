@@ -46,6 +46,8 @@ struct Pace {
     said: BTreeSet<(FencingToken, String)>,
     /// The first certificate of an order: what waits for others to know of it counts from there.
     first: Option<(FencingToken, Offered)>,
+    /// The value of `View::served` at the last attempt.
+    served: u64,
 }
 
 impl Pace {
@@ -125,7 +127,10 @@ impl Worker {
         self.executor.close_ended().await?;
         // By the same view: in a newer one the member may be readmitted, with its hold still to end.
         if let Some(slot) = self.order(&view) {
-            if pace.may_ask(slot.token) {
+            // A survivor may be waiting only for one more coordinator to show the decision.
+            let served = view.served().get();
+            if pace.may_ask(slot.token) || (pace.first.is_some() && served > pace.served) {
+                pace.served = served;
                 self.carry_out(&slot, held, pace).await?;
             }
         } else {
