@@ -144,18 +144,20 @@ impl Agent {
         }))
     }
 
-    /// Signs the reading and the position of a follower that keeps up, and returns the check-in with both.
+    /// Signs the reading and the position of a healthy member, and returns the check-in with both.
     pub(crate) fn check_in(
         &self,
         charter: &Charter,
         cluster: &ClusterId,
+        role: reading::Role,
         observed: LogTime,
     ) -> StreamCheckInsRequest {
         let (origin, cluster, agent) = (charter.origin.clone(), cluster.clone(), self.name.clone());
         let position = Position { origin, cluster, agent, observed, position: observed.get() };
         let mut note = ReadingNote::from(&position);
         (note.decided, note.reading.participating) = (0, Some(true));
-        (note.reading.role, note.reading.serving) = (Some(reading::Role::Follower), Some(false));
+        (note.reading.role, note.reading.serving) =
+            (Some(role), Some(role == reading::Role::Writer));
         let position = self.signer.signed(position).to_bytes();
         StreamCheckInsRequest {
             check_in: Some(CheckInRequest { position, progress: None }),

@@ -15,6 +15,7 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::Span;
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
@@ -190,8 +191,11 @@ impl ScriptedAgent {
     async fn check_in(self: Arc<Self>, first: Instant) -> Result<()> {
         sleep_until(first).await;
         let Cluster { charter, name, .. } = &*self.cluster;
+        // Without a writer, the coordinators would see an outage in every cluster.
+        let is_last = charter.members(name).last().is_some_and(|it| it.member == self.agent.member);
+        let role = if is_last { reading::Role::Writer } else { reading::Role::Follower };
         let renew = || -> Result<()> {
-            let renewed = self.agent.check_in(charter, name, now()?);
+            let renewed = self.agent.check_in(charter, name, role, now()?);
             self.check_ins.update(|next| {
                 *next = renewed;
                 false

@@ -51,7 +51,9 @@ pub fn fleet_bars(report: &fleet::Report) -> Vec<Bar> {
         let (ratio, raw) = times(together.high, alone.median)?;
         let size = format!("{clusters} clusters, {agents} agents, {} MiB", mib(*peak_bytes));
         let warning = if is_saturated { "; the idle fleet saturates this host" } else { "" };
-        Some((ratio, format!("{raw}; {size}{warning}")))
+        let all = format!("alone {alone} ms, together {together} ms");
+        let more = short(together.high - alone.median);
+        Some((ratio, format!("{raw}, or {more} ms more; {all}; {size}{warning}")))
     });
     let name = format!("slowest of {} simultaneous recoveries ÷ one alone", together_ms.len());
     let is_less = *clusters < CLUSTERS || is_saturated;
