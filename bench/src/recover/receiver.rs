@@ -17,7 +17,8 @@ pub(super) const PAGE: &str = "quorate.outage.opened";
 pub(super) const RESOLVED: &str = "quorate.recovery.closed";
 /// The resolution of the time to the page.
 const POLL: Duration = Duration::from_millis(100);
-const EVENT_TIMEOUT: Duration = Duration::from_secs(120);
+/// Long enough for a saturated host, where a late page is a result and not a failure.
+const EVENT_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// The part of a notification that the benchmark reads.
 #[derive(Debug, Deserialize)]

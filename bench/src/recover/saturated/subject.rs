@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, Result};
+use anyhow::{Context as _, Result, ensure};
 use quorate_attest::export::{ExportVerifier, Root};
 use quorate_attest::leaf::Leaf;
 use quorate_harness::launcher::stdout_of;
@@ -14,6 +14,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::recover::operator::Operators;
+use crate::recover::receiver::PAGE;
 use crate::recover::scenario::{self, AGE, Plan, RECOVERY_TIMEOUT, SETUP_TIMEOUT};
 use crate::recover::site::{Layout, Site};
 use crate::recover::unattended::hung_restart;
@@ -86,13 +87,18 @@ impl Subject {
 
     /// Injects the fault, and returns the time until the member or the cluster serves again.
     pub(super) async fn recover(&self) -> Result<Duration> {
-        match &self.system {
+        let taken = match &self.system {
             System::Redis(guarded) => {
                 let guarded = Arc::clone(guarded);
-                spawn_blocking(move || hung_restart::recover(&guarded)).await?
+                let restart = spawn_blocking(move || hung_restart::recover(&guarded));
+                // The load stretches the scenario's own limit to over half an hour.
+                let ended = timeout(RECOVERY_TIMEOUT, restart).await;
+                ended.with_context(|| format!("not restarted in {RECOVERY_TIMEOUT:?}"))???
             }
-            System::Etcd(site, writers) => Box::pin(declare(site, writers)).await,
-        }
+            System::Etcd(site, writers) => Box::pin(declare(site, writers)).await?,
+        };
+        eprintln!("{}: recovered in {taken:.1?}", self.root.display());
+        Ok(taken)
     }
 
     /// Returns the coordinators' Raft term.
@@ -135,6 +141,8 @@ impl Subject {
 /// Loses two hosts and follows the page. Returns the time until the first write.
 async fn declare(site: &Site, writers: &Writers) -> Result<Duration> {
     let (plan, operators) = (Plan::attested(), Operators::new(site, false));
+    // The operators would follow an earlier page at once, which leaves detection out of the time.
+    ensure!(site.receiver.first(PAGE)?.is_none(), "a page was sent before the loss");
     let loss = Instant::now();
     scenario::lose(&plan, site)?;
     let written = writers.first_after(Instant::now());
