@@ -3,7 +3,7 @@
 use quorate_attest::shell;
 use quorate_attest::{
     agent_statement::UNABLE_FACT,
-    history::Incident,
+    history::{Escalation, Incident},
     id::{ClusterId, IncidentId, ParamKey},
     log_time::LogTime,
 };
@@ -140,20 +140,28 @@ fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb
 fn escalations(machine: &Machine) -> Vec<pb::Alarm> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
     let alarm = |(cluster, id, incident): (&ClusterId, &IncidentId, &Incident)| {
-        let escalation = incident.escalated?;
-        let (severity, target) = (escalation.severity, &incident.target);
-        Some(pb::Alarm {
-            name: "escalated".to_owned(),
-            message: format!(
-                "{cluster}: {severity} {id}: {} attempts on {target} have failed; close it with \
-                 `{}` once it is solved",
-                incident.attempts,
-                shell::quorate("incident close").argument(id)
-            ),
-            since: Some(escalation.since.into()),
-        })
+        Some(escalation_alarm(cluster, id, incident.target.as_str(), incident.escalated?))
     };
     ledger.history().incidents().filter_map(alarm).collect()
+}
+
+/// Names the decision that failed. The incident's number of attempts includes the effective ones.
+fn escalation_alarm(
+    cluster: &ClusterId,
+    id: &IncidentId,
+    target: &str,
+    escalation: Escalation,
+) -> pb::Alarm {
+    let Escalation { since, severity, number } = escalation;
+    pb::Alarm {
+        name: "escalated".to_owned(),
+        message: format!(
+            "{cluster}: {severity} {id}: decision {number} on {target} has failed; close the \
+             incident with `{}` once it is solved",
+            shell::quorate("incident close").argument(id)
+        ),
+        since: Some(since.into()),
+    }
 }
 
 /// Returns an alarm for each agent whose newest observation says that it cannot record a vote.
@@ -268,5 +276,24 @@ impl Context {
             shown.push(self.show_decision(placed, false).await?);
         }
         Ok((shown, !indexes.is_empty()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::{ladder::Severity, number::DecisionNumber};
+
+    use super::*;
+
+    #[test]
+    fn an_escalation_names_the_decision_that_failed() {
+        let number = DecisionNumber::new(3).unwrap();
+        let escalation = Escalation { since: LogTime::MIN, severity: Severity::P2, number };
+        let (cluster, id) = ("store".parse().unwrap(), "s1-7".parse().unwrap());
+        assert_eq!(
+            escalation_alarm(&cluster, &id, "member:n5", escalation).message,
+            "store: p2 s1-7: decision 3 on member:n5 has failed; close the incident with \
+             `quorate incident close s1-7` once it is solved"
+        );
     }
 }

@@ -38,6 +38,9 @@ pub(super) struct Findings {
 
 impl Findings {
     pub(super) fn add_to(self, mut verdict: Verdict, may_worsen: bool) -> Verdict {
+        // Positions do not show damaged content, so they cannot bound the harm that an adapter found.
+        let unseen = if verdict.effect == Effect::Harmful { Loss::UNKNOWN } else { Loss::NONE };
+        let loss = self.loss.map(|loss| loss.or(unseen));
         let mut said: Vec<String> = self.faults.iter().map(|(_, why)| why.clone()).collect();
         for (effect, _) in self.faults.iter().filter(|_| may_worsen) {
             if verdict.effect != Effect::Harmful {
@@ -45,10 +48,7 @@ impl Findings {
             }
         }
         said.push(std::mem::take(&mut verdict.difference));
-        said.push(format!(
-            "data loss {}",
-            self.loss.map_or("not measured".into(), |it| it.to_string())
-        ));
+        said.push(format!("data loss {}", loss.map_or("not measured".into(), |it| it.to_string())));
         if self.suspends {
             said.push("the action suspends the service".to_owned());
         } else if self.serves.is_none() {
@@ -61,7 +61,7 @@ impl Findings {
             .after
             .with(WRITERS, measure(self.writers.as_deref().map(names)))
             .with(SERVES, measure(self.serves.map(|is| value(if is { "yes" } else { "no" }))))
-            .with(LOSS, measure(self.loss.map(value)));
+            .with(LOSS, measure(loss.map(value)));
         Verdict { effect: verdict.effect, after, difference: said.join("; ") }
     }
 }
@@ -351,6 +351,24 @@ mod tests {
         reading.forks = words.map(|fork| fork.parse().unwrap()).collect();
         reading.serving = Some(true);
         reading
+    }
+
+    #[test]
+    fn only_harm_that_the_adapter_found_adds_an_unknown_loss() {
+        for (effect, fault, fall, loss) in [
+            (Effect::Harmful, None, "0", "unknown"),
+            (Effect::Harmful, None, "3", "3+unknown"),
+            (Effect::Effective, None, "0", "0"),
+            (Effect::Ineffective, None, "0", "0"),
+            (Effect::Effective, Some(Effect::Harmful), "3", "3"),
+        ] {
+            let faults = fault.into_iter().map(|it| (it, "fault".to_owned())).collect();
+            let findings = Findings { loss: fall.parse().ok(), faults, ..Findings::default() };
+            let verdict = findings.add_to(Verdict { effect, ..Verdict::unmeasured("seen") }, true);
+            assert_eq!(verdict.after.get(LOSS).value(), Some(loss), "{effect:?}, fall {fall}");
+            let said = verdict.difference;
+            assert!(said.contains(&format!("data loss {loss};")), "{said}");
+        }
     }
 
     #[test]

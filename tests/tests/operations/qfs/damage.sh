@@ -7,7 +7,7 @@ HELD=$(app shards n5)
 app down n5
 isolate
 advance
-fails 'harmful.*1 objects lost their content' redistribute member:n5 "${S1[@]}"
+fails 'harmful.*1 objects lost their content.*data loss unknown' redistribute member:n5 "${S1[@]}"
 # The first bad copy has stopped the moves.
 says "^$((OBJECTS - 1)) \$" app intact "$OBJECTS"
 says "^$HELD \$" app shards n5
