@@ -7,6 +7,7 @@ use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
+use quorate_node::systems;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
     AgentState, ClusterStatus, ClusterVerdict, DecisionRef, GetDecisionRequest, GetStatusRequest,
@@ -39,6 +40,8 @@ pub struct Choice {
     pub running: Vec<String>,
     /// The advice's warnings.
     pub cautions: Vec<String>,
+    /// Whether the system recovers by a reseat, for which a dead member's agent runs on a new host.
+    pub reseats: bool,
 }
 
 impl Choice {
@@ -263,7 +266,8 @@ impl Sight {
         // The guide offers that attestation in its own words.
         let cautions = step.why.lines().filter(|line| !line.contains(STAYS_OFF));
         let cautions = cautions.map(str::to_owned).collect();
-        Some(Choice { survivor, dead, fenced, attested, running, cautions })
+        let reseats = systems::declaration(&self.cluster.adapter).is_some_and(|it| it.reseats());
+        Some(Choice { survivor, dead, fenced, attested, running, cautions, reseats })
     }
 }
 

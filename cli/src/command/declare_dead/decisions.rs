@@ -39,6 +39,28 @@ fn missing_operators(proposal: &Proposal) -> Vec<&str> {
     missing.filter(|it| it.role() == ValidatorRole::Operator).map(|it| it.name.as_str()).collect()
 }
 
+/// Returns whether to offer `stays-off`, which is refused for a host whose agent runs. The agent of a
+/// reseat's seat must run, even if it does not yet.
+fn may_stay_off(choice: &Choice) -> bool {
+    !choice.reseats && choice.attested.iter().all(|host| !choice.running.contains(host))
+}
+
+/// Returns the help for a flag that names `member`, whose agent runs.
+fn way_forward(choice: &Choice, member: &str) -> String {
+    let next = if choice.survivor == member {
+        format!("If {member} is to survive, repeat this command without its name")
+    } else if choice.reseats {
+        format!(
+            "If {member} is the seat on a new host and the old hosts are off, give --powered-off {} \
+             instead of --stays-off: the survivor then waits",
+            choice.attested.join(",")
+        )
+    } else {
+        format!("Power the host of {member} off, and repeat this command once its agent is silent")
+    };
+    format!("check which hosts are off; `quorate status` shows what the agents report. {next}")
+}
+
 impl Guide<'_> {
     /// Takes one turn with a quorum of coordinators.
     pub(super) async fn with_quorum(&mut self) -> Result<Turn, Failure> {
@@ -94,7 +116,7 @@ impl Guide<'_> {
         if let Some((flag, member)) = is_named.or(is_staying.map(|it| ("--stays-off", it))) {
             let role = if member == survivor { " and which would be the survivor" } else { "" };
             return Err(Failure::usage(format!("{flag} names {member}, whose agent runs{role}"))
-                .help("check which hosts are off; `quorate status` shows what the agents report"));
+                .help(way_forward(choice, member)));
         }
         let mut paper = self.env.printer.aside();
         paper.line(format_args!("{}.", due.summary));
@@ -104,8 +126,8 @@ impl Guide<'_> {
         cautions.iter().for_each(|line| paper.line(line));
         self.env.printer.explain_page(paper);
         let key = self.keys()?.swap_remove(0).0;
-        let saved = start_wait::avoidable_seconds(charter, &self.cluster)
-            .filter(|_| attested.iter().all(|host| !running.contains(host)));
+        let saved =
+            start_wait::avoidable_seconds(charter, &self.cluster).filter(|_| may_stay_off(choice));
         let hosts = self.strengthened(Attested::powered_off(attested.clone()));
         let (hosts, confirmation) = self.offer(hosts, saved)?;
         let mut words = vec!["declare-dead".to_owned(), format!("--reason={}", self.args.reason)];
@@ -288,5 +310,38 @@ impl Guide<'_> {
         };
         let message = format!("{} serves, so there is nothing to declare", self.cluster);
         Err(Failure::local(LocalReason::ClusterServes, message).help(help))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn choice(reseats: bool, running: &str) -> Choice {
+        let mut choice = Choice::default();
+        choice.survivor = "n1".to_owned();
+        choice.attested = vec!["n2".to_owned(), "n3".to_owned()];
+        choice.running = running.split(',').map(str::to_owned).collect();
+        choice.reseats = reseats;
+        choice
+    }
+
+    #[test]
+    fn stays_off_is_not_offered_if_an_attested_agent_runs_or_must_run() {
+        assert!(may_stay_off(&choice(false, "n1")));
+        assert!(!may_stay_off(&choice(false, "n1,n2")));
+        assert!(!may_stay_off(&choice(true, "n1")));
+    }
+
+    #[test]
+    fn a_refused_flag_names_the_way_forward() {
+        for (reseats, member, next) in [
+            (true, "n2", "give --powered-off n2,n3 instead of --stays-off"),
+            (false, "n2", "Power the host of n2 off"),
+            (true, "n1", "without its name"),
+        ] {
+            let help = way_forward(&choice(reseats, "n1,n2"), member);
+            assert!(help.contains(next), "{help}");
+        }
     }
 }

@@ -86,6 +86,15 @@ fn a_declaration_attests_only_what_no_agent_proves() {
 }
 
 #[test]
+fn a_reseat_is_known_before_the_seat_has_an_agent() {
+    for (adapter, reseats) in [("etcd", false), ("inferadb-ledger", true)] {
+        let mut seen = sight([OFF, OFF], true, &[(Action::Declare, "n1")]);
+        seen.cluster.adapter = adapter.to_owned();
+        assert_eq!(Due::of(seen).choice.unwrap().reseats, reseats, "{adapter}");
+    }
+}
+
+#[test]
 fn a_live_member_is_held_first_unless_a_proof_fences_it() {
     let due = Due::of(sight([UP, OFF], true, &[(Action::Hold, "n2")]));
     assert_eq!((due.choice, due.steps[0].action), (None, Action::Hold));

@@ -25,12 +25,13 @@ impl Situation<'_> {
         })
     }
 
-    /// Returns the sentence that offers the stronger attestation, if it would save the wait.
+    /// Returns the sentence that offers the stronger attestation, if it would save the wait. A reseat
+    /// has none, because the agent of its seat must run.
     fn offer_no_wait(&self, attested: &[&MemberStatus]) -> Option<String> {
         let (charter, cluster) =
             (self.charter.as_ref()?, self.cluster.name.parse::<ClusterId>().ok()?);
         let seconds = start_wait::avoidable_seconds(charter, &cluster)?;
-        (!attested.iter().any(|one| has_agent(one))).then(|| {
+        (!self.reseats() && !attested.iter().any(|one| has_agent(one))).then(|| {
             format!(
                 "The survivor waits {seconds} s in case one of them boots. If nothing can boot them \
                  until it has started, write attest:{STAYS_OFF} for each instead: it then does not wait."

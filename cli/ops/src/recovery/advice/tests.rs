@@ -176,6 +176,17 @@ fn a_fresh_proof_replaces_the_attestation_and_the_hold() {
 }
 
 #[test]
+fn a_reseat_does_not_offer_that_hosts_stay_off() {
+    let mut lost = cluster(&[(Up, true, 7), (Unreachable, false, 7), (Unreachable, false, 7)]);
+    lost.adapter = "inferadb-ledger".to_owned();
+    let mut world = quorate_world::World::new();
+    world.amend_to(quorate_attest::charter::Version::V3);
+    let charter = Some(world.history.charter().clone());
+    let step = advise(&Situation { charter, ..situation(&lost) }).expect("advice").next.remove(0);
+    assert!(step.why.contains("Make sure") && !step.why.contains("stays-off"), "{}", step.why);
+}
+
+#[test]
 fn only_rules_version_3_offer_that_hosts_stay_off_and_never_in_the_command() {
     use quorate_attest::charter::Version;
     let lost = cluster(&[(Up, true, 7), (Unreachable, false, 7), (Unreachable, false, 7)]);
