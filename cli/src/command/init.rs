@@ -259,6 +259,8 @@ fn next_steps(dir: &Path, deployment: &Deployment, file: Option<&SystemFile>) ->
     let config = shell::command([format!("{dir}/config.toml").as_str()]);
     steps.push(format!("export QUORATE_CONFIG={config}"));
     steps.extend(is_founded.then(|| "quorate system start --wait".to_owned()));
+    let notes = system.into_iter().flat_map(|system| system.after_start);
+    steps.extend(notes.map(|note| format!("# {note}")));
     steps.push("quorate status".to_owned());
     steps
 }

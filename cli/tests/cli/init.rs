@@ -112,6 +112,7 @@ fn the_ledger_is_founded_once_and_joins_otherwise() {
     let (said, config) = configured("inferadb-ledger", &["--scratch-vault", "1/7"]);
     assert!(command_of(&config).ends_with("--join"));
     assert_eq!(said["nextSteps"].to_string().matches("--single").count(), 1, "{said}");
+    assert!(said["nextSteps"].to_string().contains("add-member"), "{said}");
     assert!(!said["warnings"].to_string().contains("--scratch-vault"), "{said}");
     let (said, _) = configured("inferadb-ledger", &[]);
     assert!(said["warnings"].to_string().contains("--scratch-vault"), "{said}");

@@ -11,6 +11,9 @@ pub(crate) const DISK_IN_USE: &str = "the running member holds its data";
 pub const DISK_UNREADABLE: &str = "it is stopped, and its disk cannot be read";
 /// The problem in the reading of a stopped member whose disk is empty, although it held data.
 pub const DATA_GONE: &str = "its data is gone; check that its volume is mounted";
+/// The start of the problem in the reading of a running member that waits to be added to its cluster.
+/// The rest says how to add it.
+pub const NOT_ADDED: &str = "it has not been added";
 
 /// The preconditions that hold only in an outage, by their name up to the first colon.
 const ONLY_IN_AN_OUTAGE: [&str; 7] =

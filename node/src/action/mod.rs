@@ -39,7 +39,7 @@ use quorate_attest::remediation::Kind;
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
-pub use self::forecast::{DATA_GONE, DISK_UNREADABLE};
+pub use self::forecast::{DATA_GONE, DISK_UNREADABLE, NOT_ADDED};
 pub(crate) use self::forecast::{DISK_IN_USE, NO_DISK_READING};
 pub use self::parameters::{Carrier, Parameter, Parameters};
 pub(crate) use self::permit::PermitOffers;

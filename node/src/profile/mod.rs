@@ -65,6 +65,10 @@ pub struct Profile {
     /// Set for a system that is one engine, which every agent reaches and none starts. It builds the
     /// file that all agents include, if the flags ask for one.
     pub shared_engine: Option<BuildInclude>,
+    /// The advice for a first start that `agent start-member` on every host does not achieve.
+    pub start_advice: Option<&'static str>,
+    /// The work that follows the members' first start, which `init` prints as comments.
+    pub after_start: &'static [&'static str],
     /// A port that implies this system under any adapter, and the probe that `init` then writes.
     pub port_probe: Option<(u16, Cow<'static, str>)>,
     /// The unit of its positions, in the plural, in which voters read a loss.

@@ -11,6 +11,16 @@ pub(crate) fn profile() -> Profile {
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--scratch-vault"].into(),
         template: Some(Box::new(init::Init)),
+        start_advice: Some(
+            "One node must found the cluster. Run the `quorate agent start-member` commands that \
+             `quorate init` printed: the first has `--single`, and the other nodes then wait to be \
+             added (docs/systems/inferadb-ledger.md).",
+        ),
+        after_start: &[
+            "Create the scratch vault, set its ids in each agent's `declare.scratch`, and restart the agents.",
+            "Add each other node with the `add-member` command that `quorate status` prints.",
+            "A second `add-member` waits 5 minutes, or until `quorate decision ack` of the first.",
+        ],
         declaration: Some(Declaration {
             method: "reseat".into(),
             preferred_method: Some("exec".into()),

@@ -1,18 +1,18 @@
 //! The node's readings. The position is the sum of its vaults' heights; the API shows no history.
 //!
-//! A leader that has lost its majority still names itself, so the other voters must confirm it. Only a
-//! write proves that a node serves, so `serving` is never yes.
+//! A leader that has lost its majority still names itself, so the other voters must confirm it. Only such
+//! a confirmed leader of version A says that it serves. Its voters may be fewer than the charter's.
 
 use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::reading::{Reading, Role};
-use quorate_proto::{blocking, resolve};
+use quorate_proto::{blocking, resolve, shell};
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
-use crate::action::{MemberReader, NO_DISK_READING};
+use crate::action::{MemberReader, NO_DISK_READING, NOT_ADDED};
 use crate::host::place;
 
 /// The time that the other nodes get to name their leader.
@@ -24,13 +24,15 @@ impl MemberReader for LedgerAdapter {
         let own = self.own_status(deadline.mul_f32(0.7)).await.map_err(|why| {
             let next = match self.version_on_disk() {
                 Some(Version::A) => "a start would empty the node, so rejoin it if it has stopped",
-                Some(Version::B) | None => "start the node",
+                Some(Version::B) => "start the node",
+                None => "start the node, but rejoin it instead if its data was moved aside",
             };
             format!("{why}; {next}, or check it in `nodes` of [adapter.inferadb-ledger]")
         })?;
         let has_quorum = self.has_quorum(&own, OTHERS.min(deadline / 4)).await;
         let problem = match own.emptied() {
             Some(vault) => Some(format!("a restart has emptied its vault {vault}; rejoin it")),
+            None if !own.members.contains_key(&own.id) => Some(self.not_added(own.id)),
             None if own.members.get(&own.id) != Some(&true) => {
                 Some("it is not a voter; add it, or wait until it is promoted".to_owned())
             }
@@ -44,7 +46,6 @@ impl MemberReader for LedgerAdapter {
         };
         let mut reading = Reading::at(own.emptied().is_none().then(|| own.position()));
         reading.participating = if problem.is_some() { Some(false) } else { has_quorum };
-        reading.serving = has_quorum.filter(|has_quorum| !has_quorum);
         reading.role = match (own.version, own.leader == own.id, has_quorum) {
             // Each vault has a leader of its own.
             (Version::B, _, _) => Some(Role::NotApplicable),
@@ -52,6 +53,8 @@ impl MemberReader for LedgerAdapter {
             (Version::A, true, None) => None,
             (Version::A, true, Some(false)) | (Version::A, false, _) => Some(Role::Follower),
         };
+        let serves = reading.role == Some(Role::Writer) && problem.is_none();
+        reading.serving = has_quorum.filter(|has_quorum| !has_quorum || serves);
         reading.problem = problem;
         Ok(reading)
     }
@@ -85,6 +88,19 @@ impl LedgerAdapter {
         let node = node.ok_or("its address is not configured")?;
         let asked = resolve::timeout(deadline, node.tips(self.caller, deadline)).await;
         asked.unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
+    }
+
+    /// Returns the problem of the own node `id`, which waits outside the cluster.
+    fn not_added(&self, id: u64) -> String {
+        let node = self.nodes.iter().find(|node| node.member == self.member);
+        let address = node.map(|node| format!("address={}", node.address())).unwrap_or_default();
+        let add = shell::quorate("proposal create add-member")
+            .argument(format_args!("member:{}", self.member))
+            .option("--param", format_args!("node-id={id}"))
+            .option("--param", address)
+            .option("--reason", "new")
+            .flag("--approve");
+        format!("{NOT_ADDED}; rejoin it, or if it is new run `{add}`")
     }
 
     /// Returns whether the node's leader answers and a majority of the voters names it.

@@ -11,6 +11,10 @@ pub(crate) fn profile() -> Profile {
         playbooks: init::PLAYBOOKS.into(),
         flags: vec!["--qfs-bridge"].into(),
         shared_engine: Some(init::configure),
+        start_advice: Some(
+            "The agents do not start QFS. Start the engine and its storage nodes yourself \
+             (docs/systems/qfs.md).",
+        ),
         ..Profile::default()
     }
 }

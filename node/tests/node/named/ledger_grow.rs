@@ -252,12 +252,31 @@ async fn a_leader_is_the_writer_only_with_a_majority() {
     let both = [read(&pair, "n1").await, read(&pair, "n2").await];
     assert!(both.iter().all(|it| it.participating == Some(true)), "{both:?}");
     assert_eq!(both.iter().filter(|it| it.role == Some(Role::Writer)).count(), 1, "{both:?}");
+    assert!(both.iter().all(|it| it.serving == (it.role == Some(Role::Writer)).then_some(true)));
     pair.world.lock().await.empty(1);
     let emptied = read(&pair, "n1").await;
     assert_eq!((emptied.participating, emptied.position), (Some(false), None));
     write_to_every_vault(&pair, 1).await;
     let written = read(&pair, "n1").await;
     assert_eq!((written.participating, written.position), (Some(false), None));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_founder_serves_while_another_node_waits_to_be_added() {
+    let pair = two_nodes().await;
+    {
+        let mut world = pair.world.lock().await;
+        world.leader = 1;
+        world.members.insert(1, [(1, true)].into());
+        world.members.insert(2, [(1, true)].into());
+    }
+    let read = async |member: &str| {
+        let adapter = pair.beside(member, &Permits::default(), "");
+        adapter.roles().reader.expect("a reader").read_running(SOON).await.expect("a reading")
+    };
+    assert_eq!(read("n1").await.serving, Some(true));
+    let problem = read("n2").await.problem.expect("it waits");
+    assert!(problem.contains("add-member member:n2 --param node-id=2 "), "{problem}");
 }
 
 #[tokio::test]
@@ -284,7 +303,11 @@ async fn no_start_is_advised_for_a_stopped_node_of_version_a() {
     let (table, permits) = (dead.table(&data, ""), Permits::default());
     let stopped = built(&table, "n2", &dead.seat, &permits).expect("the table is good");
     let reader = stopped.roles().reader.expect("a reader");
-    for (file, advice) in [("raft.db", "a start would empty"), ("cluster_id", "start the node")] {
+    for (file, advice) in [
+        (".empty", "rejoin it instead"),
+        ("raft.db", "a start would empty"),
+        ("cluster_id", "start the node, or"),
+    ] {
         std::fs::write(data.join(file), "").expect("a file");
         let why = reader.read_running(SOON).await.expect_err("it is stopped");
         assert!(why.contains(advice), "{why}");

@@ -1,6 +1,7 @@
 //! The advice for a member that answers its probe, but has no part in a cluster that works without it.
 
 use quorate_attest::reading::{ClusterReadings, Source};
+use quorate_node::action::NOT_ADDED;
 use quorate_node::systems;
 use quorate_proto::pb::v1::MemberStatus;
 use quorate_proto::shell;
@@ -72,6 +73,13 @@ impl<'a> Situation<'a> {
             return vec![self.keep_data(member)];
         }
         let name = &member.member;
+        let problem = self.note(member).and_then(|note| note.reading.problem.as_deref());
+        if let Some(problem) = problem.filter(|it| it.starts_with(NOT_ADDED))
+            && self.open_readmission(member).is_none()
+        {
+            let why = format!("{name} says: {problem}. Then look again:");
+            return vec![self.look_again(member, &why)];
+        }
         if !self.can_spare_idle() {
             let restart = shell::quorate("restart").argument(name).option("--reason", REASON);
             let why = format!(

@@ -4,11 +4,12 @@ use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Cause, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{HAS_RUN_WORD, START_PARAM, StartKind};
+use quorate_node::systems;
 use quorate_proto::pb::v1::{
     AgentState, ClusterStatus, DecisionState, Fact, MemberStatus, Proposal,
 };
 
-use super::{Situation, has_agent, is_tombstoned, is_up, names, run_agent, start};
+use super::{Situation, has_agent, is_tombstoned, is_up, names, run_agent, start, step};
 use crate::recovery::{Action, Recovery, Step, has_word};
 
 /// The time after a start in which a member that runs is taken to be joining.
@@ -24,16 +25,24 @@ pub(in crate::recovery) fn is_start(proposal: &Proposal) -> bool {
         && proposal.params.iter().any(|it| it.key == START_PARAM && names_kind(&it.values))
 }
 
-/// Returns the steps that start every stopped member of a system in which none starts alone.
+/// Returns the steps that start every stopped member of a system in which none starts alone, or the
+/// system's own advice where `agent start-member` would not start it.
 pub(in crate::recovery) fn start_members(cluster: &ClusterStatus) -> Vec<Step> {
     let stopped =
         cluster.members.iter().filter(|it| !is_up(it) && !is_tombstoned(it) && !it.removed);
+    let is_new = cluster.members.iter().all(|it| !is_up(it) && it.position.unwrap_or(0) == 0);
+    let advice = systems::profile(&cluster.adapter)
+        .filter(|system| is_new || system.shared_engine.is_some())
+        .and_then(|system| system.start_advice)
+        .map(|why| format!("{why} Then look again:"))
+        .map(|why| step(Action::Wait, None, &why, &["quorate", "status"]));
+    let is_plain = advice.is_none();
     let steps = |one: &MemberStatus| {
         let why = format!("On the host of {}:", one.member);
         let agent = (!has_agent(one)).then(|| run_agent(Some(one), &why));
-        agent.into_iter().chain([start(one, &why)])
+        agent.into_iter().chain(is_plain.then(|| start(one, &why)))
     };
-    stopped.flat_map(steps).collect()
+    stopped.flat_map(steps).chain(advice).collect()
 }
 
 impl Situation<'_> {

@@ -452,6 +452,37 @@ fn the_advice_follows_the_verdict_where_the_probes_alone_would_mislead() {
 }
 
 #[test]
+fn a_system_with_its_own_first_start_gets_no_plain_starts() {
+    for (adapter, position, count, expected) in [
+        ("inferadb-ledger", 0, 1, "--single"),
+        ("inferadb-ledger", 7, 3, "On the host of n1"),
+        ("qfs", 0, 1, "Start the engine"),
+        ("qfs", 7, 1, "Start the engine"),
+    ] {
+        let stopped = cluster(&[(Down, true, position); 3]);
+        let steps = start_members(&ClusterStatus { adapter: adapter.to_owned(), ..stopped });
+        assert_eq!(steps.len(), count, "{adapter} at {position}");
+        assert!(steps[0].why.contains(expected), "{}", steps[0].why);
+    }
+}
+
+#[test]
+fn members_that_wait_to_be_added_are_neither_stopped_nor_declared_dead() {
+    let cluster = cluster(&[(Up, true, 0); 3]);
+    let problem = format!("{}; run add-member", quorate_node::action::NOT_ADDED);
+    let all = [true, false, false].map(|is_founder| {
+        let mut reading = Reading::at(Some(0));
+        (reading.participating, reading.serving) = (Some(is_founder), Some(is_founder));
+        reading.problem = (!is_founder).then(|| problem.clone());
+        reading
+    });
+    let idle = taking_part(&cluster, [true, false, false], &["n2", "n3"]);
+    let waiting = Situation { readings: readings(&cluster, all), ..idle };
+    assert_eq!(outline(&waiting), (false, "Wait n2, Wait n3".to_owned()));
+    assert!(advise(&waiting).expect("advice").next.iter().all(|it| it.why.contains(&problem)));
+}
+
+#[test]
 fn a_member_that_is_slow_at_its_first_start_gets_neither_a_restart_nor_a_rejoin() {
     let late = cluster(&[(Up, true, 9), (Up, true, 9), (Down, true, 0)]);
     assert_eq!(outline(&situation(&late)).1, "StartMember n3, Restart n3, Rejoin n3");
