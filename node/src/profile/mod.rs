@@ -65,7 +65,7 @@ pub struct Profile {
     /// Set for a system that is one engine, which every agent reaches and none starts. It builds the
     /// file that all agents include, if the flags ask for one.
     pub shared_engine: Option<BuildInclude>,
-    /// The advice for a first start that `agent start-member` on every host does not achieve.
+    /// The advice for stopped members, if `agent start-member` on every host would fail or do harm.
     pub start_advice: Option<&'static str>,
     /// The work that follows the members' first start, which `init` prints as comments.
     pub after_start: &'static [&'static str],

@@ -12,9 +12,11 @@ pub(crate) fn profile() -> Profile {
         flags: vec!["--scratch-vault"].into(),
         template: Some(Box::new(init::Init)),
         start_advice: Some(
-            "One node must found the cluster. Run the `quorate agent start-member` commands that \
+            "If the cluster has never run, run the `quorate agent start-member` commands that \
              `quorate init` printed: the first has `--single`, and the other nodes then wait to be \
-             added (docs/systems/inferadb-ledger.md).",
+             added. Otherwise run that command, without `--single`, only for nodes of version B. A \
+             start empties a node of version A, so rejoin it instead \
+             (docs/systems/inferadb-ledger.md).",
         ),
         after_start: &[
             "Create the scratch vault, set its ids in each agent's `declare.scratch`, and restart the agents.",

@@ -26,13 +26,11 @@ pub(in crate::recovery) fn is_start(proposal: &Proposal) -> bool {
 }
 
 /// Returns the steps that start every stopped member of a system in which none starts alone, or the
-/// system's own advice where `agent start-member` would not start it.
+/// system's own advice where `agent start-member` would fail or do harm.
 pub(in crate::recovery) fn start_members(cluster: &ClusterStatus) -> Vec<Step> {
     let stopped =
         cluster.members.iter().filter(|it| !is_up(it) && !is_tombstoned(it) && !it.removed);
-    let is_new = cluster.members.iter().all(|it| !is_up(it) && it.position.unwrap_or(0) == 0);
     let advice = systems::profile(&cluster.adapter)
-        .filter(|system| is_new || system.shared_engine.is_some())
         .and_then(|system| system.start_advice)
         .map(|why| format!("{why} Then look again:"))
         .map(|why| step(Action::Wait, None, &why, &["quorate", "status"]));

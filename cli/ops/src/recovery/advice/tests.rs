@@ -454,8 +454,9 @@ fn the_advice_follows_the_verdict_where_the_probes_alone_would_mislead() {
 #[test]
 fn a_system_with_its_own_first_start_gets_no_plain_starts() {
     for (adapter, position, count, expected) in [
+        ("etcd", 0, 3, "On the host of n1"),
         ("inferadb-ledger", 0, 1, "--single"),
-        ("inferadb-ledger", 7, 3, "On the host of n1"),
+        ("inferadb-ledger", 7, 1, "start empties a node of version A"),
         ("qfs", 0, 1, "Start the engine"),
         ("qfs", 7, 1, "Start the engine"),
     ] {
