@@ -28,6 +28,7 @@ const WALLET: &str = r#"{"version": "1.0", "accounts": [], "scrypt": {"n": 2, "r
 pub(super) struct Recipe;
 
 /// Returns a node's configuration. `MinPeers` leaves room for one ban among four validators.
+/// Without `BroadcastFactor`, sentries skip peers at random, a fault that the checker cannot see.
 fn config(name: &str, rpc: SocketAddrV4, signs: bool, count: usize, seeds: &[Ipv4Addr]) -> String {
     let keys = ACCOUNTS.iter().take(count).map(|it| HEXLOWER.encode(&it.public_key()));
     let seeds = seeds.iter().map(|seed| format!("{seed}:{P2P_PORT}"));
@@ -41,7 +42,7 @@ fn config(name: &str, rpc: SocketAddrV4, signs: bool, count: usize, seeds: &[Ipv
   SeedList: {seeds}
 ApplicationConfiguration:
   DBConfiguration: {{Type: leveldb, LevelDBOptions: {{DataDirectoryPath: {name}.db}}}}
-  P2P: {{Addresses: ["{host}:{P2P_PORT}"], MinPeers: 2, DialTimeout: 1s, ProtoTickInterval: 1s}}
+  P2P: {{Addresses: ["{host}:{P2P_PORT}"], MinPeers: 2, DialTimeout: 1s, ProtoTickInterval: 1s, BroadcastFactor: 100}}
   Relay: true
   RPC: {{Enabled: true, Addresses: ["{rpc}"]}}
 "#
