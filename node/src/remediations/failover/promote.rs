@@ -49,7 +49,7 @@ const POSITION: &str = "position";
 const PROBE: Duration = Duration::from_secs(1);
 /// The precondition that the primary does not answer.
 const PRIMARY_DOWN: &str = "primary-down";
-/// The time limit of a status request outside a preparation.
+/// The time limit of a status request in a forecast, an execution and a verification.
 const ASK: Duration = Duration::from_secs(10);
 /// How long the new primary and its standbys may take to settle.
 const SETTLE: Duration = Duration::from_secs(60);
@@ -248,7 +248,8 @@ impl Promote {
         let lost = self.lost(action)?;
         // The executor computes the loss from the readings that it fetches after this.
         let _awaited = loss::final_readings((&self.group, &self.fence), &lost).await;
-        let (preconditions, mut survey) = self.examine(action, deadline).await?;
+        // A standby without a primary may need dozens of requests to find the end of its log.
+        let (preconditions, mut survey) = self.examine(action, deadline.max(ASK)).await?;
         let mut preflight = Preflight::new(preconditions);
         preflight.keeper = self.successor(action, &lost, &survey).ok();
         if let Some(next) = &preflight.keeper {

@@ -12,6 +12,7 @@ use super::server::{Server, State};
 use super::session::Session;
 use super::{ASK, Postgres, disk, forecast};
 use crate::action::{Execution, MemberReader, Order};
+use crate::host::patience;
 use crate::host::program::{CallFailed, Output};
 use crate::remediations::failover::replication::{Replication, Status};
 
@@ -24,7 +25,7 @@ async fn within<T>(
     work: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     let late = |_| format!("no answer within {} ms; read the server's log", limit.as_millis());
-    tokio::time::timeout(limit, work).await.map_err(late)?
+    patience::timeout(limit, work).await.map_err(late)?
 }
 
 impl Postgres {

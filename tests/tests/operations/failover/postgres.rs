@@ -157,6 +157,17 @@ fn a_standby_that_is_lost_during_a_switchover_is_not_taken_for_the_primary() {
 }
 
 #[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn a_standby_that_answers_more_slowly_than_a_probe_allows_does_not_block_a_failover() {
+    let site = Site::start();
+    let step = "member:n1 --playbook quorate/agent-n1/playbooks/s43-switchover.toml";
+    site.decide(&format!("isolate-member {step}"), &[]);
+    site.set(2, "pre_auth_delay", "6");
+    site.decide(&format!("failover {step} --param to=n2"), &[]);
+    insert(&site, &[1], 1);
+}
+
+#[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
 fn a_lost_region_is_fenced_and_operators_activate_the_last_standby() {
     let site = Site::start();
