@@ -79,6 +79,9 @@ impl Remains {
         loop {
             match (self.look(engine.as_ref()).await, &halted) {
                 (RemainsStatus::Runs(_) | RemainsStatus::Unknown(_), _) if wait.again().await => {}
+                (RemainsStatus::Runs(why), Halted::Unknown(cause)) => {
+                    return Halted::Runs(format!("{cause}, and {why}"));
+                }
                 (RemainsStatus::Runs(why) | RemainsStatus::Unknown(why), _) => {
                     return Halted::Runs(why);
                 }

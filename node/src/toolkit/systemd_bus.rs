@@ -14,6 +14,9 @@ const MANAGER: &str = "org.freedesktop.systemd1";
 const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
 const UNIT: &str = "org.freedesktop.systemd1.Unit";
 pub(crate) const SERVICE: &str = "org.freedesktop.systemd1.Service";
+/// The time limit of one exchange with the manager, which is D-Bus's default. On a saturated host, a start of
+/// polkit alone takes seconds.
+pub(crate) const CALL: Duration = Duration::from_secs(25);
 
 /// A unit's state, by the manager and the probe.
 #[derive(Debug, Clone, PartialEq, Eq)]

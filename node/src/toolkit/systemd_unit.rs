@@ -10,14 +10,12 @@ use tokio::time::Instant;
 use zbus::OwnedObjectPath;
 
 use super::systemd_bus::{
-    BusFailed, SERVICE, State, call, connect, property, reset_failed, send, within,
+    BusFailed, CALL, SERVICE, State, call, connect, property, reset_failed, send, within,
 };
 use super::wait::Wait;
 use crate::host::launch::Launch;
 
 const POLL: Duration = Duration::from_millis(100);
-/// The timeout of one exchange with the manager.
-const CALL: Duration = Duration::from_secs(3);
 /// Longer than systemd's default `TimeoutStopSec=`.
 const STOP: Duration = Duration::from_secs(100);
 const SIGKILL: i32 = 9;

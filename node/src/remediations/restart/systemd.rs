@@ -23,7 +23,7 @@ use crate::action::{
 use crate::host::procfs;
 use crate::probe::Probe;
 use crate::toolkit::startup::{StartWait, Startup};
-use crate::toolkit::systemd_bus::{BusFailed, State, call, connect, reset_failed, within};
+use crate::toolkit::systemd_bus::{BusFailed, CALL, State, call, connect, reset_failed, within};
 use crate::toolkit::systemd_unit::system_bus;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::toolkit::text::list;
@@ -32,7 +32,7 @@ use crate::toolkit::wait::Wait;
 pub(crate) const PARAMETERS: Parameters = Parameters::none(&KINDS);
 const KINDS: [Kind; 2] = [Kind::Restart, Kind::RestartDependency];
 const POLL: Duration = Duration::from_millis(100);
-/// How long one look at the unit may take.
+/// The time limit of a probe of the unit.
 const LOOK: Duration = Duration::from_secs(3);
 
 /// A service that the member depends on: a table `[adapter.systemd.dependency.NAME]`.
@@ -154,7 +154,7 @@ impl SystemdAdapter {
 
     /// Reads the unit's state from the manager, without probing the unit.
     async fn state(&self, unit: &Unit) -> Result<State, BusFailed> {
-        within(LOOK, State::of(&self.address, &unit.name)).await
+        within(CALL, State::of(&self.address, &unit.name)).await
     }
 
     /// Queues a job that restarts or stops the unit.
@@ -206,7 +206,7 @@ impl SystemdAdapter {
             }
             if !asked {
                 tracing::warn!(unit = unit.name, "it is tombstoned and runs: it is stopped");
-                within(LOOK, self.job("StopUnit", unit)).await?;
+                within(CALL, self.job("StopUnit", unit)).await?;
                 asked = true;
             }
             if !wait.again().await {

@@ -37,6 +37,8 @@ struct Unit {
     loops: AtomicBool,
     denies: AtomicBool,
     hangs: AtomicBool,
+    /// Milliseconds that polkit takes to permit a stop.
+    permits_in: AtomicU64,
     /// Its `ExecStart=`.
     command: std::sync::OnceLock<Vec<String>>,
     /// It has failed so often that systemd refuses to start it.
@@ -72,6 +74,7 @@ impl Manager {
 
     async fn stop_unit(&self, name: String, mode: String) -> zbus::fdo::Result<OwnedObjectPath> {
         assert_eq!((name.as_str(), mode.as_str()), ("member.service", "replace"));
+        tokio::time::sleep(Duration::from_millis(self.0.permits_in.load(SeqCst))).await;
         if self.0.denies.load(SeqCst) {
             return Err(zbus::fdo::Error::AccessDenied("polkit".into()));
         }
@@ -305,6 +308,14 @@ async fn a_unit_is_reported_stopped_only_once_it_has_no_process() {
     let inactive = site.adapter.stop_member(SOON).await;
     assert!(matches!(inactive, Halted::Ended(_)), "{inactive:?}");
     assert_eq!(site.unit.jobs.load(SeqCst), jobs, "what has stopped is not stopped again");
+}
+
+#[tokio::test]
+async fn a_unit_is_stopped_although_its_manager_takes_seconds_to_answer() {
+    let site = site().await;
+    site.unit.start();
+    site.unit.permits_in.store(4_000, SeqCst);
+    assert_eq!(site.adapter.stop_member(Duration::from_secs(60)).await, Halted::Stopped);
 }
 
 #[tokio::test]
