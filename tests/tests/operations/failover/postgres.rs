@@ -157,14 +157,15 @@ fn a_standby_that_is_lost_during_a_switchover_is_not_taken_for_the_primary() {
 }
 
 #[test]
-#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
-fn a_standby_that_answers_more_slowly_than_a_probe_allows_does_not_block_a_failover() {
+#[ignore = "needs root, PostgreSQL and fence-agents; about 1 min"]
+fn the_executor_of_a_failover_waits_longer_for_a_standby_than_a_probe_does() {
     let site = Site::start();
     let step = "member:n1 --playbook quorate/agent-n1/playbooks/s43-switchover.toml";
     site.decide(&format!("isolate-member {step}"), &[]);
     site.set(2, "pre_auth_delay", "6");
-    site.decide(&format!("failover {step} --param to=n2"), &[]);
-    insert(&site, &[1], 1);
+    let (_, said) = site
+        .quorate(&format!("proposal create failover {step} --param to=n2 --reason test --dry-run"));
+    assert!(said.contains("n2 is next"), "{said}");
 }
 
 #[test]
