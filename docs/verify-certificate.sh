@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Checks a decision certificate by hand: bash, openssl (1.1.1 or newer) and coreutils, nothing of Quorate.
+# Checks a decision certificate by hand: bash, openssl (3.0 or newer) and coreutils, nothing of Quorate.
 #
 #   usage: verify-certificate.sh CERTIFICATE CHARTER
 #
