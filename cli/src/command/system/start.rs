@@ -40,7 +40,7 @@ use crate::output::{Paper, View};
 use crate::view::{next_votes, short};
 
 const POLL: Duration = Duration::from_millis(500);
-/// The time that agents get to report, since they may have just booted.
+/// The time that agents get to report, since they may have just booted or missed a check-in.
 const AGENTS_MAX: Duration = Duration::from_secs(20);
 /// The time that the members get to stop and have their disks read, without `--wait`.
 const READY_MAX: Duration = Duration::from_secs(300);
@@ -82,6 +82,15 @@ pub(crate) struct Args {
     confirmation: Confirmation,
     #[command(flatten)]
     wait: Wait,
+}
+
+impl Args {
+    /// Lists the members whose agents do not report, except those named as dead.
+    fn awaited<'a>(&self, survey: &'a Survey) -> Vec<&'a str> {
+        let mut unheard = survey.unheard();
+        unheard.retain(|name| self.dead.iter().all(|it| it.split('=').next() != Some(name)));
+        unheard
+    }
 }
 
 /// The result.
@@ -268,18 +277,28 @@ impl Start<'_> {
         }
     }
 
+    /// Waits for the agents that have fallen silent between `before` and `survey`, and updates the
+    /// latter. Returns whether there were any.
+    async fn await_lapsed(
+        &mut self,
+        before: &Survey,
+        survey: &mut Survey,
+    ) -> Result<bool, Failure> {
+        let (until, mut has_waited) = (Instant::now() + AGENTS_MAX, false);
+        loop {
+            let mut lapsed = self.args.awaited(survey);
+            lapsed.retain(|name| !before.unheard().contains(name));
+            if lapsed.is_empty() || Instant::now() >= until {
+                return Ok(has_waited);
+            }
+            *survey = self.pause(format!("the agents of {}", lapsed.join(", "))).await?;
+            has_waited = true;
+        }
+    }
+
     async fn await_agents(&mut self) -> Result<Survey, Failure> {
         let until = self.end.min(Instant::now() + AGENTS_MAX);
-        let is_dead =
-            |name: &&str| self.args.dead.iter().any(|it| it.split('=').next() == Some(*name));
-        let awaited = |survey: &Survey| {
-            survey
-                .unheard()
-                .into_iter()
-                .filter(|name| !is_dead(name))
-                .collect::<Vec<_>>()
-                .join(", ")
-        };
+        let awaited = |survey: &Survey| self.args.awaited(survey).join(", ");
         let mut survey = Survey::take(&self.session, &self.cluster).await?;
         // A reading from before this command may be from just before a power cut.
         let old = survey.last_served();
@@ -361,7 +380,11 @@ impl Start<'_> {
                 }
                 Some(_) | None => plan.pending.join(", "),
             };
-            survey = self.pause(awaited).await?;
+            let before = std::mem::replace(&mut survey, self.pause(awaited).await?);
+            if self.await_lapsed(&before, &mut survey).await? {
+                // A preflight may have failed only because that agent was silent.
+                ready = None;
+            }
         }
     }
 

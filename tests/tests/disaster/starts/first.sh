@@ -11,7 +11,11 @@ exits 3 quorate system start --wait
 eventually is_tidy
 rm n1.broken
 
-says 'First start of kv' quorate system start --wait
+# An agent that misses its check-ins during the start is awaited.
+rm said
+kill -STOP "${PIDS[prod/agent-n3]}"
+(eventually has 'waiting: the agents of n3'; kill -CONT "${PIDS[prod/agent-n3]}") &
+says 'waiting: the agents of n3.*First start of kv' quorate system start --wait
 put 2 one
 keeps_all 1 2 3
 eventually is_tidy
