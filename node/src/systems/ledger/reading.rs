@@ -8,12 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::reading::{Reading, Role};
-use quorate_proto::{blocking, resolve, shell};
+use quorate_proto::{blocking, shell};
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
 use crate::action::{MemberReader, NO_DISK_READING, NOT_ADDED};
-use crate::host::place;
+use crate::host::{patience, place};
 
 /// The time that the other nodes get to name their leader.
 const OTHERS: Duration = Duration::from_secs(1);
@@ -86,7 +86,7 @@ impl LedgerAdapter {
     pub(super) async fn own_status(&self, deadline: Duration) -> Result<NodeStatus, String> {
         let node = self.nodes.iter().find(|node| node.member == self.member);
         let node = node.ok_or("its address is not configured")?;
-        let asked = resolve::timeout(deadline, node.tips(self.caller, deadline)).await;
+        let asked = patience::timeout(deadline, node.tips(self.caller, deadline)).await;
         asked.unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::reading::{Reading, Role};
-use quorate_proto::{blocking, resolve};
+use quorate_proto::blocking;
 
 use super::NeoAdapter;
 use super::message::Key;
@@ -14,6 +14,7 @@ use super::nodes::{LAG_MAX, Tip, lag};
 use super::traffic::Traffic;
 use crate::action::chain::missed_max;
 use crate::action::{MemberReader, NO_DISK_READING};
+use crate::host::patience;
 
 /// The time that the other nodes get to give their heights.
 const OTHERS: Duration = Duration::from_secs(1);
@@ -26,7 +27,7 @@ const NOT_SIGNING: &str = "it follows the chain, but has not been seen voting fo
 #[async_trait]
 impl MemberReader for NeoAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
-        let tip = resolve::timeout(deadline / 2, self.own.tip()).await;
+        let tip = patience::timeout(deadline / 2, self.own.tip()).await;
         let Some(tip) = tip.ok().flatten() else { return Err(self.explain_silence().await) };
         let mut reading = Reading::at(Some(tip.height));
         reading.role = Some(Role::NotApplicable);
