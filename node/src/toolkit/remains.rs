@@ -212,3 +212,18 @@ impl Engine {
         })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_member_that_still_runs_is_reported_with_the_cause_of_the_failed_stop() {
+        let member = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let probe = format!("tcp://{}", member.local_addr().unwrap()).parse().unwrap();
+        let failed = async { Halted::Unknown("the manager does not answer".to_owned()) };
+        let halted = Remains::at(Some(probe)).stop(Duration::ZERO, failed).await;
+        let expected = "the manager does not answer, and its address still accepts connections";
+        assert!(matches!(&halted, Halted::Runs(why) if why.starts_with(expected)), "{halted:?}");
+    }
+}
