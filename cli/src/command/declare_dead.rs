@@ -67,8 +67,8 @@ A host that a fence device reports as off needs no attestation; this command pow
 any other, the survivor waits until an old permission to start has expired (64 s by default), unless
 both operators attest with --stays-off, or at the prompt, that nothing can boot it in the meantime.
 
---confirm, --powered-off, --stays-off and --suspend answer only what is due when a run begins, and the
-rejoins of the members that are dead then. For anything that comes up while it waits, it asks again.")]
+--confirm, --powered-off, --stays-off and --suspend answer only what is due when a run begins, and
+the rejoins of the members that are dead then. It asks again for anything that comes up later.")]
 pub(crate) struct Args {
     /// The guarded cluster; optional if there is only one
     cluster: Option<ClusterId>,

@@ -70,7 +70,7 @@ impl Witness {
 
     /// The text whose digest is reported: one line per measurement.
     ///
-    /// Names and values are escaped, so that two different witnesses never have one text.
+    /// Names and values are escaped, so that neither can add a line. A space in a name stays as it is.
     #[must_use]
     pub fn text(&self) -> String {
         let mut text = String::from("quorate-witness/v1\n");
