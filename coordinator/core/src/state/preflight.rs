@@ -12,7 +12,7 @@ use quorate_attest::mutant;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{self, AcceptedLoss, Preflight, PreflightFailure};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::shared::Shared;
+use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
 
 use crate::ledger::{Ledger, Running};
@@ -26,7 +26,7 @@ use crate::state::State;
 pub(crate) struct Preflights {
     /// At most one of each executor.
     pub(crate) of_proposal: Shared<BTreeMap<ProposalId, Shared<Vec<Signed<Preflight>>>>>,
-    pub(crate) positions: Shared<BTreeMap<KeyName, Signed<Position>>>,
+    pub(crate) positions: SharedMap<KeyName, Shared<Signed<Position>>>,
 }
 
 impl State {
@@ -40,7 +40,7 @@ impl State {
     /// Returns the newest replicated position that `agent` signed.
     #[must_use]
     pub fn position(&self, agent: &KeyName) -> Option<&Signed<Position>> {
-        self.v2.preflights.positions.get(agent)
+        self.v2.preflights.positions.get(agent).map(|signed| &**signed)
     }
 
     /// Drops the preflights of proposals that are neither open nor running.

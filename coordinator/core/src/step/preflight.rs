@@ -55,8 +55,12 @@ impl Step<'_> {
         }
         let charter = self.state.ledger.as_ref().ok_or(Rejection::NotFounded)?.charter();
         let positions = &mut self.state.v2.preflights.positions;
-        positions.keep(|agent, _| charter.agent(agent).is_some());
-        positions.insert(new.agent.clone(), signed);
+        // A whole fleet may fall silent at once, so the charter is searched only if an agent has left it.
+        let listed = charter.agent.iter().filter(|line| positions.contains_key(line.key.name()));
+        if listed.count() < positions.len() {
+            positions.keep(|agent, _| charter.agent(agent).is_some());
+        }
+        positions.insert(new.agent.clone(), signed.into());
         Ok(Outcome::Observed { novelty: Novelty::New })
     }
 }

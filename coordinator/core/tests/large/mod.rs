@@ -137,3 +137,20 @@ fn long_lists_have_one_canonical_compact_encoding() {
         assert!(Proposal::parse(&other).is_err(), "{other}");
     }
 }
+
+#[test]
+fn the_position_of_a_removed_agent_is_dropped_when_the_next_one_is_recorded() {
+    let mut world = world(&["rule * version 2"]);
+    let (agents, has) = (added(), |world: &World, id: &str| {
+        world.machine.state().position(signer(id).vkey().name()).is_some()
+    });
+    for agent in &agents {
+        world.apply(world.position(agent, 1, 0)).outcome.expect("it is recorded");
+    }
+    let removal = [format!("agent c {} remove", agents[0])];
+    world.apply(world.amendment(&removal, &["ana", "ben"])).outcome.expect("it is removed");
+    assert!(has(&world, &agents[0]));
+    world.apply(world.position("a", 1, 0)).outcome.expect("it is recorded");
+    assert!(!has(&world, &agents[0]));
+    assert!(has(&world, "a") && agents[1..].iter().all(|agent| has(&world, agent)));
+}

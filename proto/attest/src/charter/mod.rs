@@ -143,7 +143,12 @@ impl Charter {
 
     /// Returns the agent of that key name.
     pub fn agent(&self, name: &KeyName) -> Option<&AgentLine> {
-        self.agent.iter().find(|line| line.key.name() == name)
+        self.agent_named(name.as_str())
+    }
+
+    /// Agents are sorted by cluster and member, which usually form their names.
+    fn agent_named(&self, name: &str) -> Option<&AgentLine> {
+        find_sorted(&self.agent, |line| line.key.name().as_str().cmp(name))
     }
 
     /// Returns the operator of that key name.
@@ -169,7 +174,7 @@ impl Charter {
 
     /// Returns the agent, mute or not, that a signature line names.
     pub fn agent_of_line(&self, line: &SignatureLine) -> Option<&VerifierKey> {
-        self.agent.iter().map(|agent| &agent.key).find(|key| names(key, line))
+        self.agent_named(&line.name).map(|agent| &agent.key).filter(|key| names(key, line))
     }
 
     /// Returns the operator, or the observer of this cluster, that a signature line names.
@@ -266,8 +271,7 @@ impl Charter {
     }
 }
 
-/// Finds a line by binary search. The lines of a charter built by hand may be out of order, so a miss
-/// is confirmed by a scan.
+/// Finds a line by binary search. The lines may be out of order, so a miss is confirmed by a scan.
 fn find_sorted<L>(lines: &[L], compare: impl Fn(&L) -> Ordering) -> Option<&L> {
     let found = lines.binary_search_by(&compare).ok().and_then(|at| lines.get(at));
     found.or_else(|| lines.iter().find(|line| compare(line).is_eq()))
