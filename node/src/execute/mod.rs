@@ -178,6 +178,16 @@ impl Executor {
     /// # Errors
     /// [`Halt`] if the journal fails. Everything else is a [`Settled`].
     pub async fn carry_out(&self, bytes: &[u8]) -> Result<Settled, Halt> {
+        self.carry_out_unless(bytes, None).await
+    }
+
+    /// Like [`Self::carry_out`], but with an `obstacle` it declines instead of starting anything. What
+    /// may have started before is still probed.
+    async fn carry_out_unless(
+        &self,
+        bytes: &[u8],
+        obstacle: Option<&str>,
+    ) -> Result<Settled, Halt> {
         // 1 to 6: the file, the head, k cosignatures, inclusion, the leaf, the votes.
         let order = match self.verify(bytes) {
             Ok(order) => order,
@@ -209,7 +219,12 @@ impl Executor {
         };
         let order = VerifiedDecision { wait, ..order };
         // 7 again, 10 and 11: plan and adapter; freshness, later leaves, pause; the window.
-        let may = self.may_start(&order, begun.as_ref());
+        let may = match (self.may_start(&order, begun.as_ref()), obstacle) {
+            (StartCheck::Start, Some(why)) => {
+                StartCheck::Never(Answer::RefusedPrecondition, why.to_owned())
+            }
+            (may, _) => may,
+        };
         if let StartCheck::NotNow(settled) = may {
             return Ok(settled);
         }

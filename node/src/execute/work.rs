@@ -7,9 +7,12 @@ use std::collections::BTreeSet;
 use std::pin::pin;
 use std::time::Duration;
 
-use quorate_attest::history::{History, Slot};
+use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::history::{History, Orders, Slot};
 use quorate_attest::number::FencingToken;
+use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::StartKind;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -19,7 +22,7 @@ use super::report::{Reporter, ReporterHalt, Round};
 use super::undo::{self, Retries, UndoHalt};
 use crate::execute::{Executor, Halt, Settled};
 use crate::gate::stopper::{Stopper, StopperHalt};
-use crate::host::hold::{Hold, Standstill};
+use crate::host::hold::{Hold, Stage, Standstill};
 use crate::journal::{Entry, JournalError, Phase};
 use crate::log::quorum::{Offered, Quorum};
 use crate::log::trust::{DecisionStatus, View};
@@ -38,6 +41,8 @@ const RESEND_MAX: Duration = Duration::from_secs(10);
 const PROBE_AGAIN: Duration = Duration::from_secs(5);
 /// The time that an action may still take after the agent was asked to stop.
 const REST: Duration = Duration::from_secs(5);
+
+const HELD_FOR_ANOTHER: &str = "its member is held stopped for a start or declaration that is open";
 
 /// When the same order is looked at again, and what was said about it already.
 #[derive(Debug, Default)]
@@ -161,7 +166,10 @@ impl Worker {
         // A started action is only probed, and one of an older epoch only declined.
         let epoch = self.executor.view.borrow().history().map(History::epoch);
         let may_start = !phase.is_some_and(Phase::is_under_way) && epoch == Some(slot.epoch);
-        if held && may_start {
+        // That proposal waits for the slot, and the hold for the proposal.
+        let is_in_the_way = held && may_start && self.is_held_for_another(slot).await?;
+        let obstacle = is_in_the_way.then_some(HELD_FOR_ANOTHER);
+        if held && may_start && !is_in_the_way {
             let is_for_start = self
                 .executor
                 .journal
@@ -188,7 +196,7 @@ impl Worker {
         };
         let settled = match offered {
             Ok(offered) => {
-                let settled = self.executor.carry_out(&offered.bytes).await?;
+                let settled = self.executor.carry_out_unless(&offered.bytes, obstacle).await?;
                 if matches!(settled, Settled::Disbelieved(_)) {
                     self.executor.quorum.avoid(offered.by);
                 }
@@ -220,6 +228,32 @@ impl Worker {
         };
         pace.again = Some((token, Instant::now() + again));
         Ok(())
+    }
+
+    /// Returns whether an open start or declaration rests on the hold, and `slot` has another action.
+    async fn is_held_for_another(&self, slot: &Slot) -> Result<bool, Halt> {
+        let Executor { journal, quorum, cluster, view, .. } = &self.executor;
+        // These declare members dead themselves, or undo harm, so they wait instead.
+        if matches!(slot.kind, Kind::DeclareDead | Kind::RestoreBackup)
+            || slot.orders == Orders::Rollback
+        {
+            return Ok(false);
+        }
+        let hold = journal.with(|journal| journal.held().cloned()).await?;
+        let hold = hold.filter(|hold| hold.stage == Stage::Holding);
+        let view = view.borrow().clone();
+        let (Some(hold), Some(history)) = (hold, view.history()) else { return Ok(false) };
+        let stop = (self.stopper.member.clone(), How::Stop(hold.digest()));
+        let rests_on_hold = |proposal: &Proposal| {
+            Declaration::hows(proposal).any(|how| how == stop)
+                || hold.is_for_start() && StartKind::of(history.charter(), proposal).is_some()
+        };
+        // Under version 1 a decline spends the budget.
+        Ok(history.charter().is_v2()
+            && quorum
+                .proposals(cluster)
+                .await
+                .is_ok_and(|open| open.iter().any(|it| rests_on_hold(&it.proposal))))
     }
 
     /// Says why a declaration cannot begin while a member could still start on a peer statement

@@ -18,3 +18,9 @@ fn a_first_start_is_repeated_after_a_failure_and_refused_after_a_success() {
 fn cold_starts_keep_the_newest_data_and_go_on_without_a_failed_or_absent_member() {
     run("cold");
 }
+
+#[test]
+#[ignore = "two minutes; needs python3 and jq"]
+fn a_restart_that_was_decided_before_the_hold_does_not_block_a_cold_start() {
+    run("restart_in_slot");
+}

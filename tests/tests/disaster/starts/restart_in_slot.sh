@@ -1,0 +1,29 @@
+# shellcheck shell=bash
+# A restart is decided before a power cut, and its executor is then held for the cold start.
+
+deploy_fakes
+eventually voters 1 2 3
+quorate system start --wait
+put 1 one
+keeps_all 1 2 3
+eventually is_tidy
+
+# The frozen agent, and then the pause, keep the restart from beginning before the hold.
+kill -STOP "${PIDS[prod/agent-n2]}"
+propose restart member:n2 --param planned=yes
+confirmed quorate vote approve "$ID" --context ben || true
+eventually decisions 2
+confirmed quorate automation pause --reason 'the hold comes first' --for 1h
+cut_power 1 2 3
+start_agents 1 2 3
+quorate system start --wait > started 2>&1 &
+starting=$!
+eventually test -e prod/agent-n2/data/gate.held
+confirmed quorate automation resume --reason 'the member is held'
+
+wait "$starting" || { cat started; false; }
+keeps_all 1 2 3
+exits 3 quorate decision show 2 --wait
+has 'held stopped for a start or declaration that is open'
+eventually is_tidy
+echo passed
