@@ -162,6 +162,10 @@ impl Poller {
         match disk {
             Disk::Read(reading, _) => Attempt::Disk(reading.clone()),
             Disk::Reading(_) => Attempt::Failed { why: Some(DISK_PENDING.to_owned()), is_stopped },
+            // It is read after the decision. Until then a start must not take it for unreadable.
+            Disk::Unread if is_stopped && self.adapters.starts().is_some() => {
+                Attempt::Failed { why: Some(DISK_PENDING.to_owned()), is_stopped }
+            }
             Disk::Failed { why: cause, .. } if !cause.starts_with(NO_DISK_READING) => {
                 let why = format!("{DISK_UNREADABLE}: {cause}");
                 Attempt::Failed { why: Some(why), is_stopped }

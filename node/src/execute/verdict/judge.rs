@@ -11,7 +11,7 @@ use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
-use quorate_attest::start::StartKind;
+use quorate_attest::start::{DISK_PENDING, StartKind};
 
 use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Measure, Verdict};
@@ -133,7 +133,9 @@ impl Judge<'_> {
             rest.renewed(member).is_some_and(|note| note.reading.serving != Some(true))
         };
         let cause = rest.iter().find_map(|(member, _)| {
-            Some(format!(" ({member}: {})", rest.renewed(member)?.reading.problem.as_ref()?))
+            let problem = rest.renewed(member)?.reading.problem.as_deref()?;
+            let problem = if problem == DISK_PENDING { "it is stopped" } else { problem };
+            Some(format!(" ({member}: {problem})"))
         });
         let cause = cause.unwrap_or_default();
         let is_complete = rest.iter().all(|(member, _)| rest.renewed(member).is_some());

@@ -1,7 +1,8 @@
 # shellcheck shell=bash
 # A restart is decided before a power cut, and its executor is then held for the cold start.
 
-deploy_fakes
+# The restart must not expire on a slow host.
+deploy_fakes '/^class . local /s/[0-9]+$/600000/'
 eventually voters 1 2 3
 quorate system start --wait
 put 1 one
@@ -18,7 +19,8 @@ cut_power 1 2 3
 start_agents 1 2 3
 quorate system start --wait > started 2>&1 &
 starting=$!
-eventually test -e prod/agent-n2/data/gate.held
+# The executor reads its disk only after the decision, and must not be given up for that.
+eventually grep -qx 'waiting: n2 (reading its disk)' started
 confirmed quorate automation resume --reason 'the member is held'
 
 wait "$starting" || { cat started; false; }

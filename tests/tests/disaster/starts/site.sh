@@ -5,10 +5,13 @@ FAKE=("$(python3 -c 'import sys; print(sys.executable)')" -S "$ROOT/tests/tests/
 
 words() { jq -cn '$ARGS.positional' --args -- "$@"; }
 
+# The arguments are sed scripts that edit the first charter.
+# shellcheck disable=SC2120 # Most tests have none.
 deploy_fakes() {
     local n ports
     ports=$(port 1),$(port 2),$(port 3)
     init --adapter exec --members "$(members)"
+    [ $# = 0 ] || amend_first_charter "$@"
     for n in 1 2 3; do
         mkdir "n$n"
         cat >> "$(config "$n")" << END
