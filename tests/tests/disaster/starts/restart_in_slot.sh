@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# A restart is decided before a power cut, and its executor is then held for the cold start.
+# A restart is decided before all members crash, and its executor is then held for the cold start.
 
 # The restart must not expire on a slow host.
 deploy_fakes '/^class . local /s/[0-9]+$/600000/'
@@ -15,8 +15,10 @@ propose restart member:n2 --param planned=yes
 confirmed quorate vote approve "$ID" --context ben || true
 eventually decisions 2
 confirmed quorate automation pause --reason 'the hold comes first' --for 1h
-cut_power 1 2 3
-start_agents 1 2 3
+kill -CONT "${PIDS[prod/agent-n2]}"
+eventually grep -q 'automation is paused' prod/agent-n2.log
+for n in 1 2 3; do kill_member "$n"; done
+eventually holds '.readings[0].serving == false' status
 quorate system start --wait > started 2>&1 &
 starting=$!
 # The executor reads its disk only after the decision, and must not be given up for that.
