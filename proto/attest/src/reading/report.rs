@@ -121,6 +121,16 @@ impl MemberReport {
             && !(refuses && is_final)
     }
 
+    /// Returns whether its agent could read it once, and now fails to. A probe may pass without a
+    /// quorum, so it is no substitute.
+    pub(super) fn is_unreadable(&self, now: LogTime) -> bool {
+        self.live_note(now).is_some_and(|note| {
+            note.source == Source::Memory
+                && note.reading.position.is_some()
+                && note.reading.problem.is_some()
+        })
+    }
+
     /// Returns whether its agent is silent, and no other one can tell its state.
     pub(super) fn is_unheard(&self, now: LogTime) -> bool {
         self.has_agent == Some(false) && self.condition(now) == Condition::Unknown

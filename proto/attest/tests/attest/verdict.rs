@@ -145,6 +145,36 @@ fn silent_agents_make_the_state_unknown_only_if_nobody_else_can_tell() {
 }
 
 #[test]
+fn a_passing_probe_does_not_show_that_a_member_serves_once_its_reading_fails() {
+    let unreadable = |members: &str, count: usize| {
+        let mut report = declaring(members, 60);
+        for note in report.members.iter_mut().take(count).filter_map(|one| one.note.as_mut()) {
+            (note.source, note.reading.problem) = (Source::Memory, Some("it failed".to_owned()));
+            (note.reading.participating, note.reading.serving) = (None, None);
+        }
+        report
+    };
+    let mut all = unreadable("w+ f+ f+", 3);
+    assert_eq!(outline(&all), "unknown no-reports");
+    assert_eq!(command(&all), "quorate doctor");
+    assert_eq!(
+        all.verdict().summary,
+        "too few members are known to work: n1, n2 and n3 answer, but cannot be read"
+    );
+    assert_eq!(outline(&unreadable("f+ f+ fi", 2)), "unknown no-reports");
+
+    let one_serves = unreadable("f+ w+ f+", 1).verdict();
+    assert_eq!(one_serves.state, ServiceState::Serving);
+    assert_eq!(one_serves.summary, "3 of 3 members work; n1 answers, but cannot be read");
+
+    // An adapter that has never given a reading leaves only the probes.
+    for note in all.members.iter_mut().filter_map(|one| one.note.as_mut()) {
+        note.reading.position = None;
+    }
+    assert_eq!(outline(&all), "serving -");
+}
+
+#[test]
 fn a_chain_is_out_by_its_alarm_and_a_view_change_is_named_only_if_a_candidate_expects_one() {
     let all = "c+ c+ c+ c+";
     assert_eq!(outline(&chain(all, &[])), "serving -");
