@@ -522,13 +522,16 @@ impl<'a> Situation<'a> {
         // A new seat has a live agent and no running member, and must not be held.
         let is_seat = |one: &MemberStatus| self.reseats() && !is_up(one);
         let others = usable.iter().filter(|one| one.member != best.member && !is_seat(one));
+        let lead = match (self.unreadable(best), is_alternative) {
+            (Some(_), _) => "After the repair, to",
+            (None, true) => "Otherwise, to",
+            (None, false) => "To",
+        };
         let mut holds: Vec<Step> = others
             .map(|one| {
                 let why = format!(
-                    "{} continue with {} alone, run this on the host of {}, then `quorate status`:",
-                    if is_alternative { "Otherwise, to" } else { "To" },
-                    best.member,
-                    one.member
+                    "{lead} continue with {} alone, run this on the host of {}, then `quorate status`:",
+                    best.member, one.member
                 );
                 hold(one, &why)
             })

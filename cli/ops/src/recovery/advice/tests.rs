@@ -561,6 +561,20 @@ fn an_unreadable_member_is_repaired_first_and_the_readable_one_is_offered_with_i
 }
 
 #[test]
+fn a_survivor_that_cannot_be_read_is_no_alternative_to_its_own_repair() {
+    let lost = cluster(&[(Down, true, 53), (Down, true, 53), (Down, true, 53)]);
+    let mut situation = unread(&lost, DATA_GONE);
+    let note = situation.readings.of(&"n2".parse().unwrap()).unwrap().clone();
+    for member in ["n1", "n3"] {
+        situation.readings.insert(&member.parse().unwrap(), note.clone());
+    }
+    let next = advise(&situation).expect("advice").next;
+    assert!(next[0].why.starts_with("n1 cannot be the survivor now"), "{}", next[0].why);
+    let hold = next.iter().find(|step| step.action == Action::Hold).expect("a hold");
+    assert!(hold.why.starts_with("After the repair, to continue with n1"), "{}", hold.why);
+}
+
+#[test]
 fn the_operator_moves_old_data_aside_only_if_the_agent_does_not() {
     let members = [(Up, true, 7), (Dead, true, 7), (Dead, true, 7)];
     for (adapter, is_asked) in [("etcd", true), (systems::file::NAME, false)] {
