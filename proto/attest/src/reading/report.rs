@@ -121,10 +121,10 @@ impl MemberReport {
             && !(refuses && is_final)
     }
 
-    /// Returns whether its agent could read it once, and now fails to. A probe may pass without a
-    /// quorum, so it is no substitute.
-    pub(super) fn is_unreadable(&self, now: LogTime) -> bool {
-        self.live_note(now).is_some_and(|note| {
+    /// Returns whether its agent could read it once, and failed at the last attempt, however old. A
+    /// probe may pass without a quorum, so it is no substitute.
+    pub(super) fn is_unreadable(&self) -> bool {
+        self.note.as_ref().is_some_and(|note| {
             note.source == Source::Memory
                 && note.reading.position.is_some()
                 && note.reading.problem.is_some()

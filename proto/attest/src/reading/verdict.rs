@@ -198,7 +198,7 @@ impl ClusterReport {
                 Condition::Gone => ["does not answer", "do not answer"],
                 Condition::Idle => ["does not participate", "do not participate"],
                 Condition::Unknown => ["is not heard of", "are not heard of"],
-                Condition::Works if one.is_unreadable(self.now) => {
+                Condition::Works if one.is_unreadable() => {
                     ["answers, but cannot be read", "answer, but cannot be read"]
                 }
                 Condition::Works => continue,
@@ -437,7 +437,7 @@ impl ClusterReport {
     /// Judges a cluster of which no outage is known.
     fn in_service(&self) -> Verdict {
         let (now, total, needed) = (self.now, self.members.len(), self.needed());
-        let is_able = |one: &&MemberReport| one.may_serve(now) && !one.is_unreadable(now);
+        let is_able = |one: &&MemberReport| one.may_serve(now) && !one.is_unreadable();
         let able = self.voters_that(Condition::Works).filter(is_able).count();
         let least = if self.needs_quorum() { needed } else { 1 };
         if !self.serves() && able < least {

@@ -167,6 +167,10 @@ fn a_passing_probe_does_not_show_that_a_member_serves_once_its_reading_fails() {
     assert_eq!(one_serves.state, ServiceState::Serving);
     assert_eq!(one_serves.summary, "3 of 3 members work; n1 answers, but cannot be read");
 
+    // Restarted agents check in before their first reading has failed.
+    all.now = at(LOSS + 120);
+    assert_eq!(outline(&all), "unknown no-reports");
+
     // An adapter that has never given a reading leaves only the probes.
     for note in all.members.iter_mut().filter_map(|one| one.note.as_mut()) {
         note.reading.position = None;
