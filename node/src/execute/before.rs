@@ -101,6 +101,8 @@ impl Executor {
             .preconditions
             .extend(readings.check_start((&order.action, own), &all, reader).await);
         let ended = ended_by(charter, proposal, &order.action);
+        let forecast =
+            forecast.or_else(|| Forecast::of_rejoin((proposal, own), (&all, &readings, history)));
         let baseline = Baseline::of(all, (&readings, &ended), forecast);
         prepared.witness = baseline.add_to(std::mem::take(&mut prepared.witness));
         Ok(())

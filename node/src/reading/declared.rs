@@ -25,6 +25,15 @@ fn recounted(data: &Reading) -> Option<(Word, u64, u64)> {
     (!is_linked).then_some((id, number, fork.position))
 }
 
+/// Returns whether `own` and `other` are known to be the data of two clusters. A declaration may have
+/// ended the history of `own`, and the name of `cluster` stands in for one that a disk does not show.
+#[must_use]
+pub fn is_foreign(own: &Reading, other: &Reading, cluster: &str) -> bool {
+    let is_named = own.history.as_ref().is_some_and(|it| it.as_str() != cluster);
+    let mut ends = other.forks.iter().filter_map(ended);
+    is_named && !own.is_related_to(other) && !ends.any(|(id, _)| Some(&id) == own.history.as_ref())
+}
+
 /// Returns whether another member has gone on from a start, declaration or readmission that `member`
 /// has not joined, and has not fallen behind it since. `effective` is the number of the newest
 /// effective declaration in the log, or 0: a power cut may keep it out of the readings.

@@ -11,7 +11,7 @@ use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
 use quorate_attest::remediation::Kind;
 
 use super::one_writer::adds_no_writer;
-use super::{Readings, declared_loss, discards_data};
+use super::{Readings, declared_loss, discards_data, is_foreign};
 use crate::action::{Action, Precondition, Preflight};
 
 /// The way in which one executor's part of an action discards data.
@@ -102,5 +102,22 @@ impl Forecast {
             }
         };
         Self { kept, loss, one_writer }
+    }
+
+    /// Judges a rejoin that sets aside data which the cluster lacks, and which no vote has given up.
+    /// Positions do not tell how much of it was acknowledged.
+    pub(crate) fn of_rejoin(
+        (proposal, own): (&Proposal, &MemberId),
+        (all, readings, history): (&ClusterReadings, &Readings, &History),
+    ) -> Option<Self> {
+        history.replaces(proposal).filter(|member| member == own)?;
+        let data = Some(&all.of(own)?.reading).filter(|it| it.position > Some(0))?;
+        // Another cluster's data counts even if this member has never taken part in this one.
+        let cluster = readings.cluster.as_str();
+        let is_apart = all.leading().is_some_and(|(_, it)| is_foreign(data, &it.reading, cluster));
+        let mut counted = all.clone();
+        readings.drop_given_up(&mut counted);
+        let has_more = is_apart || counted.of(own).is_some() && counted.lag(own).is_none();
+        has_more.then(|| Self { kept: Reading::default(), loss: Loss::UNKNOWN, one_writer: None })
     }
 }

@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain, is_needed};
 pub(crate) use self::declared::{BEFORE, declared_loss, ended};
-pub use self::declared::{is_superseded, loss_of_surviving};
+pub use self::declared::{is_foreign, is_superseded, loss_of_surviving};
 pub(crate) use self::forecast::{Discard, Forecast};
 pub(crate) use self::memory::{Attempt, Doubt, Memory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};

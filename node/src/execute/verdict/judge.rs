@@ -248,7 +248,10 @@ impl Judge<'_> {
             Discard::of(self.charter, self.proposal, self.own).filter(|_| self.has_worked);
         let Some((discard, (kept, forecast))) = discard.zip(self.before.forecast.as_ref()) else {
             // Only the agent of a survivor that has started can measure the loss of a declaration.
-            return self.fall(rest).filter(|_| !Declaration::declares(self.proposal));
+            let fall = self.fall(rest).filter(|_| !Declaration::declares(self.proposal));
+            let set_aside =
+                self.before.forecast.as_ref().filter(|_| self.proposal.kind == Kind::Readmit);
+            return fall.into_iter().chain(set_aside.map(|(_, loss)| *loss)).reduce(Loss::or);
         };
         Some(match discard {
             Discard::Replacement => forecast.or(self.fall(rest).unwrap_or(Loss::UNKNOWN)),
