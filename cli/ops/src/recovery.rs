@@ -11,7 +11,7 @@ use quorate_attest::id::{ClusterId, MemberId, Origin};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::position::Position;
-use quorate_attest::reading::{ClusterReadings, ReadingNote};
+use quorate_attest::reading::{Cause, ClusterReadings, ReadingNote};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::RECOVERY_FACT;
@@ -159,11 +159,13 @@ pub async fn advise_by(
     let own = listed.iter().find(|it| it.cluster == cluster.name);
     let readings = readings(session, cluster).await;
     let has_idle = advice::has_idle(&readings);
-    if !advice::is_damaged(cluster) && readings.serves() != Some(false) && !has_idle {
+    let fails_over = failover::fails_over(cluster);
+    let verdict = own.and_then(|it| it.verdict.as_ref());
+    let is_unread = !fails_over && verdict.is_some_and(|it| it.cause == Cause::NoReports.as_str());
+    if !(advice::is_damaged(cluster) || readings.serves() == Some(false) || has_idle || is_unread) {
         return Ok(None);
     }
     let facts = session.newest_facts(&cluster.name, "").await?;
-    let fails_over = failover::fails_over(cluster);
     let declares = advice::declares(cluster, &facts);
     if !(declares || fails_over || chain::is_chain(cluster) && advice::is_damaged(cluster)) {
         return Ok(None);
@@ -184,7 +186,6 @@ pub async fn advise_by(
     if has_idle {
         restricted.extend(own.into_iter().flat_map(|it| &it.bans).map(|ban| ban.target.clone()));
     }
-    let verdict = own.and_then(|it| it.verdict.as_ref());
     let situation =
         Situation { verdict, restricted, incarnation, names_cluster, context, ..situation };
     let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);

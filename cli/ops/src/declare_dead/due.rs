@@ -170,7 +170,9 @@ impl Due {
         let is_serving = sight.verdict.as_ref().map_or(has_majority, |it| match it.state() {
             ServiceState::Serving | ServiceState::Degraded => it.cause != ELECTING,
             ServiceState::NotServing => false,
-            ServiceState::Unknown | ServiceState::Unspecified => has_majority,
+            // A probe does not show that it serves, but suffices to go on with the rejoins.
+            ServiceState::Unknown => has_majority && members.iter().any(is_dead),
+            ServiceState::Unspecified => has_majority,
         });
         let mut due = Self {
             summary: sight.summary(),

@@ -10,6 +10,7 @@ mod idle;
 mod second_choice;
 mod stalled;
 mod start;
+mod unread;
 
 use std::collections::BTreeSet;
 
@@ -78,7 +79,7 @@ pub(super) fn declares(cluster: &ClusterStatus, facts: &[Fact]) -> bool {
     systems::declaration(&cluster.adapter).is_some() || has_word(facts, DECLARE_WORD)
 }
 
-/// Returns the advice, unless no member is missing or idle, and no start is due.
+/// Returns the advice, unless no member is missing, idle or unread, and no start is due.
 pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
     let first = situation.start_due().or_else(|| situation.declaration_under_way());
     let mut recovery = first.or_else(|| {
@@ -91,7 +92,7 @@ pub(super) fn advise(situation: &Situation<'_>) -> Option<Recovery> {
         } else if situation.is_stalled() {
             Some(situation.stalled())
         } else {
-            situation.missing_members()
+            situation.unread_members().or_else(|| situation.missing_members())
         }
     })?;
     recovery.next.splice(0..0, situation.free_slot());
@@ -442,7 +443,7 @@ impl<'a> Situation<'a> {
         let release = |one: &MemberStatus| {
             let why = format!(
                 "{}{} is held, and can be read. To continue with it instead, run `quorate agent \
-                 release` on its host, then:",
+                 release --wait` on its host, then:",
                 self.loss(one).map_or_else(String::new, |loss| loss + "\n"),
                 one.member
             );
@@ -615,7 +616,7 @@ impl<'a> Situation<'a> {
         let name = &member.member;
         if self.has_signed_stop(member) {
             let why = format!(
-                "{name} is held. If its data is intact, run `quorate agent release` on its host, then:"
+                "{name} is held. If its data is intact, run `quorate agent release --wait` on its host, then:"
             );
             return vec![start(member, &why)];
         }
@@ -644,6 +645,9 @@ impl<'a> Situation<'a> {
             return vec![step];
         }
         let name = &member.member;
+        let joins = systems::declaration(&self.cluster.adapter).is_some();
+        let needs_rejoin =
+            is_tombstoned(member) || self.reseats() || joins && self.is_foreign(member);
         let mut steps = Vec::new();
         if !has_agent(member) {
             let why = format!(
@@ -656,7 +660,7 @@ impl<'a> Situation<'a> {
             steps.push(self.as_caller(Action::Enrol, Some(member), &why, &words));
             steps.push(run_agent(Some(member), &why));
             steps.push(self.join_request(member));
-        } else if !is_tombstoned(member) && !self.reseats() {
+        } else if !needs_rejoin {
             steps.extend(self.start_again(member));
         }
         if let Some(open) = open {
@@ -687,7 +691,6 @@ impl<'a> Situation<'a> {
             return steps;
         }
         // Without a joiner, a readmission only opens the gate. The next `status` then starts the member.
-        let joins = systems::declaration(&self.cluster.adapter).is_some();
         if !joins && !is_tombstoned(member) {
             return steps;
         }

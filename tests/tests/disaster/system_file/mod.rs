@@ -46,3 +46,14 @@ fn a_member_that_answers_outside_its_cluster_is_advised_to_stop_and_rejoin() {
 fn the_open_rejoin_of_a_member_that_answers_completes_by_the_advice() {
     run("idle_rejoin");
 }
+
+#[test]
+#[ignore = "rejoins two members; needs jq"]
+fn a_member_with_the_data_of_another_cluster_is_not_started_and_its_rejoin_states_a_loss() {
+    run("foreign");
+}
+
+#[test]
+fn a_cluster_whose_members_cannot_be_read_is_not_said_to_serve() {
+    run("unread");
+}

@@ -72,6 +72,15 @@ const GONE: (MemberState, AgentState) = (MemberState::Dead, AgentState::Silent);
 const BACK: (MemberState, AgentState) = (MemberState::Dead, AgentState::Live);
 
 #[test]
+fn a_cluster_in_an_unknown_state_is_not_said_to_serve_before_a_declaration() {
+    for (others, serves) in [([UP, UP], false), ([UP, DOWN], false), ([BACK, BACK], true)] {
+        let verdict = ClusterVerdict { state: ServiceState::Unknown.into(), ..Default::default() };
+        let due = Due::of(Sight { verdict: Some(verdict), ..sight(others, false, &[]) });
+        assert_eq!(due.serves, serves, "{others:?}");
+    }
+}
+
+#[test]
 fn a_declaration_attests_only_what_no_agent_proves() {
     let seen = sight([DOWN, OFF], true, &[(Action::Declare, "n1")]);
     let due = Due::of(declaring(seen, "--survivor n1 --dead n2=stop --dead n3=attest:powered-off"));

@@ -56,7 +56,7 @@ impl Situation<'_> {
             return step;
         }
         let (state, first) = if self.has_signed_stop(member) {
-            ("held", "run `quorate agent release` on its host, then")
+            ("held", "run `quorate agent release --wait` on its host, then")
         } else {
             ("stopped", "start it on its host")
         };

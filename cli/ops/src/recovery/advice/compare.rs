@@ -5,6 +5,7 @@ use std::cmp::Reverse;
 use quorate_attest::reading::{Reading, Role, Source};
 use quorate_attest::start::DISK_PENDING;
 use quorate_node::action::{DATA_GONE, DISK_UNREADABLE};
+use quorate_node::execute::preflight::is_foreign;
 use quorate_proto::pb::v1::MemberStatus;
 
 use super::{Situation, is_up};
@@ -56,10 +57,15 @@ impl Situation<'_> {
         !has_left(&other, &own) && own.ahead_of(&other).known > 0
     }
 
-    /// Returns whether `member` has data now that no member which takes writes is known to have, and
-    /// that no vote has given up (*last-copy*).
-    pub(super) fn holds_more(&self, member: &MemberStatus) -> bool {
-        let note = self.note(member).filter(|note| note.source != Source::Memory);
+    /// Returns whether `member` has data now, and `holds` is true of it and each member that takes writes.
+    fn beside_each_writer(
+        &self,
+        member: &MemberStatus,
+        holds: impl Fn(&Reading, &Reading) -> bool,
+    ) -> bool {
+        // Until its disk has been read, a member is taken to hold what it held last.
+        let is_pending = self.problem(member) == Some(DISK_PENDING);
+        let note = self.note(member).filter(|note| note.source != Source::Memory || is_pending);
         let Some(own) = note.map(|note| &note.reading).filter(|it| it.position > Some(0)) else {
             return false;
         };
@@ -71,10 +77,21 @@ impl Situation<'_> {
                 && leads
                 && position.is_some()
         });
-        let lacks_some = |other: &Reading| {
+        others.map(|(_, note)| holds(own, &note.reading)).min() == Some(true)
+    }
+
+    /// Returns whether `member` has data now that no member which takes writes is known to have, and
+    /// that no vote has given up (*last-copy*).
+    pub(super) fn holds_more(&self, member: &MemberStatus) -> bool {
+        self.beside_each_writer(member, |own, other| {
             !has_left(other, own) && (!own.is_related_to(other) || own.ahead_of(other).known > 0)
-        };
-        others.map(|(_, note)| lacks_some(&note.reading)).min() == Some(true)
+        })
+    }
+
+    /// Returns whether `member` holds the data of another cluster. Started, it would take writes by
+    /// itself, or have that data overwritten.
+    pub(super) fn is_foreign(&self, member: &MemberStatus) -> bool {
+        self.beside_each_writer(member, |own, other| is_foreign(own, other, &self.cluster.name))
     }
 
     /// Returns how far `member` is known to be behind. An unrelated history does not count, nor

@@ -6,7 +6,7 @@ use quorate_node::systems;
 use quorate_proto::pb::v1::MemberStatus;
 use quorate_proto::shell;
 
-use super::{Situation, has_agent, hold_for};
+use super::{Situation, has_agent, hold_for, is_up};
 use crate::recovery::{Action, Step};
 
 const REASON: &str = "does not participate";
@@ -46,10 +46,15 @@ impl<'a> Situation<'a> {
         let rejoin = shell::quorate("proposal create rejoin")
             .argument(format_args!("member:{name}"))
             .option("--reason", "its own writes are given up");
+        let holds = if !is_up(member) && self.is_foreign(member) {
+            "the data of another cluster, so do not start it, and"
+        } else {
+            "data that the serving members lack, so"
+        };
         let why = format!(
-            "{name} holds data that the serving members lack, so keep its data directory. To give \
-             that data up after all, save a copy, stop {name} with `quorate agent hold`, and run \
-             `{rejoin}`. Otherwise repair it, and look again:"
+            "{name} holds {holds} keep its data directory. To give that data up after all, save a \
+             copy, stop {name} with `quorate agent hold`, and run `{rejoin}`. Otherwise repair it, \
+             and look again:"
         );
         self.look_again(member, &why)
     }

@@ -90,7 +90,7 @@ impl<'a> Situation<'a> {
         let name = &member.member;
         if has_agent(member) {
             let why = format!(
-                "{name} is held. If its data is intact, run `quorate agent release` on its host, then:"
+                "{name} is held. If its data is intact, run `quorate agent release --wait` on its host, then:"
             );
             return self.failed_declaration().is_none().then(|| start(member, &why));
         }

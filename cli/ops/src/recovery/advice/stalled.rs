@@ -60,7 +60,7 @@ impl Situation<'_> {
             Vec::new()
         } else if self.has_signed_stop(member) {
             let why = format!(
-                "{name} is held. To wait for it after all, run `quorate agent release` on its host, then:"
+                "{name} is held. To wait for it after all, run `quorate agent release --wait` on its host, then:"
             );
             // A hold is also the first step towards a declaration, which the release would undo.
             let is_needed = best.is_none_or(|best| self.is_ahead(member, best));

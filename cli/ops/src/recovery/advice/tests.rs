@@ -709,7 +709,7 @@ fn an_idle_member_gets_time_to_catch_up_and_is_then_stopped_and_rejoined() {
     let down = cluster(&[(Up, true, 9), (Up, true, 9), (Down, true, 0)]);
     let held = Situation { facts: vec![stop("n3")], ..beside_idle(&down) };
     assert_eq!(outline(&held), (false, "StartMember n3, Rejoin n3".to_owned()));
-    assert!(advise(&held).expect("advice").next[0].why.contains("`quorate agent release`"));
+    assert!(advise(&held).expect("advice").next[0].why.contains("`quorate agent release --wait`"));
 }
 
 #[test]
@@ -763,6 +763,53 @@ fn an_idle_member_of_a_system_without_a_rejoin_is_restarted() {
 }
 
 #[test]
+fn a_member_with_the_data_of_another_cluster_is_not_started_even_before_its_disk_is_read() {
+    let cluster = cluster(&[(Up, true, 9), (Up, true, 9), (Down, true, 3)]);
+    let mut situation = Situation { facts: vec![stop("n3")], ..beside_idle(&cluster) };
+    for (member, history) in [("n1", "ours"), ("n2", "ours"), ("n3", "foreign")] {
+        reread(&mut situation, member, |note| note.reading.history = history.parse().ok());
+    }
+    for (source, problem, expected) in [
+        (Source::Disk, None, "Wait n3"),
+        (Source::Memory, Some(DISK_PENDING), "Wait n3"),
+        (Source::Memory, Some(DATA_GONE), "StartMember n3, Rejoin n3"),
+    ] {
+        reread(&mut situation, "n3", |note| {
+            (note.source, note.reading.problem) = (source, problem.map(str::to_owned));
+        });
+        assert_eq!(outline(&situation).1, expected, "{problem:?}");
+        let why = advise(&situation).expect("advice").next.remove(0).why;
+        assert_eq!(why.contains("another cluster, so do not start it"), expected == "Wait n3");
+    }
+}
+
+#[test]
+fn members_that_answer_but_cannot_be_read_get_advice_only_if_the_verdict_is_unknown() {
+    let up = cluster(&[(Up, true, 9); 3]);
+    let situation = unread(&up, "it did not answer in time");
+    assert!(advise(&situation).is_none());
+    let verdict = ClusterVerdict { cause: Cause::NoReports.to_string(), ..Default::default() };
+    let advice = advise(&Situation { verdict: Some(&verdict), ..situation }).expect("advice");
+    assert_eq!(advice.summary, "Cluster kv is not known to serve; cannot be read: n2");
+    assert!(
+        !advice.quorum_lost && advice.next[0].why.contains("stop n2 with `quorate agent hold`")
+    );
+}
+
+#[test]
+fn unread_members_come_before_a_missing_one_and_are_not_stopped_if_that_may_lose_data() {
+    let verdict = ClusterVerdict { cause: Cause::NoReports.to_string(), ..Default::default() };
+    for (adapter, is_stopped) in [("etcd", true), ("inferadb-ledger", false)] {
+        let members = cluster(&[(Up, true, 9), (Up, true, 9), (Down, true, 9)]);
+        let cluster = ClusterStatus { adapter: adapter.to_owned(), ..members };
+        let situation = Situation { verdict: Some(&verdict), ..unread(&cluster, "no answer") };
+        assert_eq!(outline(&situation).1, "Wait n2");
+        let why = advise(&situation).expect("advice").next.remove(0).why;
+        assert_eq!(why.contains("agent hold"), is_stopped, "{why}");
+    }
+}
+
+#[test]
 fn no_rejoin_is_advised_for_data_that_the_serving_members_lack() {
     for (health, history, position, expected) in [
         (Up, "new", 12, "Wait n3"),
@@ -770,6 +817,9 @@ fn no_rejoin_is_advised_for_data_that_the_serving_members_lack() {
         (Up, "old", 12, "Wait n3, Hold n3"),
         (Up, "new", 9, "Wait n3, Hold n3"),
         (Down, "new", 12, "StartMember n3, Restart n3, Wait n3"),
+        (Down, "foreign", 3, "Wait n3"),
+        (Down, "kv", 3, "StartMember n3, Restart n3, Wait n3"),
+        (Down, "first", 3, "StartMember n3, Restart n3, Wait n3"),
         (Down, "new", 9, "StartMember n3, Restart n3, Rejoin n3"),
     ] {
         let cluster = cluster(&[(Up, true, 9), (Up, true, 9), (health, true, position)]);
@@ -777,7 +827,8 @@ fn no_rejoin_is_advised_for_data_that_the_serving_members_lack() {
         for serving in ["n1", "n2"] {
             reread(&mut situation, serving, |note| {
                 note.reading.history = "new".parse().ok();
-                note.reading.forks = vec!["old 5".parse().unwrap()];
+                note.reading.forks =
+                    ["old 5", "first-before-1 4"].map(|it| it.parse().unwrap()).into();
             });
         }
         reread(&mut situation, "n3", |note| note.reading.history = history.parse().ok());

@@ -1,0 +1,28 @@
+# shellcheck shell=bash
+# A stopped member holds the data of another cluster. `status` advises no start, and its rejoin states a loss.
+
+describe << END
+arguments = ["--single-member"]
+END
+# The first line of the log names the history.
+sed -i -e "s|^running = .*[^\"]|& \&\& sed -n '1s/^/history=/p' {data}/log|" \
+    -e '/^stopped_position/a stopped_history = "head -n 1 {data}/log"' store.toml
+found
+put 1 one
+
+hold 3
+# The agent takes a change during its reading of the disk for that reading's own.
+eventually holds 'any(.readings[].members[]; .member == "n3" and .source == "READING_SOURCE_DISK")' status
+printf '%s\n' other write > "$(data 3)/log"
+eventually says 'n3 holds the data of another cluster, so do not start it' quorate status
+holds 'all(.recovery[].next[]; .action != "start-member")' status
+rejoin 3
+decide
+eventually recorded 3 'data loss unknown'
+[ "$(log_of 3)" = 'founded one' ]
+
+hold 2
+rejoin 2
+decide
+eventually recorded 2 'data loss 0'
+echo passed
