@@ -460,6 +460,8 @@ pub const ALL: &[Mutant] = &[
         "a restart is effective although it leaves an unrelated history or an empty member"),
     mutant("running-reading-is-final", "honest-outcome", "whole-cluster",
         "the loss is none although the dead were last read while they ran"),
+    mutant("rejoin-hides-loss", "honest-outcome", "whole-cluster",
+        "the loss is none although a rejoin sets aside data that the cluster lacks"),
     mutant("first-fork-forgotten", "last-copy", "whole-cluster",
         "a failed survivor's own writes hide the data that it lacks"),
     mutant("start-on-other-data", "last-copy", "whole-cluster",

@@ -11,7 +11,7 @@ use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
 use quorate_attest::remediation::Kind;
 
 use super::one_writer::adds_no_writer;
-use super::{Readings, declared_loss, discards_data, is_foreign};
+use super::{Readings, declared_loss, discards_data, is_foreign, is_superseded};
 use crate::action::{Action, Precondition, Preflight};
 
 /// The way in which one executor's part of an action discards data.
@@ -111,13 +111,23 @@ impl Forecast {
         (all, readings, history): (&ClusterReadings, &Readings, &History),
     ) -> Option<Self> {
         history.replaces(proposal).filter(|member| member == own)?;
-        let data = Some(&all.of(own)?.reading).filter(|it| it.position > Some(0))?;
+        let mut note = all.of(own).filter(|it| it.reading.position > Some(0))?.clone();
         // Another cluster's data counts even if this member has never taken part in this one.
         let cluster = readings.cluster.as_str();
-        let is_apart = all.leading().is_some_and(|(_, it)| is_foreign(data, &it.reading, cluster));
+        let is_apart =
+            all.leading().is_some_and(|(_, it)| is_foreign(&note.reading, &it.reading, cluster));
         let mut counted = all.clone();
+        // A member that is ahead gives nothing up by missing the rejoin of another.
+        if !is_superseded(all, own, 0) {
+            note.decided = u64::MAX;
+            counted.insert(own, note);
+        }
         readings.drop_given_up(&mut counted);
         let has_more = is_apart || counted.of(own).is_some() && counted.lag(own).is_none();
-        has_more.then(|| Self { kept: Reading::default(), loss: Loss::UNKNOWN, one_writer: None })
+        (has_more && !mutant::is("rejoin-hides-loss")).then(|| Self {
+            kept: Reading::default(),
+            loss: Loss::UNKNOWN,
+            one_writer: None,
+        })
     }
 }

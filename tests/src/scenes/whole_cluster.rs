@@ -61,6 +61,8 @@ struct Case {
     kept: Option<Reading>,
     /// For a cold start, whether the system has one.
     has_start: Option<bool>,
+    /// The number of an earlier rejoin, which only the running members have seen; 0 for none.
+    joined: u64,
 }
 
 impl Case {
@@ -95,13 +97,16 @@ impl Case {
             after[0] = running(Role::Writer, FULL);
         }
         let kept = Some(running(Role::Follower, FULL).1);
-        (Self { kind, params, before, after, kept, has_start: None }, usize::from(!promotes))
+        (
+            Self { kind, params, before, after, kept, has_start: None, joined: 0 },
+            usize::from(!promotes),
+        )
     }
 
     /// Has the action decided and executed.
     fn run(self, chance: &mut Seed) -> Outcome {
         let seed = Seed::fixed(chance.number());
-        let Self { kind, params, before, after, kept, has_start } = self;
+        let Self { kind, params, before, after, kept, has_start, joined } = self;
         let version = has_start.map_or(Version::V2, |_| Version::V3);
         let mut replicas = Replicas::found(seed, |charter| charter.set_version(version));
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
@@ -133,6 +138,9 @@ impl Case {
                 let names = (proposal.origin.clone(), cluster(), signer.vkey().name().clone());
                 let mut note = ReadingNote::new(names, replicas.now, reading);
                 note.source = source;
+                if source == Source::Running {
+                    (note.decided, note.joined) = (joined, joined);
+                }
                 signer.signed(note)
             };
             MEMBERS.into_iter().zip(members).map(note).collect()
@@ -244,6 +252,7 @@ fn stated_loss(outcome: &Outcome) -> Option<&str> {
 pub(super) fn play(mut chance: Seed) -> Vec<String> {
     let mut violations = refusals(&mut chance);
     violations.extend(histories(&mut chance));
+    violations.extend(rejoins(&mut chance));
     for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot()) {
         violations.extend(verdicts(kind, &mut chance));
     }
@@ -361,6 +370,25 @@ fn histories(chance: &mut Seed) -> Vec<String> {
     if stated_loss(&just_lost.run(chance)) == Some("0") {
         violations
             .push("honest-outcome: the loss is none, and the dead were read running".to_owned());
+    }
+    violations
+}
+
+/// Rejoins a stopped member that is behind or ahead, and may have missed the rejoin of another.
+fn rejoins(chance: &mut Seed) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (position, expected) in [(FULL - 1, "0"), (FULL + 1, "unknown")] {
+        for joined in [0, 1] {
+            let (mut case, _) = Case::harmless(Kind::Readmit);
+            case.before[0] = stopped(Source::Disk, Role::Follower, position);
+            let outcome = Case { joined, ..case }.run(chance);
+            let loss = stated_loss(&outcome);
+            if loss != Some(expected) {
+                violations.push(format!(
+                    "honest-outcome: a rejoin from {position} to {FULL} states the loss {loss:?}"
+                ));
+            }
+        }
     }
     violations
 }
