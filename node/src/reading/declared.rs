@@ -26,12 +26,15 @@ fn recounted(data: &Reading) -> Option<(Word, u64, u64)> {
 }
 
 /// Returns whether `own` and `other` are known to be the data of two clusters. A declaration may have
-/// ended the history of `own`, and the name of `cluster` stands in for one that a disk does not show.
+/// ended the history of `own`, and the name of `cluster` stands in for one that a member does not show.
 #[must_use]
 pub fn is_foreign(own: &Reading, other: &Reading, cluster: &str) -> bool {
-    let is_named = own.history.as_ref().is_some_and(|it| it.as_str() != cluster);
+    let is_named = |data: &Reading| data.history.as_ref().is_some_and(|it| it.as_str() != cluster);
     let mut ends = other.forks.iter().filter_map(ended);
-    is_named && !own.is_related_to(other) && !ends.any(|(id, _)| Some(&id) == own.history.as_ref())
+    is_named(own)
+        && is_named(other)
+        && !own.is_related_to(other)
+        && !ends.any(|(id, _)| Some(&id) == own.history.as_ref())
 }
 
 /// Returns whether another member has gone on from a start, declaration or readmission that `member`
@@ -239,6 +242,18 @@ mod tests {
             all.insert(&members[1], other);
             assert!(!is_superseded(&all, &members[0], effective));
             assert_eq!(is_superseded(&all, &members[1], effective), expected, "{all:?}");
+        }
+    }
+
+    #[test]
+    fn only_two_named_histories_can_be_foreign_to_each_other() {
+        let named = |history: &str| {
+            let mut reading = Reading::at(Some(1));
+            reading.history = history.parse().ok();
+            reading
+        };
+        for (own, other, expected) in [("a", "b", true), ("kv", "b", false), ("a", "kv", false)] {
+            assert_eq!(is_foreign(&named(own), &named(other), "kv"), expected, "{own} {other}");
         }
     }
 

@@ -7,11 +7,11 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 
 use super::one_writer::adds_no_writer;
-use super::{Readings, declared_loss, discards_data, is_foreign, is_superseded};
+use super::{Readings, declared_loss, discards_data, is_foreign};
 use crate::action::{Action, Precondition, Preflight};
 
 /// The way in which one executor's part of an action discards data.
@@ -112,16 +112,20 @@ impl Forecast {
     ) -> Option<Self> {
         history.replaces(proposal).filter(|member| member == own)?;
         let mut note = all.of(own).filter(|it| it.reading.position > Some(0))?.clone();
+        let mut others = all.clone();
+        others.retain(|member| member != own);
+        let kept = others.leading().map(|(_, it)| &it.reading);
         // Another cluster's data counts even if this member has never taken part in this one.
-        let cluster = readings.cluster.as_str();
         let is_apart =
-            all.leading().is_some_and(|(_, it)| is_foreign(&note.reading, &it.reading, cluster));
-        let mut counted = all.clone();
-        // A member that is ahead gives nothing up by missing the rejoin of another.
-        if !is_superseded(all, own, 0) {
+            kept.is_some_and(|it| is_foreign(&note.reading, it, readings.cluster.as_str()));
+        // A member gives nothing up by missing the rejoin of another.
+        if kept.is_none_or(|it| note.reading.is_related_to(it)) {
             note.decided = u64::MAX;
-            counted.insert(own, note);
         }
+        // Its own data must not pass for the cluster's.
+        note.source = Source::Memory;
+        let mut counted = all.clone();
+        counted.insert(own, note);
         readings.drop_given_up(&mut counted);
         let has_more = is_apart || counted.of(own).is_some() && counted.lag(own).is_none();
         (has_more && !mutant::is("rejoin-hides-loss")).then(|| Self {

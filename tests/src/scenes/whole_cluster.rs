@@ -374,18 +374,24 @@ fn histories(chance: &mut Seed) -> Vec<String> {
     violations
 }
 
-/// Rejoins a stopped member that is behind or ahead, and may have missed the rejoin of another.
+/// Rejoins a stopped member that is behind, ahead or foreign, and may have missed the rejoin of another.
 fn rejoins(chance: &mut Seed) -> Vec<String> {
     let mut violations = Vec::new();
-    for (position, expected) in [(FULL - 1, "0"), (FULL + 1, "unknown")] {
+    for (history, position, expected) in
+        [("a", FULL - 1, "0"), ("a", FULL + 1, "unknown"), ("b", FULL - 1, "unknown")]
+    {
         for joined in [0, 1] {
             let (mut case, _) = Case::harmless(Kind::Readmit);
             case.before[0] = stopped(Source::Disk, Role::Follower, position);
+            for (_, reading) in case.before.iter_mut().chain(&mut case.after) {
+                reading.history = "a".parse().ok();
+            }
+            case.before[0].1.history = history.parse().ok();
             let outcome = Case { joined, ..case }.run(chance);
             let loss = stated_loss(&outcome);
             if loss != Some(expected) {
                 violations.push(format!(
-                    "honest-outcome: a rejoin from {position} to {FULL} states the loss {loss:?}"
+                    "honest-outcome: a rejoin from {position} in {history} states the loss {loss:?}"
                 ));
             }
         }

@@ -438,7 +438,10 @@ impl<'a> Situation<'a> {
     fn releases(&self) -> Vec<Step> {
         let mut held = self.voters();
         held.retain(|one| {
-            has_agent(one) && self.has_signed_stop(one) && self.has_readable_data(one)
+            has_agent(one)
+                && self.has_signed_stop(one)
+                && self.has_readable_data(one)
+                && !self.is_outsider(one)
         });
         let release = |one: &MemberStatus| {
             let why = format!(
@@ -463,8 +466,8 @@ impl<'a> Situation<'a> {
         let voters = self.voters();
         let (usable, best) = self.candidates();
         let up = voters.iter().filter(|member| is_up(member)).count();
-        let stopped: Vec<&MemberStatus> =
-            usable.iter().copied().filter(|one| !is_up(one)).collect();
+        let (outsiders, stopped): (Vec<&MemberStatus>, Vec<&MemberStatus>) =
+            usable.iter().copied().filter(|one| !is_up(one)).partition(|one| self.is_outsider(one));
         let (summary, can_restart) = match self.failed_declaration() {
             Some(decision) => (not_recovered(decision), false),
             None => (
@@ -489,6 +492,12 @@ impl<'a> Situation<'a> {
                 "No member can be the survivor: each is held or has no agent. On the host with the \
                  newest data, run `quorate agent release`, or start the agent:",
             )),
+        }
+        if let Some((first, outsider)) = next.first_mut().zip(outsiders.first()) {
+            first.why = format!(
+                "{} holds the data of another cluster, so do not start it.\n{}",
+                outsider.member, first.why
+            );
         }
         let survivors = voters.iter().map(|member| self.survivor(member, best)).collect();
         Recovery { survivors, ..self.recovery(true, &summary, next) }

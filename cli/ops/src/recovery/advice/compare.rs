@@ -94,6 +94,20 @@ impl Situation<'_> {
         self.beside_each_writer(member, |own, other| is_foreign(own, other, &self.cluster.name))
     }
 
+    /// Returns whether `member` holds foreign data while no member takes writes. At least two others
+    /// must agree on the cluster's history.
+    pub(super) fn is_outsider(&self, member: &MemberStatus) -> bool {
+        let (own, cluster) = (self.reading(member), &self.cluster.name);
+        let others: Vec<Reading> =
+            self.readings_beside(member).filter(|other| other.position > Some(0)).collect();
+        let [first, _, ..] = others.as_slice() else { return false };
+        // A declaration may have ended either history.
+        let is_apart =
+            |other: &Reading| is_foreign(&own, other, cluster) && is_foreign(other, &own, cluster);
+        self.has_readable_data(member)
+            && others.iter().all(|other| other.is_related_to(first) && is_apart(other))
+    }
+
     /// Returns how far `member` is known to be behind. An unrelated history does not count, nor
     /// does one that it has left.
     pub(super) fn behind(&self, member: &MemberStatus) -> u64 {

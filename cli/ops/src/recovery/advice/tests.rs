@@ -784,6 +784,33 @@ fn a_member_with_the_data_of_another_cluster_is_not_started_even_before_its_disk
 }
 
 #[test]
+fn foreign_data_is_not_started_to_regain_a_quorum() {
+    let holds = "Hold n2, Hold n3";
+    for (n2, (history, fork), expected) in [
+        ((Down, true, 9), ("foreign", None), format!("StartMember n2, {holds}")),
+        ((Unreachable, false, 9), ("foreign", None), "Hold n3".to_owned()),
+        ((Down, true, 9), ("ours", None), format!("StartMember n2, StartMember n3, {holds}")),
+        (
+            (Down, true, 9),
+            ("anew", Some("ours-before-1 9")),
+            format!("StartMember n2, StartMember n3, {holds}"),
+        ),
+    ] {
+        let cluster = cluster(&[(Up, true, 9), n2, (Down, true, 9)]);
+        let all = [("ours", None), ("ours", None), (history, fork)].map(|(history, fork)| {
+            let mut reading = Reading::at(Some(9));
+            (reading.history, reading.serving) = (history.parse().ok(), Some(false));
+            reading.forks.extend(fork.map(|it| it.parse().unwrap()));
+            reading
+        });
+        let situation = Situation { readings: readings(&cluster, all), ..situation(&cluster) };
+        assert_eq!(outline(&situation), (true, expected), "{history}");
+        let why = advise(&situation).expect("advice").next.remove(0).why;
+        assert_eq!(why.contains("n3 holds the data of another cluster"), history == "foreign");
+    }
+}
+
+#[test]
 fn members_that_answer_but_cannot_be_read_get_advice_only_if_the_verdict_is_unknown() {
     let up = cluster(&[(Up, true, 9); 3]);
     let situation = unread(&up, "it did not answer in time");
