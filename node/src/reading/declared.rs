@@ -25,16 +25,18 @@ fn recounted(data: &Reading) -> Option<(Word, u64, u64)> {
     (!is_linked).then_some((id, number, fork.position))
 }
 
-/// Returns whether `own` and `other` are known to be the data of two clusters. A declaration may have
-/// ended the history of `own`, and the name of `cluster` stands in for one that a member does not show.
+/// Returns whether `other` neither shares the history of `own` nor comes of a declaration that ended it.
+pub(super) fn is_apart(own: &Reading, other: &Reading) -> bool {
+    let mut ends = other.forks.iter().filter_map(ended);
+    !own.is_related_to(other) && !ends.any(|(id, _)| Some(&id) == own.history.as_ref())
+}
+
+/// Returns whether `own` and `other` are known to be the data of two clusters. The name of `cluster`
+/// stands in for a history that a member does not show.
 #[must_use]
 pub fn is_foreign(own: &Reading, other: &Reading, cluster: &str) -> bool {
     let is_named = |data: &Reading| data.history.as_ref().is_some_and(|it| it.as_str() != cluster);
-    let mut ends = other.forks.iter().filter_map(ended);
-    is_named(own)
-        && is_named(other)
-        && !own.is_related_to(other)
-        && !ends.any(|(id, _)| Some(&id) == own.history.as_ref())
+    is_named(own) && is_named(other) && is_apart(own, other)
 }
 
 /// Returns whether another member has gone on from a start, declaration or readmission that `member`

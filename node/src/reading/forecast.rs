@@ -10,8 +10,9 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 
+use super::declared::is_apart;
 use super::one_writer::adds_no_writer;
-use super::{Readings, declared_loss, discards_data, is_foreign};
+use super::{Readings, declared_loss, discards_data};
 use crate::action::{Action, Precondition, Preflight};
 
 /// The way in which one executor's part of an action discards data.
@@ -116,8 +117,7 @@ impl Forecast {
         others.retain(|member| member != own);
         let kept = others.leading().map(|(_, it)| &it.reading);
         // Another cluster's data counts even if this member has never taken part in this one.
-        let is_apart =
-            kept.is_some_and(|it| is_foreign(&note.reading, it, readings.cluster.as_str()));
+        let is_apart = kept.is_some_and(|it| is_apart(&note.reading, it));
         // A member gives nothing up by missing the rejoin of another.
         if kept.is_none_or(|it| note.reading.is_related_to(it)) {
             note.decided = u64::MAX;

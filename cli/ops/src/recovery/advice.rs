@@ -408,7 +408,8 @@ impl<'a> Situation<'a> {
             has_agent(one) && !self.has_signed_stop(one) && !self.has_proof(one, None)
         });
         // Of equals, `max_by_key` returns the last: reversed, that is the first of the roster.
-        let best = usable.iter().rev().copied().max_by_key(|one| {
+        let eligible = usable.iter().rev().copied().filter(|one| !self.is_outsider(one));
+        let best = eligible.max_by_key(|one| {
             // The survivor of a reseat must be running; any other is read from its disk.
             (self.reseats() && is_up(one), self.merit(one), is_up(one))
         });
@@ -489,8 +490,8 @@ impl<'a> Situation<'a> {
             Some(best) => next.extend(self.towards_declaration(best, &usable, is_alternative)),
             None => next.push(run_agent(
                 None,
-                "No member can be the survivor: each is held or has no agent. On the host with the \
-                 newest data, run `quorate agent release`, or start the agent:",
+                "No member can be the survivor: each with the cluster's data is held or has no agent. On \
+                 the host with the newest data, run `quorate agent release`, or start the agent:",
             )),
         }
         if let Some((first, outsider)) = next.first_mut().zip(outsiders.first()) {

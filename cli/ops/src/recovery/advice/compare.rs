@@ -94,17 +94,19 @@ impl Situation<'_> {
         self.beside_each_writer(member, |own, other| is_foreign(own, other, &self.cluster.name))
     }
 
-    /// Returns whether `member` holds foreign data while no member takes writes. At least two others
-    /// must agree on the cluster's history.
+    /// Returns whether `member` is stopped on foreign data while no member takes writes. At least two
+    /// other voters must agree on the cluster's history.
     pub(super) fn is_outsider(&self, member: &MemberStatus) -> bool {
         let (own, cluster) = (self.reading(member), &self.cluster.name);
+        let others = self.voters().into_iter().filter(|one| one.member != member.member);
         let others: Vec<Reading> =
-            self.readings_beside(member).filter(|other| other.position > Some(0)).collect();
+            others.map(|one| self.reading(one)).filter(|it| it.position > Some(0)).collect();
         let [first, _, ..] = others.as_slice() else { return false };
         // A declaration may have ended either history.
         let is_apart =
             |other: &Reading| is_foreign(&own, other, cluster) && is_foreign(other, &own, cluster);
-        self.has_readable_data(member)
+        !is_up(member)
+            && self.has_readable_data(member)
             && others.iter().all(|other| other.is_related_to(first) && is_apart(other))
     }
 

@@ -786,17 +786,19 @@ fn a_member_with_the_data_of_another_cluster_is_not_started_even_before_its_disk
 #[test]
 fn foreign_data_is_not_started_to_regain_a_quorum() {
     let holds = "Hold n2, Hold n3";
-    for (n2, (history, fork), expected) in [
-        ((Down, true, 9), ("foreign", None), format!("StartMember n2, {holds}")),
-        ((Unreachable, false, 9), ("foreign", None), "Hold n3".to_owned()),
-        ((Down, true, 9), ("ours", None), format!("StartMember n2, StartMember n3, {holds}")),
+    let (up, down, lost) = ((Up, true, 9), (Down, true, 9), (Unreachable, false, 9));
+    for ([n1, n2], (history, fork), expected) in [
+        ([up, down], ("foreign", None), format!("StartMember n2, {holds}")),
+        ([up, lost], ("foreign", None), "Hold n3".to_owned()),
+        ([lost, lost], ("foreign", None), "RunAgent -".to_owned()),
+        ([up, down], ("ours", None), format!("StartMember n2, StartMember n3, {holds}")),
         (
-            (Down, true, 9),
+            [up, down],
             ("anew", Some("ours-before-1 9")),
             format!("StartMember n2, StartMember n3, {holds}"),
         ),
     ] {
-        let cluster = cluster(&[(Up, true, 9), n2, (Down, true, 9)]);
+        let cluster = cluster(&[n1, n2, down]);
         let all = [("ours", None), ("ours", None), (history, fork)].map(|(history, fork)| {
             let mut reading = Reading::at(Some(9));
             (reading.history, reading.serving) = (history.parse().ok(), Some(false));
