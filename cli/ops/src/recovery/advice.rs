@@ -439,10 +439,7 @@ impl<'a> Situation<'a> {
     fn releases(&self) -> Vec<Step> {
         let mut held = self.voters();
         held.retain(|one| {
-            has_agent(one)
-                && self.has_signed_stop(one)
-                && self.has_readable_data(one)
-                && !self.is_outsider(one)
+            has_agent(one) && self.has_signed_stop(one) && self.has_readable_data(one)
         });
         let release = |one: &MemberStatus| {
             let why = format!(
@@ -463,12 +460,24 @@ impl<'a> Situation<'a> {
             .then(|| format!("{name} is at least {behind} revisions behind; they will be lost."))
     }
 
+    /// Takes the starts of members with foreign data out of `next`, and says why.
+    fn start_no_outsider(&self, next: &mut Vec<Step>) {
+        for one in self.voters().into_iter().filter(|one| self.is_outsider(one)) {
+            let name = &one.member;
+            next.retain(|it| it.action != Action::StartMember || it.member.as_ref() != Some(name));
+            if let Some(Step { why, .. }) = next.first_mut() {
+                *why =
+                    format!("{name} holds the data of another cluster, so do not start it.\n{why}");
+            }
+        }
+    }
+
     fn lost_quorum(&self) -> Recovery {
         let voters = self.voters();
         let (usable, best) = self.candidates();
         let up = voters.iter().filter(|member| is_up(member)).count();
-        let (outsiders, stopped): (Vec<&MemberStatus>, Vec<&MemberStatus>) =
-            usable.iter().copied().filter(|one| !is_up(one)).partition(|one| self.is_outsider(one));
+        let stopped: Vec<&MemberStatus> =
+            usable.iter().copied().filter(|one| !is_up(one) && !self.is_outsider(one)).collect();
         let (summary, can_restart) = match self.failed_declaration() {
             Some(decision) => (not_recovered(decision), false),
             None => (
@@ -494,12 +503,7 @@ impl<'a> Situation<'a> {
                  the host with the newest data, run `quorate agent release`, or start the agent:",
             )),
         }
-        if let Some((first, outsider)) = next.first_mut().zip(outsiders.first()) {
-            first.why = format!(
-                "{} holds the data of another cluster, so do not start it.\n{}",
-                outsider.member, first.why
-            );
-        }
+        self.start_no_outsider(&mut next);
         let survivors = voters.iter().map(|member| self.survivor(member, best)).collect();
         Recovery { survivors, ..self.recovery(true, &summary, next) }
     }

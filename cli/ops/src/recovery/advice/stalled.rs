@@ -85,6 +85,7 @@ impl Situation<'_> {
                 best.into_iter().flat_map(|best| self.towards_declaration(best, &usable, true)),
             );
         }
+        self.start_no_outsider(&mut next);
         let up = voters.iter().filter(|one| is_up(one)).count();
         let absent = if missing.is_empty() {
             String::new()

@@ -790,6 +790,7 @@ fn foreign_data_is_not_started_to_regain_a_quorum() {
     for ([n1, n2], (history, fork), expected) in [
         ([up, down], ("foreign", None), format!("StartMember n2, {holds}")),
         ([up, lost], ("foreign", None), "Hold n3".to_owned()),
+        ([up, up], ("foreign", None), format!("Wait -, {holds}")),
         ([lost, lost], ("foreign", None), "RunAgent -".to_owned()),
         ([up, down], ("ours", None), format!("StartMember n2, StartMember n3, {holds}")),
         (
@@ -802,6 +803,7 @@ fn foreign_data_is_not_started_to_regain_a_quorum() {
         let all = [("ours", None), ("ours", None), (history, fork)].map(|(history, fork)| {
             let mut reading = Reading::at(Some(9));
             (reading.history, reading.serving) = (history.parse().ok(), Some(false));
+            reading.participating = Some(false);
             reading.forks.extend(fork.map(|it| it.parse().unwrap()));
             reading
         });
