@@ -800,14 +800,13 @@ fn foreign_data_is_not_started_to_regain_a_quorum() {
         ),
     ] {
         let cluster = cluster(&[n1, n2, down]);
-        let all = [("ours", None), ("ours", None), (history, fork)].map(|(history, fork)| {
-            let mut reading = Reading::at(Some(9));
-            (reading.history, reading.serving) = (history.parse().ok(), Some(false));
-            reading.participating = Some(false);
-            reading.forks.extend(fork.map(|it| it.parse().unwrap()));
-            reading
+        let mut situation = taking_part(&cluster, [false; 3], &["n1", "n2"]);
+        for (member, history) in [("n1", "ours"), ("n2", "ours"), ("n3", history)] {
+            reread(&mut situation, member, |note| note.reading.history = history.parse().ok());
+        }
+        reread(&mut situation, "n3", |note| {
+            note.reading.forks.extend(fork.map(|it| it.parse().unwrap()));
         });
-        let situation = Situation { readings: readings(&cluster, all), ..situation(&cluster) };
         assert_eq!(outline(&situation), (true, expected), "{history}");
         let why = advise(&situation).expect("advice").next.remove(0).why;
         assert_eq!(why.contains("n3 holds the data of another cluster"), history == "foreign");
