@@ -103,9 +103,6 @@ impl<'a> Situation<'a> {
             steps.extend(self.votes(open, Some(member)));
             return steps;
         }
-        if let Some(step) = self.follow_start(member) {
-            return vec![step];
-        }
         let why = format!(
             "{name} answers, but does not participate. Wait if its log shows that it copies data, and \
              check that it reaches the others. An election ends by itself, so go on only if this lasts \

@@ -50,7 +50,9 @@ impl Situation<'_> {
     /// Returns the steps that bring back a missing member with its data.
     fn recall(&self, member: &MemberStatus, best: Option<&MemberStatus>) -> Vec<Step> {
         let name = &member.member;
-        if !has_agent(member) {
+        if self.is_outsider(member) {
+            Vec::new()
+        } else if !has_agent(member) {
             let why = format!(
                 "The others may be waiting for {name}. If its host can come back, start it, and there:"
             );

@@ -811,6 +811,13 @@ fn foreign_data_is_not_started_to_regain_a_quorum() {
         let why = advise(&situation).expect("advice").next.remove(0).why;
         assert_eq!(why.contains("n3 holds the data of another cluster"), history == "foreign");
     }
+
+    let cluster = cluster(&[up, up, lost]);
+    let mut situation = taking_part(&cluster, [false; 3], &["n1", "n2"]);
+    for (member, history) in [("n1", "ours"), ("n2", "ours"), ("n3", "foreign")] {
+        reread(&mut situation, member, |note| note.reading.history = history.parse().ok());
+    }
+    assert_eq!(outline(&situation).1, "Wait -, Hold n2", "its host is not to be started");
 }
 
 #[test]
@@ -867,18 +874,23 @@ fn no_rejoin_is_advised_for_data_that_the_serving_members_lack() {
 }
 
 #[test]
-fn a_new_host_is_not_awaited_as_a_member_that_follows_a_recent_start() {
-    let up = cluster(&[(Up, true, 9), (Up, true, 9), (Up, true, 0)]);
-    let mut situation = beside_idle(&up);
-    situation.facts.push(recovery("first"));
-    situation.declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
-    let seconds = i64::try_from(situation.readings.now().get() / 1_000).unwrap();
-    let finished = Some(quorate_proto::wkt::Timestamp { seconds, nanos: 0 });
-    let execution = pb::Execution { finished, ..Default::default() };
-    situation.declaration.as_mut().expect("a decision").executions.push(execution);
-    assert_eq!(outline(&situation).1, "Wait n3");
-    situation.new_hosts.insert("n3".parse().unwrap());
-    assert_eq!(outline(&situation).1, "Wait n3, Hold n3");
+fn a_recent_start_is_awaited_neither_on_a_new_host_nor_for_an_idle_member() {
+    for (health, is_new, is_awaited) in
+        [(Down, false, true), (Down, true, false), (Up, false, false)]
+    {
+        let cluster = cluster(&[(Up, true, 9), (Up, true, 9), (health, true, 0)]);
+        let mut situation = beside_idle(&cluster);
+        situation.facts.push(recovery("first"));
+        situation.declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
+        let seconds = i64::try_from(situation.readings.now().get() / 1_000).unwrap();
+        let finished = Some(quorate_proto::wkt::Timestamp { seconds, nanos: 0 });
+        let execution = pb::Execution { finished, ..Default::default() };
+        situation.declaration.as_mut().expect("a decision").executions.push(execution);
+        situation.new_hosts.extend(is_new.then(|| "n3".parse::<MemberId>().unwrap()));
+        let steps = outline(&situation).1;
+        assert_eq!(steps == "Wait n3", is_awaited, "{health:?}: {steps}");
+        assert_eq!(steps == "Wait n3, Hold n3", health == Up, "{health:?}: {steps}");
+    }
 }
 
 #[test]
