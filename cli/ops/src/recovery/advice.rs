@@ -500,8 +500,9 @@ impl<'a> Situation<'a> {
             None => next.push(run_agent(
                 None,
                 "No member can be the survivor: each with the cluster's data is held or has no agent. If \
-                 all of that data is gone, `quorate data list` prints how to restore a backup. \
-                 Otherwise, on the host with the newest data, run `quorate agent release`, or start the agent:",
+                 all of that data is gone, start an agent: `quorate data list` on its host prints how \
+                 to restore a backup. Otherwise, on the host with the newest data, run \
+                 `quorate agent release`, or start the agent:",
             )),
         }
         self.start_no_outsider(&mut next);

@@ -14,6 +14,9 @@ use crate::recovery::{Action, Recovery, Step, has_word};
 
 /// The time after a start in which a member that runs is taken to be joining.
 const JOIN_SECONDS: u64 = 300;
+/// The time after a start within which an agent ends its own hold. A later one is taken to be an
+/// operator's, under which the agent starts nothing.
+const RELEASE_SECONDS: u64 = 60;
 /// The key of the fact by which an agent says that its member is starting.
 const STARTING_FACT: &str = "starting";
 const NOT_STARTED: &str = "has not been started yet";
@@ -170,16 +173,20 @@ impl Situation<'_> {
         let finished =
             decision.executions.iter().filter_map(|it| it.finished).map(|it| it.seconds).max()?;
         let now = self.readings.now().get() / 1_000;
-        let is_recent = now.saturating_sub(finished.unsigned_abs()) < JOIN_SECONDS;
+        let age = now.saturating_sub(finished.unsigned_abs());
         let note = self.note(member).filter(|note| note.decided < decision.number)?;
-        let is_on_its_way = self.has_signed_stop(member) || note.source != Source::Disk;
+        let is_on_its_way = if self.has_signed_stop(member) {
+            age < RELEASE_SECONDS
+        } else {
+            age < JOIN_SECONDS && note.source != Source::Disk
+        };
         let has_starts = StartKind::ALL.iter().any(|kind| self.needs(*kind));
         // An agent follows only a start that has listed its host.
         let is_listed = self.new_hosts.iter().all(|it| it.as_str() != member.member);
         let may_start = is_listed && has_agent(member) && !is_tombstoned(member);
         let why =
             format!("The agent of {} is starting it. Wait until it has joined:", member.member);
-        (has_starts && is_recent && is_on_its_way && may_start)
+        (has_starts && is_on_its_way && may_start)
             .then(|| self.as_caller(Action::Wait, Some(member), &why, &["quorate", "status"]))
     }
 }

@@ -687,6 +687,18 @@ fn beside_idle(cluster: &ClusterStatus) -> Situation<'_> {
     taking_part(cluster, [true, true, false], &["n3"])
 }
 
+/// Moves the clock to `now`, and repeats every reading at that time.
+fn read_at(situation: &mut Situation<'_>, now: LogTime) {
+    let ids = situation.readings.iter().map(|(id, _)| id.clone());
+    let mut later = ClusterReadings::new(ids, now);
+    for (id, note) in situation.readings.iter() {
+        let mut note = note.unwrap().clone();
+        (note.observed, note.measured) = (now, now);
+        later.insert(id, note);
+    }
+    situation.readings = later;
+}
+
 /// Changes the last reading of `member`.
 fn reread(situation: &mut Situation<'_>, member: &str, change: impl FnOnce(&mut ReadingNote)) {
     let id: MemberId = member.parse().unwrap();
@@ -874,22 +886,29 @@ fn no_rejoin_is_advised_for_data_that_the_serving_members_lack() {
 }
 
 #[test]
-fn a_recent_start_is_awaited_neither_on_a_new_host_nor_for_an_idle_member() {
-    for (health, is_new, is_awaited) in
-        [(Down, false, true), (Down, true, false), (Up, false, false)]
-    {
+fn a_recent_start_is_awaited_only_for_a_member_that_its_agent_will_start() {
+    let missing = "StartMember n3, Restart n3, Rejoin n3";
+    for (health, is_new, is_held, age, expected) in [
+        (Down, false, false, 299, "Wait n3"),
+        (Down, false, false, 300, missing),
+        (Down, false, true, 59, "Wait n3"),
+        (Down, false, true, 60, "StartMember n3, Rejoin n3"),
+        (Down, true, false, 0, missing),
+        (Up, false, false, 0, "Wait n3, Hold n3"),
+    ] {
         let cluster = cluster(&[(Up, true, 9), (Up, true, 9), (health, true, 0)]);
         let mut situation = beside_idle(&cluster);
         situation.facts.push(recovery("first"));
+        situation.facts.extend(is_held.then(|| stop("n3")));
         situation.declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
-        let seconds = i64::try_from(situation.readings.now().get() / 1_000).unwrap();
+        let began = situation.readings.now().get();
+        read_at(&mut situation, LogTime::new(began + age * 1_000).unwrap());
+        let seconds = i64::try_from(began / 1_000).unwrap();
         let finished = Some(quorate_proto::wkt::Timestamp { seconds, nanos: 0 });
         let execution = pb::Execution { finished, ..Default::default() };
         situation.declaration.as_mut().expect("a decision").executions.push(execution);
         situation.new_hosts.extend(is_new.then(|| "n3".parse::<MemberId>().unwrap()));
-        let steps = outline(&situation).1;
-        assert_eq!(steps == "Wait n3", is_awaited, "{health:?}: {steps}");
-        assert_eq!(steps == "Wait n3, Hold n3", health == Up, "{health:?}: {steps}");
+        assert_eq!(outline(&situation).1, expected, "{health:?} {is_new} {is_held} {age}");
     }
 }
 
