@@ -22,6 +22,8 @@ use crate::toolkit::service::Service;
 
 /// The time limit of a tool's `--help`, which may include the start of a container.
 const HELP: Duration = Duration::from_secs(20);
+/// The most by which one write grows a store: it copies a page, which holds up to five values of 1.5 MiB.
+const WRITE_BYTES: u64 = 8 << 20;
 /// The way to let members join a cluster whose log does not lead to its store. After the second start,
 /// a member sends a snapshot.
 pub(super) const SEND_SNAPSHOTS: &str =
@@ -102,7 +104,8 @@ impl EtcdAdapter {
         self.own.defragment(left()).await?;
         let status = self.own.status(left()).await?;
         let mut done = "defragmented".to_owned();
-        if status.db_size.unsigned_abs() > quota(launch) / 5 * 4 {
+        let quota = quota(launch);
+        if quota.saturating_sub(status.db_size.unsigned_abs()) < WRITE_BYTES.max(quota / 5) {
             let revision = status.header.unwrap_or_default().revision;
             match self.own.compact(revision, left()).await {
                 Err(failed) if !is_compacted(&failed) => return Err(failed),

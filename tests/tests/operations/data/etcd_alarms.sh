@@ -16,7 +16,9 @@ corrupt_alarm ACTIVATE
 eventually refused 'CORRUPT alarm.* disarm' quorate data backup --config "$(config 1)"
 corrupt_alarm DEACTIVATE
 
-while head -c 200000 /dev/zero | etcd_at 1 put large; do :; done
+# With a commit after each write, much of the store is free pages, and defragmenting alone seems to be enough.
+put_large() { head -c 200000 /dev/zero | etcd_at 1 put large && sleep 0.3; }
+while put_large; do :; done
 says NOSPACE etcd_at 1 alarm list
 back_up 1
 for n in 1 2 3; do kill_member "$n"; done
@@ -26,6 +28,8 @@ eventually says "near or above etcd's quota" confirmed quorate proposal create d
     --dead n2=stop --dead n3=stop --param "backup=$BACKUP" --accept-loss any --reason test --approve
 last_id
 says effective decide
+put_large
+put_large
 etcd_at 1 put after restore
 holds_all 1
 echo passed
