@@ -79,18 +79,16 @@ pub(crate) fn lasts<S: AsRef<str>>(names: &[S]) -> String {
 
 /// Adds the source and age of a stale read. A linearizable read gets no line.
 pub(crate) fn read_line(paper: &mut Paper, read: Option<&ReadState>) {
-    let Some(read) = read else { return };
-    let age = span_ms(read.age.as_ref()).unwrap_or(0);
-    if age > 0 {
-        let text = format!(
-            "stale read: coordinator {}, applied {}, {} old",
-            read.coordinator_id,
-            read.applied_index,
-            crate::output::time::span(age)
-        );
-        let text = paper.tone(Tone::Warn, text);
-        paper.line(text);
-    }
+    let Some(read) = read.filter(|read| read.age.is_some()) else { return };
+    let age = match span_ms(read.age.as_ref()) {
+        Some(0) => return,
+        Some(ms) => format!("{} old", crate::output::time::span(ms)),
+        None => "not current since its start".to_owned(),
+    };
+    let (id, applied) = (read.coordinator_id, read.applied_index);
+    let text = format!("stale read: coordinator {id}, applied {applied}, {age}");
+    let text = paper.tone(Tone::Warn, text);
+    paper.line(text);
 }
 
 /// Notes that the facts are too old to determine any state. Agents refresh them while a proposal is
@@ -141,5 +139,23 @@ mod tests {
         );
         assert_eq!(page(true, Some(newest)), "");
         assert_eq!(page(false, None), "");
+    }
+
+    #[test]
+    fn a_read_from_a_coordinator_that_was_never_current_is_marked_stale() {
+        let line = |seconds| {
+            let printer = Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Relative);
+            let mut paper = printer.paper();
+            let age = Some(Duration { seconds, nanos: 0 });
+            let read = ReadState { coordinator_id: 3, applied_index: 7, age, ..Default::default() };
+            read_line(&mut paper, Some(&read));
+            paper.into_text()
+        };
+        assert_eq!(line(0), "");
+        assert_eq!(line(2), "stale read: coordinator 3, applied 7, 2s old\n");
+        assert_eq!(
+            line(i64::MAX),
+            "stale read: coordinator 3, applied 7, not current since its start\n"
+        );
     }
 }

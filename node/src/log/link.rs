@@ -156,7 +156,11 @@ impl Link {
             return Ok(());
         }
         self.quick.avoid(read.coordinator_id);
-        let why = format!("coordinator {} is behind by {age:?}", read.coordinator_id);
+        let why = if age.as_secs() < i64::MAX.unsigned_abs() {
+            format!("coordinator {} is behind by {age:?}", read.coordinator_id)
+        } else {
+            format!("coordinator {} has not been current since its start", read.coordinator_id)
+        };
         Err(Asked::Unanswered(Unanswered { why }))
     }
 }
