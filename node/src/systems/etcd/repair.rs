@@ -104,8 +104,7 @@ impl EtcdAdapter {
         self.own.defragment(left()).await?;
         let status = self.own.status(left()).await?;
         let mut done = "defragmented".to_owned();
-        let quota = quota(launch);
-        if quota.saturating_sub(status.db_size.unsigned_abs()) < WRITE_BYTES.max(quota / 5) {
+        if is_nearly_full(status.db_size.unsigned_abs(), quota(launch)) {
             let revision = status.header.unwrap_or_default().revision;
             match self.own.compact(revision, left()).await {
                 Err(failed) if !is_compacted(&failed) => return Err(failed),
@@ -241,6 +240,11 @@ impl EtcdAdapter {
         }
         exchanged
     }
+}
+
+/// Returns whether a store of `size` bytes leaves too little of its `quota` for the clients' next writes.
+pub(super) fn is_nearly_full(size: u64, quota: u64) -> bool {
+    quota.saturating_sub(size) < WRITE_BYTES.max(quota / 5)
 }
 
 pub(super) async fn run(command: &Program, within: Duration) -> Result<Vec<u8>, String> {

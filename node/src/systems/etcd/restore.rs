@@ -20,7 +20,7 @@ use tokio::time::Instant;
 use super::EtcdAdapter;
 use super::act::Declaration;
 use super::measure::{KeyspaceSummary, MemberState};
-use super::repair::run;
+use super::repair::{is_nearly_full, run};
 use super::settings::EtcdSettings;
 use super::snapshot::{AUTH, voters};
 use super::survivor::{Examination, no_leader, quota, roster};
@@ -109,7 +109,7 @@ impl EtcdAdapter {
         })?;
         let launch = service.launch().await.unwrap_or_default();
         let quota = quota(&launch);
-        if backup.manifest.data_bytes > quota / 5 * 4 {
+        if is_nearly_full(backup.manifest.data_bytes, quota) {
             preflight.warnings.push(format!(
                 "the backup is near or above etcd's quota of {quota} bytes: if etcd refuses writes, it \
                  is defragmented and, if needed, its history compacted; if the keys alone need more, \
