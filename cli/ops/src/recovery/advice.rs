@@ -496,7 +496,11 @@ impl<'a> Situation<'a> {
         }
         let is_alternative = can_restart || !next.is_empty();
         match best {
-            Some(best) => next.extend(self.towards_declaration(best, &usable, is_alternative)),
+            Some(best) => {
+                // The hosts that a failed declaration left out may be back.
+                let others = self.failed_declaration().map_or(usable, |_| self.unheld(best));
+                next.extend(self.towards_declaration(best, &others, is_alternative));
+            }
             None => next.push(run_agent(
                 None,
                 "No member can be the survivor: each with the cluster's data is held or has no agent. If \

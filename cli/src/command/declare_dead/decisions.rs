@@ -120,7 +120,12 @@ impl Guide<'_> {
         }
         let mut paper = self.env.printer.aside();
         paper.line(format_args!("{}.", due.summary));
-        paper.line(START_THEM);
+        // No gate lets a member start that an earlier declaration has left out.
+        let can_return =
+            |it: &String| !due.dead.iter().any(|dead| it.split('=').next() == Some(dead));
+        if choice.dead.iter().any(can_return) {
+            paper.line(START_THEM);
+        }
         due.steps.iter().for_each(|step| Next::advised(step).draw(&mut paper));
         paper.heading(format_args!("Otherwise {survivor} goes on as the survivor"));
         cautions.iter().for_each(|line| paper.line(line));

@@ -356,6 +356,16 @@ fn after_a_cancelled_declaration_a_tombstoned_member_may_survive() {
     assert_eq!(outline(&cancelled), (true, "RunAgent n1, Declare n2".to_owned()));
 }
 
+#[test]
+fn after_a_declined_declaration_a_dead_member_whose_agent_is_back_is_held() {
+    let lost = cluster(&[(Up, true, 7), (Dead, true, 7), (Dead, false, 7)]);
+    let declaration = decision("declare-dead", "cluster:kv", DecisionState::None);
+    let mut declined = Situation { declaration, ..situation(&lost) };
+    assert_eq!(outline(&declined), (true, "Hold n2".to_owned()));
+    declined.facts = vec![stop("n2")];
+    assert!(first_command(&declined).contains("--survivor n1 --dead n2=stop --dead n3=attest"));
+}
+
 fn recommended(situation: &Situation<'_>) -> Option<String> {
     let survivors = advise(situation).expect("advice").survivors;
     survivors.into_iter().find(|one| one.recommended).map(|one| one.member)
