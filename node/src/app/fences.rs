@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::id::{Digest, MemberId};
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use crate::remediations::failover::PowerProofs;
 use crate::telemetry::Readings;
@@ -17,7 +18,7 @@ pub(super) type Fenced = BTreeMap<MemberId, Digest>;
 const LOOK: Duration = Duration::from_millis(500);
 /// The pause between two readings of a device.
 const PAUSE: Duration = Duration::from_secs(3);
-/// The time for which an answer still counts while the device is asked again.
+/// The time for which an answer still counts while the device is asked again, beyond the time that it took.
 const ANSWER_LASTS: Duration = Duration::from_secs(10);
 
 /// Publishes the newest answer about `member`.
@@ -35,21 +36,23 @@ pub(super) async fn watch_power(
     probed: Readings,
     says: watch::Sender<Fenced>,
 ) -> Result<(), String> {
-    let mut told = None;
+    let (mut told, mut took) = (None, Duration::ZERO);
     loop {
         if !probed.is_failing(&member) {
+            told = None;
             publish(&says, &member, None);
             tokio::time::sleep(LOOK).await;
             continue;
         }
-        let mut reading = pin!(devices.read(&member));
-        let answer = match tokio::time::timeout(ANSWER_LASTS, &mut reading).await {
+        let (asked, mut reading) = (Instant::now(), pin!(devices.read(&member)));
+        let answer = match tokio::time::timeout(took + ANSWER_LASTS, &mut reading).await {
             Ok(answer) => answer,
             Err(_) => {
                 publish(&says, &member, None);
                 reading.await
             }
         };
+        took = asked.elapsed();
         publish(&says, &member, answer.as_ref().ok().copied());
         let why = answer.err();
         if let Some(why) = why.as_ref().filter(|why| told.as_ref() != Some(*why)) {

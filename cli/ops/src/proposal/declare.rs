@@ -117,7 +117,10 @@ fn filled(word: &str, facts: &[Fact]) -> Result<String, Failure> {
         ),
         _ => (
             "no agent's fencing probe reports it as off",
-            format!("configure [[fence]] for {member} at an agent, or attest: {member}=attest:HOW"),
+            format!(
+                "if {member} has a fence device, the agents' logs show its answer; otherwise \
+                 configure [[fence]] for it at an agent, or attest: {member}=attest:HOW"
+            ),
         ),
     };
     Err(Failure::known(ErrorCode::RuleRefused, format!("{member}: {missing}"))

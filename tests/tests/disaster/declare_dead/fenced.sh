@@ -13,8 +13,16 @@ eventually finds failed 'n3 still accepts connections'
 power 0 2 3
 
 stop prod/agent-n2 prod/agent-n3
+touch device.slow
 power 2 2 3
-eventually holds 'any(.recovery[]?.next[]; .command | contains("n2=proof --dead n3=proof"))' status
+is_proven() { holds 'any(.recovery[]?.next[]; .command | contains("n2=proof --dead n3=proof"))' status; }
+eventually is_proven
+# The proof lasts while a slow device is asked again.
+for _ in $(seq 10); do
+    sleep 2
+    is_proven
+done
+rm device.slow
 says 'no wait, because these hosts are fenced: n2, n3.*Cluster kv serves' "${DECLARE[@]}"
 if has 'You attest'; then exit 1; fi
 write 1 after

@@ -1,6 +1,7 @@
 # shellcheck shell=bash
 # Starts etcd as `init` writes it, with a FAKE fence device that switches nothing. For each member it
 # exits with the code in the file MEMBER.power: 0 for on, 2 for off, and 1 if it cannot be reached.
+# It takes 15 s while the file device.slow exists.
 
 cat > device << 'END'
 #!/bin/sh
@@ -8,6 +9,7 @@ while IFS='=' read -r key value; do
     case $key in action) action=$value ;; plug) plug=$value ;; esac
 done
 echo "$action" >> "$0.asked"
+[ ! -e "$0.slow" ] || sleep 15
 exit "$(cat "$(dirname "$0")/$plug.power")"
 END
 chmod +x device
