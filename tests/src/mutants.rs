@@ -220,6 +220,8 @@ pub const ALL: &[Mutant] = &[
         "a coordinator that has shown a declaration serves an older head after a restart"),
     mutant("wait-excuses-a-host-that-is-on", "one-writer", "hosts-off",
         "the survivor starts after its wait although a device reports a proven host as on"),
+    mutant("stays-off-outweighs-the-device", "one-writer", "hosts-off",
+        "the survivor starts although a device reports a host as on that is attested to stay off"),
     mutant("wait-counts-from-the-leaf", "dead-stays-dead", "late-certificate",
         "the survivor's wait counts from the declaration's time, not from its certification"),
     mutant("former-age-ignored", "dead-stays-dead", "former-age",

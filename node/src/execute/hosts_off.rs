@@ -5,25 +5,34 @@
 //! without the declaration (*one-writer*). `tests/model/src/power.rs` checks this order.
 //!
 //! The wait only closes gates. A host that had power again before its end may have started its member,
-//! so a survivor that has waited declines while a device contradicts a proof.
+//! so a survivor that has waited declines while a device contradicts a proof or `stays-off`.
 
 use std::time::Duration;
 
 use quorate_attest::certificate::{Certificate, OutsideWindow};
-use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::history::Orders;
 use quorate_attest::id::MemberId;
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
+use quorate_attest::proposal::Proposal;
 
 use super::judge::StartCheck;
 use super::{Executor, GateWait, VerifiedDecision};
+use crate::action::{Precondition, Preflight};
 use crate::adapters::Adapters;
 use crate::log::trust::View;
 
 /// The pause before a device is asked again. Some lock an account after a few failed logins.
 const ASK_AGAIN: Duration = Duration::from_secs(5);
+/// The time that a device gets to contradict an attestation before the wait. It has often lost power with
+/// its host, and a slower answer comes from the agent's own watch.
+const CONTRADICT: Duration = Duration::from_secs(2);
+/// The time for which an "on" contradicts an attestation, if the device then fails.
+const ON_LASTS: Duration = Duration::from_secs(30);
+/// The other attestations that a host is off, as the commands write them.
+const POWERED_OFF: [&str; 2] = ["powered-off", "power-off"];
 
 /// Checks that the hosts of a declaration are off and cannot start their members after a boot.
 /// Returns the grounds for not waiting.
@@ -37,7 +46,7 @@ pub async fn judge_hosts_off(
     now: LogTime,
 ) -> Result<String, String> {
     judge_boots(view, certificate, now)?;
-    take_proofs(adapters, certificate).await
+    take_proofs(adapters, certificate, now).await
 }
 
 /// Checks that a host which boots from now on finds no fresh head without the declaration.
@@ -59,9 +68,67 @@ fn judge_boots(view: &View, certificate: &Certificate, now: LogTime) -> Result<(
     Ok(())
 }
 
-/// Asks the device of each member that the declaration cites a proof for.
-async fn take_proofs(adapters: &Adapters, certificate: &Certificate) -> Result<String, String> {
+/// Lists the reports of the devices that have said on, within `age`, of a host with one of the `attestations`.
+async fn contradictions(
+    adapters: &Adapters,
+    (proposal, attestations): (&Proposal, &[&str]),
+    age: Duration,
+    limit: Duration,
+) -> Vec<String> {
+    let Some(devices) = adapters.power_proofs() else { return Vec::new() };
+    let asked = Declaration::hows(proposal).map(|(member, how)| async move {
+        let is_attested = matches!(&how, How::Attest(text) if attestations.contains(&&**text));
+        devices.check_host(&member).ok().filter(|()| is_attested)?;
+        devices.report_on(&member, age, limit).await
+    });
+    futures::future::join_all(asked).await.into_iter().flatten().collect()
+}
+
+/// Returns what the devices add to the preflight of `proposal`. Power contradicts `stays-off`, and is a
+/// warning for `powered-off`: the outlet of a failed host can be on.
+pub(super) async fn ask_about_attested(adapters: &Adapters, proposal: &Proposal) -> Preflight {
+    let ask = |texts| contradictions(adapters, (proposal, texts), ON_LASTS, CONTRADICT);
+    let (refused, doubted) = futures::future::join(ask(&[STAYS_OFF]), ask(&POWERED_OFF)).await;
+    let refusal = refused.first().map(|report| {
+        let next = "switch that host off, or withdraw any proposal with this attestation and \
+                    declare without it";
+        Precondition::check(STAYS_OFF, false, format!("{report}; {next}"))
+    });
+    let warning = |report| {
+        format!(
+            "{report}: if that host is only cut off, two clusters will take writes; switch it off"
+        )
+    };
+    let warnings = doubted.into_iter().map(warning).collect();
+    Preflight { preconditions: Vec::from_iter(refusal), warnings, ..Preflight::default() }
+}
+
+/// Checks that no device has contradicted the attestation `stays-off` since shortly before `decision`.
+async fn check_stays_off(
+    adapters: &Adapters,
+    decision: &Decision,
+    now: LogTime,
+    limit: Duration,
+) -> Result<(), String> {
+    let age = Duration::from_millis(now.since(decision.time).get()).saturating_add(ON_LASTS);
+    let reports = contradictions(adapters, (&decision.proposal, &[STAYS_OFF]), age, limit).await;
+    let report = reports.first().filter(|_| !mutant::is("stays-off-outweighs-the-device"));
+    report.map_or(Ok(()), |report| {
+        Err(format!(
+            "{report} against the attestation {STAYS_OFF}, so that member may run; power that host \
+             off or run `quorate agent hold` on it, and declare again"
+        ))
+    })
+}
+
+/// Asks the device of each member that the declaration cites a proof or an attestation for.
+async fn take_proofs(
+    adapters: &Adapters,
+    certificate: &Certificate,
+    now: LogTime,
+) -> Result<String, String> {
     let proposal = &certificate.decision.proposal;
+    check_stays_off(adapters, &certificate.decision, now, CONTRADICT).await?;
     let (mut stopped, mut attested) = (0, proposal.attested_hosts().count());
     let mut proven: Vec<MemberId> = Vec::new();
     for (member, how) in Declaration::hows(proposal) {
@@ -106,7 +173,8 @@ pub async fn judge_still_off(
             checks.push(async move { devices.check_not_on((&member, proof), age, limit).await });
         }
     }
-    futures::future::try_join_all(checks).await.map(drop)
+    let attested = check_stays_off(adapters, decision, now, limit);
+    futures::future::try_join(futures::future::try_join_all(checks), attested).await.map(drop)
 }
 
 impl Executor {
@@ -142,7 +210,7 @@ impl Executor {
         }
         // No device delays the survivor beyond the end of the wait.
         let end = tokio::time::Instant::now() + Duration::from_millis(from.since(now).get());
-        let proofs = take_proofs(&self.adapters, &order.certificate);
+        let proofs = take_proofs(&self.adapters, &order.certificate, now);
         match tokio::time::timeout_at(end, proofs).await {
             Ok(Ok(grounds)) => GateWait::Skipped(grounds),
             Ok(Err(why)) => {

@@ -206,6 +206,22 @@ async fn a_host_that_was_on_during_the_wait_counts_as_on_until_its_device_says_o
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_device_that_said_on_outweighs_stays_off_until_it_says_off() {
+    for power in [FAILS, OFF] {
+        let mut survivor = Survivor::declared(WAIT, STAYS_OFF, STAYS_OFF);
+        survivor.pass(Span::from_secs(1));
+        survivor.waits(ON, "n2 as on against the attestation").await;
+        if power == OFF {
+            assert!(survivor.starts(OFF).await.expect("grounds").starts_with("3 hosts attested"));
+        } else {
+            survivor.waits(FAILS, "n2 as on against the attestation").await;
+            survivor.pass(WAIT);
+            survivor.declines(FAILS).await;
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn power_does_not_contradict_the_proof_of_a_closed_switch_port() {
     let proof = format!("proof:{}", Digest::of(b"port 7 is closed"));
     let mut survivor = Survivor::declared(WAIT, &proof, STAYS_OFF);

@@ -80,6 +80,7 @@ pub(super) fn play(_: Seed) -> Vec<String> {
         Case { hears: &[(3, BeforeDeclaration), (2, Restart)], ..off },
         Case { how: "attest:power-off", is_off: false, ..waits },
         Case { how: &proof, is_off: false, ..waits },
+        Case { is_off: false, ..waits },
         Case { shown_by: &[1], ..waits },
         Case {
             since_amendment: Span::from_secs(10),
@@ -120,8 +121,8 @@ fn run(case: &Case<'_>) -> Result<(), &'static str> {
         if case.skips {
             return Err("progress: the survivor waits");
         }
-        // No attestation keeps a proven host off, so its member may run by now.
-        let may_run = case.how.starts_with("proof:") && !case.is_off;
+        // The evidence says only that the host is off, so its member may run by now.
+        let may_run = (case.how.starts_with("proof:") || case.how == STAYS_OFF) && !case.is_off;
         let (later, limit) = (world.now.saturating_add(LONG), Duration::from_secs(40));
         let asked = judge_still_off(&adapters, &certificate.decision, later, limit);
         return match (real_time().block_on(asked), may_run) {

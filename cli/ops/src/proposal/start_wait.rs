@@ -63,8 +63,8 @@ pub fn describe(charter: &Charter, proposal: &Proposal) -> Option<String> {
     let proven = Vec::from_iter(proven.map(|(member, _)| member.to_string()));
     if !proven.is_empty() {
         causes.push(format!(
-            "these hosts are fenced: {} (unless the survivor's own fence device then reports them \
-             as off, it waits {seconds} s)",
+            "these hosts are fenced: {} (if the survivor's own fence device does not confirm \
+             that, it waits {seconds} s, and declines if one is on)",
             proven.join(", ")
         ));
     }

@@ -22,6 +22,7 @@ use super::start;
 use crate::action::plan;
 use crate::action::{self, Action, ConditionResult, PrepareRefused, measure_preflight, plan_of};
 use crate::adapters::Adapters;
+use crate::execute::hosts_off::ask_about_attested;
 use crate::execute::versions::Versions;
 use crate::offline::Statements;
 use crate::reading::{Discard, Forecast, Readings};
@@ -122,8 +123,12 @@ impl Measurer {
             Ok(adapter) => {
                 let measuring = measure_preflight(&*adapter, &action, &plan, self.deadline);
                 let versions = Versions::measure(&self.adapters, charter, proposal);
-                let (measured, versions) = futures::future::join(measuring, versions).await;
+                let devices = Box::pin(ask_about_attested(&self.adapters, proposal));
+                let (measured, versions, devices) =
+                    futures::future::join3(measuring, versions, devices).await;
                 measured.map(|mut measured| {
+                    measured.preconditions.extend(devices.preconditions);
+                    measured.warnings.splice(0..0, devices.warnings);
                     versions.check(&action, &mut measured.preconditions);
                     let gaps = adapter.describe().gaps.into_iter();
                     measured.warnings.extend(gaps.map(|gap| format!("the adapter's limit: {gap}")));

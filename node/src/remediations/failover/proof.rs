@@ -54,8 +54,22 @@ impl PowerProofs {
         Ok(proof_of(member))
     }
 
-    /// Checks that the device of `member` does not contradict a `proof` that is `age` old. It is asked
-    /// once more, for at most `limit`; if it fails, its last answer since that proof counts.
+    /// Returns a sentence if the device of `member` has said on within `age`, and not off since. It is
+    /// asked once more, for at most `limit`; a failure changes nothing.
+    pub(crate) async fn report_on(
+        &self,
+        member: &MemberId,
+        age: Duration,
+        limit: Duration,
+    ) -> Option<String> {
+        let device = self.0.device(member).ok()?;
+        let asked = Instant::now();
+        let _answered = tokio::time::timeout(limit, device.status()).await;
+        let is_on = device.said_on().is_some_and(|ago| ago <= age.saturating_add(asked.elapsed()));
+        is_on.then(|| format!("{} has reported {member} as on", device.name()))
+    }
+
+    /// Checks that the device of `member` does not contradict a `proof` that is `age` old.
     pub(crate) async fn check_not_on(
         &self,
         (member, proof): (&MemberId, Digest),
@@ -63,20 +77,15 @@ impl PowerProofs {
         limit: Duration,
     ) -> Result<(), String> {
         // Any other proof is that of a `[[fence]]` probe, whose host may keep its power.
-        let device = self.0.device(member).ok().filter(|_| proof == proof_of(member));
-        let Some(device) = device else { return Ok(()) };
-        let asked = Instant::now();
-        let _answered = tokio::time::timeout(limit, device.status()).await;
-        let is_on = device.said_on().is_some_and(|ago| ago <= age.saturating_add(asked.elapsed()));
-        if is_on && !mutant::is("wait-excuses-a-host-that-is-on") {
-            return Err(format!(
-                "{} has reported {member} as on since its fencing proof, so that member may run; \
-                 power that host off and declare again, or stop the member and have two operators \
-                 attest that",
-                device.name()
-            ));
+        if proof != proof_of(member) || mutant::is("wait-excuses-a-host-that-is-on") {
+            return Ok(());
         }
-        Ok(())
+        self.report_on(member, age, limit).await.map_or(Ok(()), |report| {
+            Err(format!(
+                "{report} since its fencing proof, so that member may run; power that host off or \
+                 run `quorate agent hold` on it, and declare again"
+            ))
+        })
     }
 }
 

@@ -62,7 +62,8 @@ impl Situation<'_> {
         let until = if self.reseats() { "has a quorum again" } else { "has restarted" };
         if !proven.is_empty() {
             why.push(format!(
-                "A fencing device reports {} as off. Leave it so until {name} {until}.",
+                "A fencing device reports {} as off. Leave it so until {name} {until}. Some \
+                 devices also say that of a suspended VM: power it off instead.",
                 names(&proven)
             ));
         }
