@@ -270,7 +270,7 @@ fn only_an_effective_declaration_leads_to_rejoining() {
     let alone = cluster(&[(Up, true, 7), (Dead, true, 7), (Dead, false, 7)]);
     for (state, expected) in [
         (DecisionState::Certified, (true, "Wait -")),
-        (DecisionState::Ineffective, (true, "Declare n1")),
+        (DecisionState::Ineffective, (true, "Hold n2")),
         (DecisionState::Effective, (false, "Rejoin n2, Enrol n3, RunAgent n3, Join n3, Rejoin n3")),
     ] {
         let declaration = decision("declare-dead", "cluster:kv", state);
