@@ -154,6 +154,12 @@ kube-apiserver --etcd-servers https://10.0.0.1:2379,https://10.0.0.2:2379,https:
 PIDS["apiserver"]=$!
 eventually create kept
 eventually stores 1 kept
+# A leader would have the next write in its log, and its start alone would keep it.
+hands_over() {
+    etcd_at 1 move-leader "$(etcd_at 2 endpoint status | cut -d, -f2 | xargs)" || true
+    etcd_at 1 endpoint status | cut -d, -f5 | grep false
+}
+eventually hands_over
 on 1 nft 'table inet cut { chain in { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }; }'
 eventually create lost
 eventually lists kept lost
