@@ -42,6 +42,8 @@ run_agent() { on "$1" quorate agent run --config /etc/quorate/agent/agent.toml >
 power_off() {
     local ids id
     ids=$(on "$1" ctr --namespace k8s.io containers list --quiet) || true
+    # The kernel would go on sending what the killed processes have written to their sockets.
+    ip link set "v$1" down || true
     kill -9 "${NODES[$1]}"
     wait "${PIDS[n$1]}" || true
     unset "NODES[$1]" "PIDS[n$1]"
