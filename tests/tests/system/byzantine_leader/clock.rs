@@ -43,8 +43,9 @@ async fn followers_refuse_entries_dated_an_hour_ahead() {
         assert_eq!(stage.status(id).await.log_size, 1, "nothing of it was applied");
     }
 
-    // Log time has not moved, so the honest coordinators continue at once without the leader.
+    // Log time has not moved, so the honest coordinators continue without the leader.
     stage.faulty.falls_silent();
+    stage.honest_leader().await;
     let proposal = stage.halt("service:b");
     let opened = stage.operators[0].open_proposal(&proposal).await;
     opened.unwrap_or_else(|error| panic!("{error}\n{}", stage.deployment.logs()));

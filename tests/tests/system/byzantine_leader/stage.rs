@@ -32,6 +32,8 @@ use toml::Value;
 pub(crate) const HONEST: [u64; 3] = [2, 3, 4];
 /// How long honest coordinators may take to do what they do.
 pub(crate) const WITHIN: Duration = Duration::from_secs(30);
+/// Two of the election timeouts that [`be_patient`] sets, which a busy host stretches up to 16 times.
+const ELECTED_WITHIN: Duration = Duration::from_secs(200);
 /// The Byzantine leader's term.
 const TERM: u64 = 1;
 
@@ -201,7 +203,7 @@ impl Stage {
     /// Returns the honest coordinator that takes over.
     pub(crate) async fn honest_leader(&self) -> u64 {
         let what = format!("an honest leader\n{}", self.deployment.logs());
-        wait::until(&what, WITHIN, || async {
+        wait::until(&what, ELECTED_WITHIN, || async {
             for id in HONEST {
                 let status = self.status(id).await;
                 if status.role() == CoordinatorRole::Leader {

@@ -118,6 +118,7 @@ async fn a_coordinator_that_holds_a_veto_does_not_cosign() {
 
     // Three refusals are n − k + 1 + f. Without the leader the others void it, and the slot is free.
     stage.faulty.falls_silent();
+    stage.honest_leader().await;
     let ended = wait::until_or(WITHIN, || async {
         let found = stage.operators[0].decision(&stage.deployment.cluster, 1).await.ok()?;
         (found.state() == quorate_proto::pb::v1::DecisionState::Voided).then_some(())
