@@ -18,7 +18,7 @@ use quorate_attest::start::RECOVERY_FACT;
 use quorate_proto::client::Route;
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterStatus, Fact, GetStatusResponse, ListDecisionsRequest,
-    ListProposalsRequest, ListReadingsRequest, ProposalState,
+    ListProposalsRequest, ListReadingsRequest, ProposalState, View,
 };
 use quorate_proto::wkt::Timestamp;
 use serde::Serialize;
@@ -252,6 +252,7 @@ async fn situation<'a>(
         cluster: name.clone(),
         kind: Kind::DeclareDead.to_string(),
         consistency,
+        view: View::Full.into(),
         ..Default::default()
     };
     // Proposals before decisions: one that is decided in between is then seen twice, not missed.
@@ -274,6 +275,7 @@ async fn situation<'a>(
     let enforcers = enforcers.unwrap_or_default();
     readings.set_enforcers(enforcers.clone());
     let declaration = newest_first.next();
+    let returning = charter.as_ref().zip(declaration.as_ref()).and_then(advice::returning);
     let amended = named.filter(|(charter, _)| {
         declaration.as_ref().is_some_and(|decision| decision.epoch < charter.epoch.get())
     });
@@ -293,6 +295,7 @@ async fn situation<'a>(
         has_second_choice: has_dead && charter.as_ref().is_some_and(|it| it.is_v3()),
         charter,
         enforcers,
+        returning: returning.unwrap_or_default(),
         new_hosts,
         restricted: BTreeSet::new(),
         incarnation: None,

@@ -30,7 +30,7 @@ use quorate_proto::shell;
 
 pub(super) use self::idle::has_idle;
 pub(super) use self::second_choice::has_failed;
-pub(super) use self::start::{is_start, start_members};
+pub(super) use self::start::{is_start, returning, start_members};
 use crate::files::AGENT_CONFIG;
 use crate::names::{last, short};
 use crate::recovery::{Action, Recovery, Step, Survivor, has_word};
@@ -56,6 +56,8 @@ pub(super) struct Situation<'a> {
     pub(super) charter: Option<Charter>,
     /// The members that have no part in the quorum, if a coordinator has answered.
     pub(super) enforcers: BTreeSet<MemberId>,
+    /// The members that come back with their data, if the newest declaration is a start.
+    pub(super) returning: BTreeSet<MemberId>,
     /// The members whose hosts may have joined after the newest declaration.
     pub(super) new_hosts: BTreeSet<MemberId>,
     /// The targets of the bans, isolations and halts in force, if a member runs without participating.
@@ -496,11 +498,7 @@ impl<'a> Situation<'a> {
         }
         let is_alternative = can_restart || !next.is_empty();
         match best {
-            Some(best) => {
-                // The hosts that a failed declaration left out may be back.
-                let others = self.failed_declaration().map_or(usable, |_| self.unheld(best));
-                next.extend(self.towards_declaration(best, &others, is_alternative));
-            }
+            Some(best) => next.extend(self.towards_declaration(best, is_alternative)),
             None => next.push(run_agent(
                 None,
                 "No member can be the survivor: each with the cluster's data is held or has no agent. If \
@@ -533,16 +531,16 @@ impl<'a> Situation<'a> {
         }
     }
 
-    /// Asks for a signed stop of every other member whose agent can give one; then declares.
-    fn towards_declaration(
-        &self,
-        best: &MemberStatus,
-        usable: &[&MemberStatus],
-        is_alternative: bool,
-    ) -> Vec<Step> {
+    /// Asks for a signed stop of every other member whose agent can give one; then declares. That includes
+    /// tombstoned members, whose hosts may be back.
+    fn towards_declaration(&self, best: &MemberStatus, is_alternative: bool) -> Vec<Step> {
         // A new seat has a live agent and no running member, and must not be held.
         let is_seat = |one: &MemberStatus| self.reseats() && !is_up(one);
-        let others = usable.iter().filter(|one| one.member != best.member && !is_seat(one));
+        let may_run =
+            |one: &MemberStatus| !self.has_signed_stop(one) && !self.has_proof(one, Some(best));
+        let others = self.cluster.members.iter().filter(|one| one.member != best.member);
+        let others =
+            others.filter(|one| !one.removed && has_agent(one) && may_run(one) && !is_seat(one));
         let lead = match (self.unreadable(best), is_alternative) {
             (Some(_), _) => "After the repair, to",
             (None, true) => "Otherwise, to",

@@ -98,16 +98,8 @@ impl<'a> Situation<'a> {
         Some(run_agent(Some(member), &why))
     }
 
-    /// Returns the members, tombstoned or not, whose agents could still sign a stop for `best`.
-    pub(super) fn unheld(&self, best: &MemberStatus) -> Vec<&'a MemberStatus> {
-        let members = self.cluster.members.iter().filter(|one| !one.removed);
-        let may_run =
-            |one: &MemberStatus| !self.has_signed_stop(one) && !self.has_proof(one, Some(best));
-        members.filter(|one| has_agent(one) && may_run(one)).collect()
-    }
-
     fn towards_second(&self, best: &MemberStatus, is_alternative: bool) -> Vec<Step> {
-        let mut steps = self.towards_declaration(best, &self.unheld(best), is_alternative);
+        let mut steps = self.towards_declaration(best, is_alternative);
         for step in &mut steps {
             step.why = format!(
                 "{} can be the survivor instead of {}. Every write since it was declared dead is \

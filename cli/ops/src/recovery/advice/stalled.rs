@@ -73,7 +73,7 @@ impl Situation<'_> {
     }
 
     pub(super) fn stalled(&self) -> Recovery {
-        let (voters, (usable, best)) = (self.voters(), self.candidates());
+        let (voters, (_, best)) = (self.voters(), self.candidates());
         let missing: Vec<&MemberStatus> =
             voters.iter().copied().filter(|one| is_failing(one)).collect();
         let mut next: Vec<Step> = missing.iter().flat_map(|one| self.recall(one, best)).collect();
@@ -83,9 +83,7 @@ impl Situation<'_> {
             let why = "Keep every data directory as it is, and check that the members reach each \
                        other. An election ends by itself, so go on only if this lasts for a minute:";
             next.push(self.as_caller(Action::Wait, None, why, &["quorate", "status"]));
-            next.extend(
-                best.into_iter().flat_map(|best| self.towards_declaration(best, &usable, true)),
-            );
+            next.extend(best.into_iter().flat_map(|best| self.towards_declaration(best, true)));
         }
         self.start_no_outsider(&mut next);
         let up = voters.iter().filter(|one| is_up(one)).count();

@@ -1,12 +1,16 @@
 //! The advice for a cluster that needs a first or cold start, or has just had one.
 
+use std::collections::BTreeSet;
+
+use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
+use quorate_attest::leaf::Leaf;
 use quorate_attest::reading::{Cause, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{HAS_RUN_WORD, START_PARAM, StartKind};
 use quorate_node::systems;
 use quorate_proto::pb::v1::{
-    AgentState, ClusterStatus, DecisionState, Fact, MemberStatus, Proposal,
+    AgentState, ClusterStatus, Decision, DecisionState, Fact, MemberStatus, Proposal,
 };
 
 use super::{Situation, has_agent, is_tombstoned, is_up, names, run_agent, start, step};
@@ -26,6 +30,15 @@ pub(in crate::recovery) fn is_start(proposal: &Proposal) -> bool {
     let names_kind = |values: &[String]| matches!(values, [it] if it.parse::<StartKind>().is_ok());
     proposal.kind == Kind::DeclareDead.as_str()
         && proposal.params.iter().any(|it| it.key == START_PARAM && names_kind(&it.values))
+}
+
+/// Returns the members that `decision` brings back with their data, if it is a first or cold start.
+pub(in crate::recovery) fn returning(
+    (charter, decision): (&Charter, &Decision),
+) -> Option<BTreeSet<MemberId>> {
+    let Ok(Leaf::Decision(decided)) = Leaf::parse(&decision.leaf) else { return None };
+    StartKind::of(charter, &decided.proposal)?;
+    Some(quorate_attest::start::returning(&decided.proposal))
 }
 
 /// Returns the steps that start every stopped member of a system in which none starts alone, or the
@@ -180,13 +193,14 @@ impl Situation<'_> {
         } else {
             age < JOIN_SECONDS && note.source != Source::Disk
         };
-        let has_starts = StartKind::ALL.iter().any(|kind| self.needs(*kind));
-        // An agent follows only a start that has listed its host.
-        let is_listed = self.new_hosts.iter().all(|it| it.as_str() != member.member);
+        // An agent follows only a start that has listed its member and its host.
+        let is_member = |it: &MemberId| it.as_str() == member.member;
+        let is_listed =
+            self.returning.iter().any(is_member) && !self.new_hosts.iter().any(is_member);
         let may_start = is_listed && has_agent(member) && !is_tombstoned(member);
         let why =
             format!("The agent of {} is starting it. Wait until it has joined:", member.member);
-        (has_starts && is_on_its_way && may_start)
+        (is_on_its_way && may_start)
             .then(|| self.as_caller(Action::Wait, Some(member), &why, &["quorate", "status"]))
     }
 }

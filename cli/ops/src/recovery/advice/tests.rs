@@ -41,6 +41,7 @@ fn situation(cluster: &ClusterStatus) -> Situation<'_> {
         has_second_choice: true,
         charter: None,
         enforcers: BTreeSet::new(),
+        returning: BTreeSet::new(),
         new_hosts: BTreeSet::new(),
         restricted: BTreeSet::new(),
         incarnation: None,
@@ -392,6 +393,16 @@ fn a_survivor_that_failed_is_not_recommended_while_no_other_agent_runs() {
     let situation = Situation { declaration, ..situation(&failed) };
     assert_eq!(outline(&situation), (true, "RunAgent -, Declare n1".to_owned()));
     assert_eq!(recommended(&situation), None);
+}
+
+#[test]
+fn a_dead_member_whose_agent_is_back_is_held_before_the_next_declaration() {
+    let regrown = cluster(&[(Up, true, 9), (Down, false, 9), (Dead, true, 7)]);
+    let declaration = decision("declare-dead", "cluster:kv", DecisionState::Effective);
+    let situation = Situation { declaration, ..situation(&regrown) };
+    assert_eq!(outline(&situation), (true, "Hold n3".to_owned()));
+    let held = Situation { facts: vec![stop("n3")], ..situation };
+    assert_eq!(outline(&held), (true, "Declare n1".to_owned()));
 }
 
 #[test]
@@ -898,13 +909,15 @@ fn no_rejoin_is_advised_for_data_that_the_serving_members_lack() {
 #[test]
 fn a_recent_start_is_awaited_only_for_a_member_that_its_agent_will_start() {
     let missing = "StartMember n3, Restart n3, Rejoin n3";
-    for (health, is_new, is_held, age, expected) in [
-        (Down, false, false, 299, "Wait n3"),
-        (Down, false, false, 300, missing),
-        (Down, false, true, 59, "Wait n3"),
-        (Down, false, true, 60, "StartMember n3, Rejoin n3"),
-        (Down, true, false, 0, missing),
-        (Up, false, false, 0, "Wait n3, Hold n3"),
+    for (health, returns, is_new, is_held, age, expected) in [
+        (Down, true, false, false, 299, "Wait n3"),
+        (Down, true, false, false, 300, missing),
+        (Down, true, false, true, 59, "Wait n3"),
+        (Down, true, false, true, 60, "StartMember n3, Rejoin n3"),
+        (Down, true, true, false, 0, missing),
+        // It was declared dead, has rejoined, and has failed again.
+        (Down, false, false, false, 0, missing),
+        (Up, true, false, false, 0, "Wait n3, Hold n3"),
     ] {
         let cluster = cluster(&[(Up, true, 9), (Up, true, 9), (health, true, 0)]);
         let mut situation = beside_idle(&cluster);
@@ -917,8 +930,11 @@ fn a_recent_start_is_awaited_only_for_a_member_that_its_agent_will_start() {
         let finished = Some(quorate_proto::wkt::Timestamp { seconds, nanos: 0 });
         let execution = pb::Execution { finished, ..Default::default() };
         situation.declaration.as_mut().expect("a decision").executions.push(execution);
-        situation.new_hosts.extend(is_new.then(|| "n3".parse::<MemberId>().unwrap()));
-        assert_eq!(outline(&situation).1, expected, "{health:?} {is_new} {is_held} {age}");
+        let n3 = || "n3".parse::<MemberId>().unwrap();
+        situation.returning.extend(returns.then(n3));
+        situation.new_hosts.extend(is_new.then(n3));
+        let case = (health, returns, is_new, is_held, age);
+        assert_eq!(outline(&situation).1, expected, "{case:?}");
     }
 }
 
