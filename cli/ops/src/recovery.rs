@@ -275,7 +275,7 @@ async fn situation<'a>(
     let enforcers = enforcers.unwrap_or_default();
     readings.set_enforcers(enforcers.clone());
     let declaration = newest_first.next();
-    let returning = charter.as_ref().zip(declaration.as_ref()).and_then(advice::returning);
+    let returning = declaration.as_ref().and_then(advice::returning).unwrap_or_default();
     let amended = named.filter(|(charter, _)| {
         declaration.as_ref().is_some_and(|decision| decision.epoch < charter.epoch.get())
     });
@@ -295,7 +295,7 @@ async fn situation<'a>(
         has_second_choice: has_dead && charter.as_ref().is_some_and(|it| it.is_v3()),
         charter,
         enforcers,
-        returning: returning.unwrap_or_default(),
+        returning,
         new_hosts,
         restricted: BTreeSet::new(),
         incarnation: None,

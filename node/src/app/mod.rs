@@ -333,8 +333,10 @@ impl Running {
             && adapters.of(Kind::DeclareDead).is_ok()
         {
             let has_probe = |member: &MemberId| config.fence.iter().any(|it| it.member == *member);
-            for member in devices.members().filter(|member| !has_probe(member)).cloned() {
-                let (devices, probed, says) = (devices.clone(), probed.clone(), says.clone());
+            for member in devices.members().cloned() {
+                // A probe gives the proof, but a slow device's "on" must still contradict `stays-off`.
+                let says = if has_probe(&member) { watch::Sender::default() } else { says.clone() };
+                let (devices, probed) = (devices.clone(), probed.clone());
                 self.spawn("fence", fences::watch_power(member, devices, probed, says));
             }
         }

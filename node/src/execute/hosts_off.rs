@@ -104,6 +104,7 @@ pub(super) async fn ask_about_attested(adapters: &Adapters, proposal: &Proposal)
 }
 
 /// Checks that no device has contradicted the attestation `stays-off` since shortly before `decision`.
+/// The error has no next step, since that differs during and after the wait.
 async fn check_stays_off(
     adapters: &Adapters,
     decision: &Decision,
@@ -113,12 +114,7 @@ async fn check_stays_off(
     let age = Duration::from_millis(now.since(decision.time).get()).saturating_add(ON_LASTS);
     let reports = contradictions(adapters, (&decision.proposal, &[STAYS_OFF]), age, limit).await;
     let report = reports.first().filter(|_| !mutant::is("stays-off-outweighs-the-device"));
-    report.map_or(Ok(()), |report| {
-        Err(format!(
-            "{report} against the attestation {STAYS_OFF}, so that member may run; power that host \
-             off or run `quorate agent hold` on it, and declare again"
-        ))
-    })
+    report.map_or(Ok(()), |report| Err(format!("{report} against the attestation {STAYS_OFF}")))
 }
 
 /// Asks the device of each member that the declaration cites a proof or an attestation for.
@@ -128,7 +124,8 @@ async fn take_proofs(
     now: LogTime,
 ) -> Result<String, String> {
     let proposal = &certificate.decision.proposal;
-    check_stays_off(adapters, &certificate.decision, now, CONTRADICT).await?;
+    let attested = check_stays_off(adapters, &certificate.decision, now, CONTRADICT).await;
+    attested.map_err(|report| format!("{report}; power that host off"))?;
     let (mut stopped, mut attested) = (0, proposal.attested_hosts().count());
     let mut proven: Vec<MemberId> = Vec::new();
     for (member, how) in Declaration::hows(proposal) {
@@ -174,7 +171,13 @@ pub async fn judge_still_off(
         }
     }
     let attested = check_stays_off(adapters, decision, now, limit);
-    futures::future::try_join(futures::future::try_join_all(checks), attested).await.map(drop)
+    let checked = futures::future::try_join(futures::future::try_join_all(checks), attested).await;
+    checked.map(drop).map_err(|report| {
+        format!(
+            "{report}, so that member may run; power that host off or run `quorate agent hold` on \
+             it, and declare again"
+        )
+    })
 }
 
 impl Executor {

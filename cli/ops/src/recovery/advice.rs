@@ -532,15 +532,14 @@ impl<'a> Situation<'a> {
     }
 
     /// Asks for a signed stop of every other member whose agent can give one; then declares. That includes
-    /// tombstoned members, whose hosts may be back.
+    /// removed and tombstoned members, whose hosts may run.
     fn towards_declaration(&self, best: &MemberStatus, is_alternative: bool) -> Vec<Step> {
         // A new seat has a live agent and no running member, and must not be held.
         let is_seat = |one: &MemberStatus| self.reseats() && !is_up(one);
         let may_run =
             |one: &MemberStatus| !self.has_signed_stop(one) && !self.has_proof(one, Some(best));
         let others = self.cluster.members.iter().filter(|one| one.member != best.member);
-        let others =
-            others.filter(|one| !one.removed && has_agent(one) && may_run(one) && !is_seat(one));
+        let others = others.filter(|one| has_agent(one) && may_run(one) && !is_seat(one));
         let lead = match (self.unreadable(best), is_alternative) {
             (Some(_), _) => "After the repair, to",
             (None, true) => "Otherwise, to",

@@ -173,7 +173,8 @@ fn failure(failed: &AskFailed, config: &Config) -> Failure {
     match failed {
         AskFailed::Silent(_) => failure.help("start it on this host: `quorate agent run`"),
         AskFailed::Refused { .. } => failure.help(
-            "if the agent cannot stop its member, two operators must attest that it is stopped",
+            "if the agent cannot stop its member, two operators must attest that it is stopped: \
+             power this host off, and `quorate status` prints the next step",
         ),
     }
 }

@@ -80,12 +80,8 @@ impl PowerProofs {
         if proof != proof_of(member) || mutant::is("wait-excuses-a-host-that-is-on") {
             return Ok(());
         }
-        self.report_on(member, age, limit).await.map_or(Ok(()), |report| {
-            Err(format!(
-                "{report} since its fencing proof, so that member may run; power that host off or \
-                 run `quorate agent hold` on it, and declare again"
-            ))
-        })
+        let report = self.report_on(member, age, limit).await;
+        report.map_or(Ok(()), |report| Err(format!("{report} since its fencing proof")))
     }
 }
 

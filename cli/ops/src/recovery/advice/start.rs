@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::reading::{Cause, ReadingNote, Source};
@@ -33,11 +32,9 @@ pub(in crate::recovery) fn is_start(proposal: &Proposal) -> bool {
 }
 
 /// Returns the members that `decision` brings back with their data, if it is a first or cold start.
-pub(in crate::recovery) fn returning(
-    (charter, decision): (&Charter, &Decision),
-) -> Option<BTreeSet<MemberId>> {
+pub(in crate::recovery) fn returning(decision: &Decision) -> Option<BTreeSet<MemberId>> {
     let Ok(Leaf::Decision(decided)) = Leaf::parse(&decision.leaf) else { return None };
-    StartKind::of(charter, &decided.proposal)?;
+    decided.proposal.single(START_PARAM)?;
     Some(quorate_attest::start::returning(&decided.proposal))
 }
 
