@@ -46,6 +46,12 @@ fn a_device_that_says_on_or_fails_proves_nothing_and_the_plain_attestation_waits
 }
 
 #[test]
+#[ignore = "a minute; needs etcd, etcdctl and jq"]
+fn a_slow_device_contradicts_stays_off_although_its_member_has_a_fence_probe() {
+    with_device("slow_on");
+}
+
+#[test]
 #[ignore = "two minutes, mostly the veto window; needs etcd, etcdctl and jq"]
 fn the_survivor_does_not_wait_once_each_operator_attests_that_the_hosts_stay_off() {
     with_device("stays_off");
