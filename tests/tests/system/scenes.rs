@@ -105,7 +105,11 @@ fn every_mutant_names_an_existing_scene_and_guarantee() {
 fn no_release_holds_a_mutant() {
     assert!(binary::is_optimised(), "only there is a constant answer gone: see `mutant::is`");
     let program = std::fs::read(binary::quorate()).expect("the program");
-    let holds = |word: &str| program.windows(word.len()).any(|bytes| bytes == word.as_bytes());
+    // Searching all of it for each name takes ten minutes in a development build.
+    let shortest = ALL.iter().map(|mutant| mutant.name.len()).min().expect("a mutant");
+    let texts = program.split(|byte| !byte.is_ascii_graphic()).filter(|it| it.len() >= shortest);
+    let text = String::from_utf8(texts.collect::<Vec<_>>().join(&b' ')).expect("ASCII");
+    let holds = |word: &str| text.contains(word);
     assert!(holds("RULE_REFUSED"), "a word that is there is found");
     for mutant in ALL {
         assert!(!holds(mutant.name), "{} is in {}", mutant.name, binary::quorate().display());
