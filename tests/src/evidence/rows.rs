@@ -37,14 +37,8 @@ pub const MEASURES: &[(&str, &str)] = &[
     ("model-restored-disk", "cargo test --workspace --test model -- --ignored --nocapture"),
     ("model-declarations", "cargo test --workspace --test model -- --ignored --nocapture"),
     ("fuzz", "tests/fuzz/run 60"),
-    (
-        "leader-kill-3",
-        "cargo test --workspace --test system -- leader_kill:: --ignored --nocapture",
-    ),
-    (
-        "leader-kill-4",
-        "cargo test --workspace --test system -- leader_kill:: --ignored --nocapture",
-    ),
+    ("leader-kill-3", ".ci/nightly release"),
+    ("leader-kill-4", ".ci/nightly release"),
     (
         "dead-cluster",
         "cargo test --workspace --test system -- etcd_dead_cluster:: --ignored --nocapture",
@@ -53,10 +47,7 @@ pub const MEASURES: &[(&str, &str)] = &[
         "split-brain",
         "cargo test --workspace --test system -- etcd_split_brain:: --ignored --nocapture",
     ),
-    (
-        "overload",
-        "cargo build --release -p quorate && cargo run --release -p quorate-bench -- overload --assert",
-    ),
+    ("overload", "bench/measure overload"),
     ("changed-bytes", "cargo test --workspace --test system -- offline:: --ignored --nocapture"),
 ];
 
