@@ -56,7 +56,7 @@ pub(super) async fn watch_power(
         publish(&says, &member, answer.as_ref().ok().copied());
         let why = answer.err();
         if let Some(why) = why.as_ref().filter(|why| told.as_ref() != Some(*why)) {
-            tracing::info!(%member, why, "no fencing proof for a member whose probe fails");
+            tracing::info!(%member, why, "the power device gives no fencing proof");
         }
         told = why;
         tokio::time::sleep(PAUSE).await;

@@ -133,7 +133,7 @@ fn settle(
     wait: &Wait,
     env: &Env,
 ) -> CommandResult {
-    let mut answered = first.map_err(|failed| failure(&failed, config))?;
+    let mut answered = first.map_err(|failed| failure(&failed, wanted, config))?;
     let end = wait.span().map(|span| Instant::now() + span);
     while let Some(end) = end.filter(|_| answered.progress != wanted) {
         if Instant::now() >= end {
@@ -149,7 +149,9 @@ fn settle(
         match ask_standing(&config.data_dir) {
             Ok(now) => answered = now,
             Err(AskFailed::Silent(_)) => {}
-            Err(failed @ AskFailed::Refused { .. }) => return Err(failure(&failed, config)),
+            Err(failed @ AskFailed::Refused { .. }) => {
+                return Err(failure(&failed, wanted, config));
+            }
         }
     }
     env.printer.print(&standing(config, &answered))?;
@@ -167,11 +169,12 @@ fn standing(config: &Config, answered: &Answered) -> HoldStatus {
     }
 }
 
-fn failure(failed: &AskFailed, config: &Config) -> Failure {
+fn failure(failed: &AskFailed, wanted: Progress, config: &Config) -> Failure {
     let failure = Failure::local(LocalReason::HoldRefused, chain(failed));
     let failure = failure.with("cluster", &config.cluster).with("member", &config.member);
     match failed {
         AskFailed::Silent(_) => failure.help("start it on this host: `quorate agent run`"),
+        AskFailed::Refused { .. } if wanted == Progress::Free => failure,
         AskFailed::Refused { .. } => failure.help(
             "if the agent cannot stop its member, two operators must attest that it is stopped: \
              power this host off, and `quorate status` prints the next step",
