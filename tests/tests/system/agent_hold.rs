@@ -147,6 +147,27 @@ async fn a_held_member_stays_stopped_until_it_is_released() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_wait_that_times_out_names_a_step_that_keeps_the_request() {
+    let mut held = HoldRig::start().await;
+    held.hold().await;
+    // Neither request can finish without a coordinator.
+    held.deployment.kill_coordinators(&[1, 2, 3]);
+    let release = ["agent", "release", "--wait=1s"];
+    let hold = ["agent", "hold", "--reason", "the rack still burns", "--wait=1s"];
+    for command in [&release[..], &hold[..]] {
+        let (first, repeated) = (held.run(command), held.run(command));
+        for output in [&first, &repeated] {
+            let said = String::from_utf8_lossy(&output.stderr);
+            let advice = format!("the {} continues; repeat this command", command[1]);
+            assert!(output.status.code() == Some(9) && said.contains(&advice), "{said}");
+            let is_releasing = json(&output.stdout)["progress"] == "releasing";
+            assert_eq!(is_releasing, command == release, "{output:?}");
+        }
+        assert_eq!(json(&first.stdout)["digest"], json(&repeated.stdout)["digest"]);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_hold_that_was_answered_survives_kill_9_at_any_step() {
     let mut held = HoldRig::start().await;
     let mut seed = Seed::of_this_run("agent_hold");

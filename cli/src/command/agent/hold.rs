@@ -138,7 +138,12 @@ fn settle(
     while let Some(end) = end.filter(|_| answered.progress != wanted) {
         if Instant::now() >= end {
             env.printer.print(&standing(config, &answered))?;
-            let words = "the hold continues; `quorate agent hold` shows its progress";
+            // The other command would undo the request, so neither message names it.
+            let words = if wanted == Progress::Free {
+                "the release continues; repeat this command to see its progress"
+            } else {
+                "the hold continues; repeat this command to see its progress"
+            };
             return Err(Failure::local(LocalReason::WaitTimedOut, words));
         }
         if crate::output::is_closed() {
