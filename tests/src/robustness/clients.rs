@@ -56,8 +56,11 @@ pub struct Clients {
 }
 
 impl Clients {
-    /// Starts the clients: two that get proposals executed, one for each operator that withdraws its own, one reader,
+    /// Starts the clients: two that get proposals executed, one for each proposer that withdraws its own, one reader,
     /// one watcher, and one for each coordinator's heads.
+    ///
+    /// The first operator only votes, and is left to make the run's last proposal: calls that time out leave proposals
+    /// open, and a proposer may have only a few.
     #[must_use]
     pub fn start(mut context: Context) -> Self {
         for operator in &mut context.operators {
@@ -66,10 +69,10 @@ impl Clients {
         let (context, stop) = (Arc::new(context), CancellationToken::new());
         let (mut working, good) = (JoinSet::new(), Arc::default());
         let record = Record::new(context.start, Arc::clone(&good));
-        for own in 0..2 {
+        for own in 1..3 {
             working.spawn(proposes(Arc::clone(&context), own, record.clone(), stop.clone()));
         }
-        for own in 0..context.operators.len() {
+        for own in 1..context.operators.len() {
             working.spawn(withdraws(Arc::clone(&context), own, record.clone(), stop.clone()));
         }
         working.spawn(reads(Arc::clone(&context), record.clone(), stop.clone()));

@@ -37,6 +37,8 @@ impl Stage {
         let machines = Arc::new(Namespaces::new(u8::try_from(coordinators).expect("few"))?);
         let options = Options {
             adapter: Adapter::Counted,
+            // Three propose for the clients, and one makes the last proposal.
+            operators: 4,
             coordinators_on: Some(Arc::clone(&machines)),
             // The failpoints are in this build alone, and libraries are loaded into a dynamic program only.
             program: Some(binary::of_this_build()),
