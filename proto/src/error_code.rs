@@ -91,8 +91,8 @@ error_codes! {
         "The budget for actions of this kind is used up.",
         "Wait until `next_allowed`, amend the charter's budget, or under version 2 run `quorate override sign --rule budget`.";
     CallerLimited = "CALLER_LIMITED", ResourceExhausted, RateLimited, Later, ["limit"],
-        "The caller exceeded this coordinator's rate limit.",
-        "Send fewer requests; the limit is in the coordinator's configuration.";
+        "The caller exceeded this coordinator's rate limit, or has too many open proposals.",
+        "Send fewer requests; the rate limit is in the coordinator's configuration. An open proposal ends with `quorate proposal withdraw`.";
     CertificateInvalid = "CERTIFICATE_INVALID", InvalidArgument, Negative, Never, ["step"],
         "The certificate does not prove the decision; `step` is the first check that failed.",
         "Fetch it again from another coordinator; keep this one as evidence.";
@@ -166,8 +166,8 @@ error_codes! {
         "It is too early or too late to start the decision, or too early to re-issue one that can still be started.",
         "If too early, retry at the given time. After the expiry a new proposal is needed.";
     Overloaded = "OVERLOADED", ResourceExhausted, RateLimited, Later, ["limit"],
-        "This coordinator is overloaded.",
-        "Retry later, or try another coordinator.";
+        "This coordinator is overloaded, or a cluster has reached a fixed limit.",
+        "Retry later. Another coordinator can help only if the error names no cluster.";
     PageTokenInvalid = "PAGE_TOKEN_INVALID", InvalidArgument, Usage, Never, ["field"],
         "The page token was not made for this query.",
         "Start again without a page token.";
