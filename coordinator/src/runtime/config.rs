@@ -83,7 +83,7 @@ pub struct TlsFiles {
 ///
 /// A failover takes a random time between the two election timeouts. A round trip to a peer plus
 /// two fsyncs must take less than half of the minimum. The defaults fail over in about half a
-/// second and keep an idle coordinator under 1 % of a core; slower heartbeats cost less.
+/// second and keep an idle coordinator at about 1 % of a core; slower heartbeats cost less.
 #[derive(Debug, Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct RaftConfig {

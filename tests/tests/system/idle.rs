@@ -8,8 +8,7 @@ use quorate_tests::{binary, process, wait};
 
 /// How long it is watched.
 const IDLE: Duration = Duration::from_secs(30);
-/// Returns the limit in percent of one core. It only catches busy loops; the performance page has the real figure,
-/// under one percent.
+/// Returns the limit in percent of one core. It only catches busy loops; `bench/results.md` has the real figure.
 fn share_max() -> f64 {
     if binary::is_optimised() { 3.0 } else { 12.0 }
 }
