@@ -91,7 +91,7 @@ error_codes! {
         "The budget for actions of this kind is used up.",
         "Wait until `next_allowed`, amend the charter's budget, or under version 2 run `quorate override sign --rule budget`.";
     CallerLimited = "CALLER_LIMITED", ResourceExhausted, RateLimited, Later, ["limit"],
-        "The caller exceeded this coordinator's rate limit, or has too many open proposals.",
+        "The caller exceeded this coordinator's rate limit, or has too many open streams or proposals.",
         "Send fewer requests; the rate limit is in the coordinator's configuration. An open proposal ends with `quorate proposal withdraw`.";
     CertificateInvalid = "CERTIFICATE_INVALID", InvalidArgument, Negative, Never, ["step"],
         "The certificate does not prove the decision; `step` is the first check that failed.",
