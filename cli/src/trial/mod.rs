@@ -1,4 +1,4 @@
-//! `quorate system test`: runs histories of faults and recoveries on a [`lab`](crate::lab).
+//! `quorate system test`: runs histories of faults and recoveries on a [`lab`].
 //!
 //! A history is a list of [`step`]s: one of the fixed [`checks`], one that [`draw`] makes from a seed,
 //! or the user's. The [`engine`] injects its faults, the [`operator`] runs the commands that Quorate

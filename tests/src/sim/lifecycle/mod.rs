@@ -1,8 +1,8 @@
-//! A deployment with a past: each seed plays a random [`story`] under rules version 3.
+//! A deployment with a past: each seed plays a random `story` under rules version 3.
 //!
 //! Coordinators, agents, gates, and the steps of `quorate recover` are the product's. The guarded cluster has one
-//! primary and two standbys. The [`operators`] attest only what they have made true, while old disks [return](returns)
-//! at any time. The checks use only the [`world`]'s record of members and disks.
+//! primary and two standbys. The `operators` attest only what they have made true, while old disks return
+//! at any time. The checks use only the `world`'s record of members and disks.
 //!
 //! Disk markers and suspensions are random, so the trace has no digest.
 
