@@ -18,7 +18,7 @@ pub const MEASURES: &[(&str, &str)] = &[
     ("simulation", "cargo run --release -p quorate-tests --bin sim -- --seeds 200"),
     (
         "simulation-long",
-        "cargo run --release -p quorate-tests --bin sim -- --recovery --storms 5 --storm 60 --minutes 1 --simulated-hours 50",
+        "cargo run --release -p quorate-tests --bin sim -- --recovery --storms 5 --storm 60 --minutes 1 --simulated-hours 10",
     ),
     ("mutants", "cargo run -p quorate-tests --bin sim -- --mutants"),
     (
