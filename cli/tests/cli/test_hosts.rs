@@ -155,7 +155,10 @@ fn no_process_or_file_outlasts_an_interrupt_or_a_kill() {
         let place = Place::new();
         let seconds = format!("9{}.{}", std::process::id(), signal.as_raw());
         let system = place.system(&format!("setsid -f sleep {seconds}; sleep 1000"));
-        let mut test = place.test(text(&system), "serve", None);
+        // A script's background job inherits an ignored SIGINT.
+        let mut test = place.command("env", None);
+        test.args(["--default-signal=INT", "./quorate", "system", "test"]);
+        test.args([text(&system), "--steps", "serve"]);
         let mut child = test.process_group(0).stdout(Stdio::null()).spawn().unwrap();
         let daemon = format!("sleep\0{seconds}\0");
         wait_until("each host runs its daemon", PATIENCE, || processes_with(&daemon) == 3);
