@@ -83,28 +83,29 @@ pub(crate) fn for_process(limit: Duration, new: Option<i32>) -> Duration {
     pace::stretch(limit).max(limit.saturating_add(waited)).min(limit.saturating_mul(STARVED_MAX))
 }
 
+/// Runs `work` in a fake agent that runs for 10 ms of every minute. Returns the pauses that it took.
+#[cfg(test)]
+pub(crate) async fn starved<T>(work: impl Future<Output = T>) -> (T, u32) {
+    let (mut work, mut pauses) = (pin!(work), 0);
+    loop {
+        if let Ok(done) = tokio::time::timeout(Duration::from_millis(10), &mut work).await {
+            return (done, pauses);
+        }
+        tokio::time::advance(Duration::from_secs(60)).await;
+        pauses += 1;
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::future::pending;
 
-    use tokio::time::{advance, sleep};
+    use tokio::time::sleep;
 
     use super::*;
 
     const SECOND: Duration = Duration::from_secs(1);
     const LIMIT: Duration = Duration::from_secs(5);
-
-    /// Runs `work` in a fake agent that runs for 10 ms of every minute. Returns the pauses that it took.
-    async fn starved<T>(work: impl Future<Output = T>) -> (T, u32) {
-        let (mut work, mut pauses) = (pin!(work), 0);
-        loop {
-            if let Ok(done) = tokio::time::timeout(SECOND / 100, &mut work).await {
-                return (done, pauses);
-            }
-            advance(SECOND * 60).await;
-            pauses += 1;
-        }
-    }
 
     #[tokio::test(start_paused = true)]
     async fn an_agent_that_runs_gives_up_on_time() {
