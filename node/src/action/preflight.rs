@@ -6,9 +6,9 @@ use std::time::Duration;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
-use quorate_proto::resolve::timeout;
 
 use super::{Action, Adapter, Plan, Precondition, PrepareRefused};
+use crate::host::patience::timeout;
 
 /// The time that an adapter gets for one preflight or preparation in all.
 pub(crate) const PREFLIGHT_MAX: Duration = Duration::from_secs(120);

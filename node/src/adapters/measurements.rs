@@ -10,6 +10,7 @@ use quorate_attest::remediation::Kind;
 
 use super::Adapters;
 use crate::action::{Action, Measure};
+use crate::host::patience;
 use crate::host::program::Program;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -44,7 +45,7 @@ impl Adapters {
                 calls.push(async move {
                     // The adapter's own deadline comes first, so that it can say "unreachable".
                     let measured = adapter.signals(&action, deadline.mul_f32(0.75));
-                    tokio::time::timeout(deadline, measured).await.ok()
+                    patience::timeout(deadline, measured).await.ok()
                 });
             }
         }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_proto::pb::v1::HostCheck;
-use quorate_proto::resolve::timeout;
 
 use crate::action::chain::{Peer, PeerMinimum};
 use crate::adapters::Adapters;
+use crate::host::patience::timeout;
 
 const NAME: &str = "peer-minimum";
 

@@ -26,17 +26,20 @@ const AMPLE: Duration = Duration::from_secs(5);
 const STARVED_MAX: u32 = 4;
 
 thread_local! {
-    /// The sum of the waits for a CPU that programs have reported on this thread. [`timeout`] compares it
-    /// across a poll.
+    /// The sum of the delays that programs and measurements have reported on this thread. [`timeout`]
+    /// compares it across a poll.
     static EXCUSED: Cell<Duration> = const { Cell::new(Duration::ZERO) };
 }
 
 /// Runs a measurement for `limit`, not counting the time in which the agent did not run, in which a
 /// program of the measurement waited for a CPU, or in which a name was looked up.
+///
+/// The time beyond `limit` is excused in turn, so a caller's longer [`timeout`] still gets the result.
 pub(crate) async fn timeout<F: Future>(limit: Duration, work: F) -> Result<F::Output, Elapsed> {
     let step = (limit / STEPS).clamp(STEP_MIN, STEP_MAX);
     let (mut listened, mut excused) = (Duration::ZERO, Duration::ZERO);
     let (mut work, mut left) = (pin!(work), limit);
+    let mut unspent = limit;
     loop {
         let began = Instant::now();
         let watched = poll_fn(|context| {
@@ -46,8 +49,11 @@ pub(crate) async fn timeout<F: Future>(limit: Duration, work: F) -> Result<F::Ou
             polled
         });
         let done = resolve::timeout(step.min(left), watched).await;
+        let took = began.elapsed();
+        excuse(took.saturating_sub(unspent));
+        unspent = unspent.saturating_sub(took);
         // A step that ends much too late shows that the agent did not run.
-        listened += began.elapsed().min(step * 2);
+        listened += took.min(step * 2);
         left = allowed(limit, pace::stretch(limit), excused).saturating_sub(listened);
         if done.is_ok() || left.is_zero() {
             return done;
@@ -144,6 +150,20 @@ mod tests {
             assert!(nested.await.is_err());
             assert_eq!(began.elapsed(), expected);
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_caller_outlasts_the_measurement_within_it() {
+        // Four pauses use up either limit.
+        let twice = async {
+            let first = timeout(SECOND, pending::<()>()).await;
+            first.is_err() && timeout(SECOND, pending::<()>()).await.is_err()
+        };
+        assert_eq!(starved(timeout(SECOND * 3, twice)).await, (Ok(true), 8));
+
+        let endless = async { while timeout(SECOND, pending::<()>()).await.is_err() {} };
+        let (hung, pauses) = starved(timeout(SECOND * 3, endless)).await;
+        assert_eq!((hung.is_err(), pauses), (true, 4 * STARVED_MAX));
     }
 
     #[test]

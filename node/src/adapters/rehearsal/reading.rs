@@ -4,6 +4,7 @@ use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
 use crate::action::{DISK_IN_USE, MemberReader, NO_DISK_READING, PREFLIGHT_MAX};
+use crate::host::patience;
 use crate::probe;
 
 const FIX: &str = "correct this on the member's host; until then a recovery cannot state its loss";
@@ -18,7 +19,7 @@ impl Rehearsal<'_> {
     /// Returns nothing for a member that is down, which the check `members` reports.
     async fn read_running(&self, reader: &dyn MemberReader) -> Option<HostCheck> {
         let deadline = self.site.probe.timeout;
-        let read = tokio::time::timeout(deadline * 2, reader.read_running(deadline)).await;
+        let read = patience::timeout(deadline * 2, reader.read_running(deadline)).await;
         let Err(why) = read.unwrap_or_else(|_| Err("it did not answer in time".to_owned())) else {
             return Some(HostCheck::passed("reading", "the running member can be read"));
         };

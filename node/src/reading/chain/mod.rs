@@ -10,13 +10,13 @@ use std::time::Duration;
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::{AlarmKind, Reading, Source};
-use quorate_proto::resolve::timeout;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 pub(crate) use self::needed::is_needed;
 use super::Readings;
 use crate::action::chain::{Chain, ChainState, Conflict};
+use crate::host::patience::timeout;
 use crate::log::quorum::Asked;
 
 const INTERVAL: Duration = Duration::from_secs(1);

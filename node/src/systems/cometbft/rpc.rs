@@ -9,12 +9,12 @@ use std::time::Duration;
 use ed25519_dalek::VerifyingKey;
 use jiff::Timestamp;
 use quorate_attest::id::MemberId;
-use quorate_proto::resolve;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer};
 use serde_json::{Value, json};
 
 use super::round::Round;
+use crate::host::patience;
 use crate::probe::json_rpc;
 use crate::toolkit::peers::Peers;
 use crate::transport::HttpAddress;
@@ -253,5 +253,21 @@ pub(super) async fn within<T>(
     call: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
     let late = |_| format!("no answer within {} ms", deadline.as_millis());
-    resolve::timeout(deadline, Box::pin(call)).await.map_err(late)?
+    patience::timeout(deadline, Box::pin(call)).await.map_err(late)?
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_call_outlasts_the_agents_pauses() {
+        let call = async {
+            for _round_trip in 0..2 {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+            Ok(())
+        };
+        assert_eq!(patience::starved(within(Duration::from_secs(1), call)).await, (Ok(()), 2));
+    }
 }

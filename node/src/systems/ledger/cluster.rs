@@ -13,6 +13,7 @@ use quorate_proto::foreign::ledger::ClusterMemberRole;
 use super::Precondition;
 use super::client::Client;
 use crate::action::{Measure, Witness};
+use crate::host::patience;
 use crate::toolkit::text::list;
 
 /// Which of the two APIs a node speaks.
@@ -234,7 +235,7 @@ impl Node {
 pub(super) async fn ask(nodes: &[Node], caller: u64, deadline: Duration) -> Cluster<'_> {
     let asked = nodes.iter().map(|node| async move {
         let late = |_| Err(format!("no answer within {} ms", deadline.as_millis()));
-        let says = quorate_proto::resolve::timeout(deadline, node.says(caller, deadline)).await;
+        let says = patience::timeout(deadline, node.says(caller, deadline)).await;
         (node, says.unwrap_or_else(late))
     });
     Cluster { nodes: join_all(asked).await }

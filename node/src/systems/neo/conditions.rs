@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
-use quorate_proto::{blocking, resolve};
+use quorate_proto::blocking;
 use serde_json::{Value, json};
 use tokio::time::Instant;
 
@@ -11,6 +11,7 @@ use super::consensus_log::{self, Round};
 use super::nodes::Survey;
 use super::{ASK, HEIGHT, NeoAdapter, VERIFY_BLOCKS};
 use crate::action::{Action, ConditionResult, Finding, Precondition, PrepareRefused};
+use crate::host::patience;
 use crate::host::program::Output;
 use crate::toolkit::text::list;
 
@@ -144,7 +145,7 @@ impl NeoAdapter {
         if !self.own.validator {
             return None;
         }
-        let tip = resolve::timeout(ASK, self.own.tip()).await.ok()??;
+        let tip = patience::timeout(ASK, self.own.tip()).await.ok()??;
         let stall = self.stall.unwrap_or(tip.block_time.saturating_mul(STALL_BLOCKS));
         let now = Instant::now();
         self.arrival.send_modify(|arrival| arrival.note(tip.height, now));

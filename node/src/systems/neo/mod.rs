@@ -54,12 +54,12 @@ use self::message::Key;
 use self::neo_go::Files;
 pub use self::neo_go::NeoGoConfig;
 use self::neo_rs::SavedContext;
-use self::nodes::{Node, NodeConfig, Survey, Wait};
+use self::nodes::{Node, NodeConfig, Survey};
 use self::restart::RestartBy;
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Finding, Observation, Order, Parameter, Parameters,
-    Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict,
+    Plan, Precondition, PrepareRefused, Prepared, Verdict,
 };
 use crate::host::program::Program;
 use crate::remediations::restart::process::ProcessAdapter;
@@ -209,11 +209,7 @@ struct NeoAdapter {
 
 impl NeoAdapter {
     async fn survey(&self, deadline: Duration) -> Survey<'_> {
-        nodes::ask(&self.nodes, &self.own.member, Wait::Fixed(deadline.min(ASK))).await
-    }
-
-    async fn survey_to_execute(&self, deadline: Duration) -> Survey<'_> {
-        nodes::ask(&self.nodes, &self.own.member, Wait::Patient(deadline.min(ASK))).await
+        nodes::ask(&self.nodes, &self.own.member, deadline.min(ASK)).await
     }
 
     fn is_own(&self, action: &Action) -> bool {
@@ -237,35 +233,8 @@ impl NeoAdapter {
         Ok(format!("started {}", started.text()))
     }
 
-    async fn prepare_from(
-        &self,
-        chain: &Survey<'_>,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<Prepared, PrepareRefused> {
-        let witness = self.witness(chain);
-        if action.kind == Kind::Restart {
-            let prepared = self.process.prepare(action, plan, deadline).await?;
-            return Ok(Prepared { witness: witness.merged(&prepared.witness), ..prepared });
-        }
-        if !matches!(action.kind, Kind::ForceViewChange | Kind::ResetPeers) {
-            return Err(PrepareRefused::KindUnknown { kind: action.kind });
-        }
-        let member = action.target.as_str().strip_prefix("member:");
-        let node = self.nodes.iter().find(|node| Some(node.member.as_str()) == member);
-        let Some(node) = node else {
-            return Err(action.refuse_target("no such node is configured"));
-        };
-        if action.kind == Kind::ForceViewChange && !node.validator {
-            return Err(action.refuse_target("it is not a validator"));
-        }
-        let preconditions = self.conditions(action, chain).await?;
-        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
-    }
-
     async fn act(&self, action: &Action, deadline: Duration) -> Execution {
-        let (end, chain) = (Instant::now() + deadline, self.survey_to_execute(deadline).await);
+        let (end, chain) = (Instant::now() + deadline, self.survey(deadline).await);
         // If time ran out between the stop and the start, the node would stay down.
         if Instant::now() + deadline / 2 > end {
             return Execution::refused(
@@ -333,17 +302,25 @@ impl Adapter for NeoAdapter {
         plan: &Plan,
         deadline: Duration,
     ) -> Result<Prepared, PrepareRefused> {
-        self.prepare_from(&self.survey(deadline).await, action, plan, deadline).await
-    }
-
-    async fn prepare_to_execute(
-        &self,
-        action: &Action,
-        plan: &Plan,
-        deadline: Duration,
-    ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
-        let chain = self.survey_to_execute(deadline).await;
-        Ok((self.prepare_from(&chain, action, plan, deadline).await?, None))
+        let chain = self.survey(deadline).await;
+        let witness = self.witness(&chain);
+        if action.kind == Kind::Restart {
+            let prepared = self.process.prepare(action, plan, deadline).await?;
+            return Ok(Prepared { witness: witness.merged(&prepared.witness), ..prepared });
+        }
+        if !matches!(action.kind, Kind::ForceViewChange | Kind::ResetPeers) {
+            return Err(PrepareRefused::KindUnknown { kind: action.kind });
+        }
+        let member = action.target.as_str().strip_prefix("member:");
+        let node = self.nodes.iter().find(|node| Some(node.member.as_str()) == member);
+        let Some(node) = node else {
+            return Err(action.refuse_target("no such node is configured"));
+        };
+        if action.kind == Kind::ForceViewChange && !node.validator {
+            return Err(action.refuse_target("it is not a validator"));
+        }
+        let preconditions = self.conditions(action, &chain).await?;
+        Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {

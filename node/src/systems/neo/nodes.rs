@@ -9,7 +9,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use quorate_proto::resolve;
+use quorate_proto::{pace, resolve};
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -198,7 +198,8 @@ pub(super) async fn lag(nodes: &[Node], own: &Node, tip: &Tip, within: Duration)
     if others.is_empty() || tip.age <= tip.block_time.saturating_mul(LAG_MAX) {
         return Some(0);
     }
-    let answers = join_all(others.iter().map(|node| resolve::timeout(within, node.height()))).await;
+    let answers =
+        join_all(others.iter().map(|node| patience::timeout(within, node.height()))).await;
     let heights = answers.into_iter().filter_map(|it| it.ok().flatten()).collect();
     let validators = nodes.iter().filter(|node| node.validator).count();
     Some(best_known(heights, validators - quorum(validators))?.saturating_sub(tip.height))
@@ -225,32 +226,13 @@ impl NodeStatus {
     }
 }
 
-/// The time that a node gets to answer a survey.
-#[derive(Debug, Clone, Copy)]
-pub(super) enum Wait {
-    /// For a caller whose own limit does not allow for load.
-    Fixed(Duration),
-    /// Longer under load. For an executor, whose signed refusal names the silent validators.
-    Patient(Duration),
-}
-
-impl Wait {
-    async fn for_status(self, node: &Node) -> Option<NodeStatus> {
-        let says = Box::pin(node.says());
-        match self {
-            Self::Fixed(limit) => resolve::timeout(limit, says).await.ok()?,
-            Self::Patient(limit) => patience::timeout(limit, says).await.ok()?,
-        }
-    }
-}
-
-/// Asks every node at once. The node of `own` gets the whole `wait`; the others get it only until a
+/// Asks every node at once. The node of `own` gets the whole `deadline`; the others get it only until a
 /// quorum of validators has answered.
-pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, wait: Wait) -> Survey<'a> {
+pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, deadline: Duration) -> Survey<'a> {
     let mut chain = Survey { nodes: nodes.iter().map(|node| (node, None)).collect() };
     let mut pending = FuturesUnordered::new();
     for (at, node) in nodes.iter().enumerate() {
-        pending.push(async move { (at, wait.for_status(node).await) });
+        pending.push(async move { (at, patience::timeout(deadline, Box::pin(node.says())).await) });
     }
     let (mut has_own, mut end) = (false, None);
     loop {
@@ -261,10 +243,10 @@ pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, wait: Wait) -> Survey<
         let Some((at, answer)) = next else { return chain };
         if let Some((node, says)) = chain.nodes.get_mut(at) {
             has_own |= node.member == own;
-            *says = answer;
+            *says = answer.ok().flatten();
         }
         if has_own && chain.live().count() >= chain.needed() {
-            end.get_or_insert_with(|| tokio::time::Instant::now() + STRAGGLERS);
+            end.get_or_insert_with(|| tokio::time::Instant::now() + pace::extend(STRAGGLERS));
         }
     }
 }
@@ -319,20 +301,5 @@ mod tests {
         assert_eq!(best_known(vec![9_999, 100, 90], 1), Some(100));
         assert_eq!(best_known(vec![100], 1), Some(100));
         assert_eq!(best_known(Vec::new(), 1), None);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn only_a_patient_survey_outlasts_the_agents_pauses() {
-        let mute = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-        let url = format!("http://{}", mute.local_addr().unwrap());
-        let rpc = HttpAddress::parse(&url, "http").unwrap();
-        let peers = Peers::none("chain".parse().unwrap(), "n1".parse().unwrap());
-        let nodes = [Node { member: "n1".into(), rpc, p2p: None, validator: true, peers }];
-
-        let limit = Duration::from_secs(3);
-        for (wait, expected) in [(Wait::Fixed(limit), 1), (Wait::Patient(limit), 4)] {
-            let (chain, pauses) = patience::starved(ask(&nodes, "n1", wait)).await;
-            assert_eq!((chain.silent(), pauses), (vec!["n1"], expected), "{wait:?}");
-        }
     }
 }

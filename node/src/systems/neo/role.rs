@@ -8,7 +8,7 @@ use data_encoding::HEXLOWER;
 use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
-use quorate_proto::{blocking, resolve};
+use quorate_proto::blocking;
 use tokio::time::Instant;
 
 use super::conditions::STALL_BLOCKS;
@@ -21,6 +21,7 @@ use super::{NeoAdapter, NeoGoConfig, consensus_log};
 use crate::action::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
 };
+use crate::host::patience;
 
 /// The time that the members' names get to resolve. A slow one serves a later call.
 const LOOKUP: Duration = Duration::from_millis(500);
@@ -28,7 +29,7 @@ const LOOKUP: Duration = Duration::from_millis(500);
 #[async_trait]
 impl Chain for NeoAdapter {
     async fn state(&self, deadline: Duration) -> Result<ChainState, String> {
-        let state = resolve::timeout(deadline, Box::pin(self.read_state())).await.ok().flatten();
+        let state = patience::timeout(deadline, Box::pin(self.read_state())).await.ok().flatten();
         state.ok_or_else(|| {
             self.listener.note_node(None);
             NO_BLOCK.to_owned()
@@ -69,7 +70,7 @@ impl Chain for NeoAdapter {
 
     async fn peers_of(&self, member: &MemberId, deadline: Duration) -> Option<Vec<Peer>> {
         let node = self.nodes.iter().find(|node| node.member == member.as_str())?;
-        let connections = resolve::timeout(deadline, node.connections()).await.ok()??;
+        let connections = patience::timeout(deadline, node.connections()).await.ok()??;
         Some(self.name_peers(&connections).await)
     }
 

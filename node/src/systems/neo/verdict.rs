@@ -7,12 +7,12 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
-use quorate_proto::resolve;
 use tokio::time::Instant;
 
 use super::nodes::Survey;
 use super::{ASK, HEIGHT, NeoAdapter};
 use crate::action::{Measure, Prepared, Verdict, Witness};
+use crate::host::patience;
 use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
@@ -56,7 +56,7 @@ impl NeoAdapter {
             if says.is_none() {
                 continue;
             }
-            let found = resolve::timeout(ASK, node.hash_at(height)).await.ok().flatten();
+            let found = patience::timeout(ASK, node.hash_at(height)).await.ok().flatten();
             if let Some(found) = found.filter(|found| found != hash) {
                 return Some(format!("{} has {found} at height {height}, not {hash}", node.member));
             }

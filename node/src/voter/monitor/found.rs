@@ -15,6 +15,7 @@ use super::automatic::ProposalIntent;
 use super::{CallResult, CallState, Monitor, MonitorState, beside};
 use crate::action::{Adapter, Finding};
 use crate::config::Automation;
+use crate::host::patience;
 use crate::playbook::Due;
 
 /// Between two looks.
@@ -46,11 +47,11 @@ pub(super) struct AdapterFindings {
 }
 
 async fn look(adapter: &dyn Adapter, kind: Kind) -> AdapterFindings {
-    let found = tokio::time::timeout(LOOK, adapter.find(kind, LOOK)).await;
+    let found = patience::timeout(LOOK, adapter.find(kind, LOOK)).await;
     let findings = found.unwrap_or_default();
     let takes_part = match findings.first() {
         Some(stall) if kind == Kind::ForceViewChange => {
-            tokio::time::timeout(LOOK, adapter.takes_part(stall, LOOK)).await.unwrap_or_default()
+            patience::timeout(LOOK, adapter.takes_part(stall, LOOK)).await.unwrap_or_default()
         }
         Some(_) | None => false,
     };

@@ -6,11 +6,11 @@ use std::time::Duration;
 use quorate_attest::id::AdapterName;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use tokio::time::timeout;
 
 use super::lag::LagCheck;
 use crate::action::{Action, Adapter, plan_of};
 use crate::adapters::Adapters;
+use crate::host::patience::timeout;
 use crate::voter::vote::{BanCase, OffenceFile, proven_by_adapter};
 
 /// The time that an adapter may take to evaluate a proposal.
@@ -113,4 +113,19 @@ async fn within<T>(
 ) -> Result<T, String> {
     let late = |_| Err(format!("its check did not finish within {limit:?}"));
     timeout(limit, check).await.unwrap_or_else(late)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::patience::starved;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_starved_voter_waits_for_a_survey_with_a_silent_node() {
+        let check = async {
+            let silent = timeout(Duration::from_secs(3), std::future::pending::<()>()).await;
+            Ok(silent.is_err())
+        };
+        assert_eq!(starved(within(MEASURE, check)).await.0, Ok(true));
+    }
 }

@@ -6,11 +6,11 @@ use std::time::Duration;
 use quorate_attest::agent_statement::Fact;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
-use quorate_proto::resolve;
 use tokio::sync::mpsc;
 use tokio::time::Instant;
 
 use super::{CallResult, Monitor, beside};
+use crate::host::patience;
 use crate::probe::Reading;
 
 /// The pause between two readings.
@@ -65,7 +65,7 @@ impl Monitor {
         let tell = tell.clone();
         beside(async move {
             let reading =
-                resolve::timeout(DEADLINE * 2, adapter.voters_outside(&members, DEADLINE));
+                patience::timeout(DEADLINE * 2, adapter.voters_outside(&members, DEADLINE));
             let works = reading.await.unwrap_or_default();
             let _stopped = tell.send(CallResult::Voters(works)).await;
         });

@@ -91,3 +91,13 @@ pub(crate) async fn try_prepare(
 pub(crate) async fn prepare(adapter: &dyn Adapter, kind: Kind, target: &str) -> Prepared {
     try_prepare(adapter, &action(kind, target)).await.expect("prepared")
 }
+
+/// Runs `work` in a fake agent that is paused for a minute just after the start.
+pub(crate) async fn paused_once<T>(work: impl Future<Output = T>) -> T {
+    let pause = async {
+        tokio::time::pause();
+        tokio::time::advance(Duration::from_secs(60)).await;
+        tokio::time::resume();
+    };
+    futures::future::join(Box::pin(work), pause).await.0
+}

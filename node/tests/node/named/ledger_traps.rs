@@ -18,7 +18,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinHandle;
 
 use super::ledger::{World, serve};
-use crate::common::adapter::{SOON, action_with, configured, order, try_prepare};
+use crate::common::adapter::{SOON, action_with, configured, order, paused_once, try_prepare};
 use crate::common::eventually;
 
 const VAULTS: [(u64, u64); 2] = [(1, 10), (1, 11)];
@@ -104,6 +104,14 @@ async fn a_dead_member_is_removed_at_the_leader_and_gone_on_every_node() {
     let again = site.adapter.execute(&prepared, &order(SOON)).await;
     assert_eq!(again.answer, Answer::AlreadyApplied, "{again:?}");
     assert_eq!(site.world.lock().await.calls, 1);
+}
+
+#[tokio::test]
+async fn a_starved_agent_does_not_take_a_member_for_dead() {
+    let site = site(|_| {}).await;
+    let prepared = paused_once(site.prepare(Kind::RemoveMember, "member:n3", &["node-id 3"])).await;
+    assert!(prepared.unmet().is_some(), "{prepared:?}");
+    assert_eq!(prepared.witness.get("members:n3"), &Measure::Value("1 2 3".into()));
 }
 
 /// `LeaveCluster` reports success for an unknown id.

@@ -22,7 +22,7 @@ use serde_json::{Value, json};
 use tokio::sync::Mutex;
 
 use super::web::{WebReply, WebRequest, json as said, serve};
-use crate::common::adapter::{SOON, action_with, beside, order, try_prepare};
+use crate::common::adapter::{SOON, action_with, beside, order, paused_once, try_prepare};
 use crate::common::{action, eventually};
 
 const N: usize = 4;
@@ -290,6 +290,24 @@ async fn too_few_live_validators_refuse_the_action_and_name_the_silent_ones() {
     let executed = site.adapter.execute(&prepared, &order(Duration::from_secs(20))).await;
     assert_eq!(executed.answer, Answer::RefusedPrecondition, "{executed:?}");
     assert_eq!(signals(&site), 0);
+}
+
+#[tokio::test]
+async fn a_starved_agent_does_not_take_validators_for_lost() {
+    let site = told(r#"{"committed":false}"#).await;
+    let prepared = paused_once(try_prepare(&*site.adapter, &force())).await.expect("prepared");
+    assert_eq!(prepared.unmet(), None, "{prepared:?}");
+    let seen = paused_once(site.adapter.probe(&force(), SOON)).await;
+    assert_eq!(seen.signals["height:n1"], Measure::Value("100".into()));
+
+    let short =
+        paused_once(site.adapter.execute(&prepared, &order(Duration::from_secs(100)))).await;
+    assert_eq!(short.answer, Answer::RefusedPrecondition, "{short:?}");
+    assert!(short.detail.contains("half of `action.execute_ms`"), "{short:?}");
+    assert_eq!(signals(&site), 0);
+
+    let long = paused_once(site.adapter.execute(&prepared, &order(Duration::from_secs(600)))).await;
+    assert_eq!(long.answer, Answer::Applied, "{long:?}");
 }
 
 /// A site whose RPC stops with its process. While that is frozen, `committed` first runs `if_frozen`.

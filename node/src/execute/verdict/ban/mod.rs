@@ -13,7 +13,6 @@ use quorate_attest::history::Orders;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
-use quorate_proto::resolve::timeout;
 use tokio::time::Instant;
 
 use self::watch::{Conclusion, Votes, Watch, witness};
@@ -21,6 +20,7 @@ use super::baseline::value;
 use crate::action::chain::{Chain, ChainState, Peer};
 use crate::action::{Verdict, Witness};
 use crate::execute::{Executor, VerifiedDecision};
+use crate::host::patience::timeout;
 use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
