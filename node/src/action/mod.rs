@@ -233,6 +233,14 @@ impl Order {
         }
     }
 
+    /// Refuses if the checks before a stop have `used` half of the deadline, as they can under load. If time
+    /// ran out between the stop and the start, the member would stay down.
+    pub(crate) fn refuse_if_late(&self, used: Duration) -> Option<Execution> {
+        let why = "the checks before the action took more than half of `action.execute_ms`; raise it, \
+                   or reduce this host's load";
+        (used > self.deadline / 2).then(|| Execution::refused(why))
+    }
+
     /// Runs `work` for at most `limit`, unless operators abandon the action.
     pub(crate) fn within<F: Future>(
         &self,

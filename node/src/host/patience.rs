@@ -32,9 +32,11 @@ thread_local! {
 }
 
 /// Runs a measurement for `limit`, not counting the time in which the agent did not run, in which a
-/// program of the measurement waited for a CPU, or in which a name was looked up.
+/// program of the measurement waited for a CPU, or in which a name was looked up. Each pause or lookup
+/// still counts as two [`STEPS`] at most.
 ///
 /// The time beyond `limit` is excused in turn, so a caller's longer [`timeout`] still gets the result.
+/// Concurrent measurements add theirs up, within the caller's own bound.
 pub(crate) async fn timeout<F: Future>(limit: Duration, work: F) -> Result<F::Output, Elapsed> {
     let step = (limit / STEPS).clamp(STEP_MIN, STEP_MAX);
     let (mut listened, mut excused) = (Duration::ZERO, Duration::ZERO);
@@ -65,6 +67,12 @@ pub(crate) async fn timeout<F: Future>(limit: Duration, work: F) -> Result<F::Ou
 fn allowed(limit: Duration, stretched: Duration, excused: Duration) -> Duration {
     let loaded = stretched.min(limit.saturating_mul(2)).min(limit.max(AMPLE));
     loaded.saturating_add(excused).min(limit.saturating_mul(STARVED_MAX))
+}
+
+/// Returns the time that the current load adds to a measurement of `limit`, for a caller that must end
+/// within a fixed time.
+pub(crate) fn overrun(limit: Duration) -> Duration {
+    allowed(limit, pace::stretch(limit), Duration::ZERO).saturating_sub(limit)
 }
 
 /// Keeps the waits of the program `pid` for a CPU out of every [`timeout`] that polls this future.

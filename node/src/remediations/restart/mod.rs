@@ -68,7 +68,10 @@ impl Adapter for JudgedRestart {
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let (_, preconditions) = self.judge.before(RECHECK).await;
+        let (began, (_, preconditions)) = (Instant::now(), self.judge.before(RECHECK).await);
+        if let Some(refusal) = order.refuse_if_late(began.elapsed().saturating_sub(RECHECK)) {
+            return refusal;
+        }
         match Precondition::require(&preconditions) {
             Err(why) => Execution::refused(why),
             Ok(()) => self.restarter.execute(prepared, order).await,

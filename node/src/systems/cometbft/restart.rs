@@ -13,6 +13,7 @@ use super::snapshot::Look;
 use super::{CHAIN, CometAdapter, OWN_HEIGHT};
 use crate::action::role::ClusterView as _;
 use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::host::patience;
 use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(250);
@@ -27,7 +28,9 @@ impl RestartJudge for CometAdapter {
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
-        let (wait, mut first) = (Wait::at_most(deadline.saturating_sub(ASK), POLL), None);
+        // The last look and the witness follow the wait.
+        let rest = ASK + patience::overrun(ASK) * 2;
+        let (wait, mut first) = (Wait::at_most(deadline.saturating_sub(rest), POLL), None);
         let (effect, difference) = loop {
             let why = match self.came_back(before, &mut first).await {
                 Ok(verdict) => break verdict,

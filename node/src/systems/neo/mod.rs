@@ -233,14 +233,12 @@ impl NeoAdapter {
         Ok(format!("started {}", started.text()))
     }
 
-    async fn act(&self, action: &Action, deadline: Duration) -> Execution {
-        let (end, chain) = (Instant::now() + deadline, self.survey(deadline).await);
-        // If time ran out between the stop and the start, the node would stay down.
-        if Instant::now() + deadline / 2 > end {
-            return Execution::refused(
-                "asking the nodes took more than half of `action.execute_ms`; raise it, or reduce this host's load",
-            );
+    async fn act(&self, action: &Action, order: &Order) -> Execution {
+        let (began, chain) = (Instant::now(), self.survey(order.deadline).await);
+        if let Some(refusal) = order.refuse_if_late(began.elapsed()) {
+            return refusal;
         }
+        let end = began + order.deadline;
         let conditions = self.conditions(action, &chain).await.map_err(|why| why.to_string());
         if let Err(why) = conditions.and_then(|all| Precondition::require(&all)) {
             return Execution::refused(why);
@@ -330,7 +328,7 @@ impl Adapter for NeoAdapter {
         if !self.is_own(&prepared.action) {
             return Execution::refused(format!("this agent runs beside {}", self.own_target()));
         }
-        let acting = order.within(order.deadline, self.act(&prepared.action, order.deadline));
+        let acting = order.within(order.deadline, self.act(&prepared.action, order));
         acting.await.unwrap_or_else(Execution::unknown)
     }
 

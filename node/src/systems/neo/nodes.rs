@@ -9,7 +9,7 @@ use data_encoding::HEXLOWER_PERMISSIVE;
 use futures::StreamExt as _;
 use futures::future::join_all;
 use futures::stream::FuturesUnordered;
-use quorate_proto::{pace, resolve};
+use quorate_proto::resolve;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -234,24 +234,29 @@ pub(super) async fn ask<'a>(nodes: &'a [Node], own: &str, deadline: Duration) ->
     for (at, node) in nodes.iter().enumerate() {
         pending.push(async move { (at, patience::timeout(deadline, Box::pin(node.says())).await) });
     }
-    let (mut has_own, mut end) = (false, None);
-    loop {
-        let next = match end {
-            None => pending.next().await,
-            Some(end) => tokio::time::timeout_at(end, pending.next()).await.ok().flatten(),
-        };
-        let Some((at, answer)) = next else { return chain };
-        if let Some((node, says)) = chain.nodes.get_mut(at) {
-            has_own |= node.member == own;
-            *says = answer.ok().flatten();
-        }
-        if has_own && chain.live().count() >= chain.needed() {
-            end.get_or_insert_with(|| tokio::time::Instant::now() + pace::extend(STRAGGLERS));
-        }
+    let mut has_own = false;
+    while !(has_own && chain.live().count() >= chain.needed())
+        && let Some((at, answer)) = pending.next().await
+    {
+        has_own |= nodes.get(at).is_some_and(|node| node.member == own);
+        chain.note(at, answer.ok().flatten());
     }
+    let stragglers = async {
+        while let Some((at, answer)) = pending.next().await {
+            chain.note(at, answer.ok().flatten());
+        }
+    };
+    let _lost = patience::timeout(STRAGGLERS, stragglers).await;
+    chain
 }
 
 impl Survey<'_> {
+    fn note(&mut self, at: usize, status: Option<NodeStatus>) {
+        if let Some((_, says)) = self.nodes.get_mut(at) {
+            *says = status;
+        }
+    }
+
     /// The validators that answer.
     pub(super) fn live(&self) -> impl Iterator<Item = (&Node, &NodeStatus)> {
         let validators = self.nodes.iter().filter(|(node, _)| node.validator);

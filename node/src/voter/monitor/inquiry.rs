@@ -117,15 +117,15 @@ async fn within<T>(
 
 #[cfg(test)]
 mod tests {
+    use std::future::pending;
+
     use super::*;
-    use crate::host::patience::starved;
+    use crate::host::patience;
 
     #[tokio::test(start_paused = true)]
-    async fn a_starved_voter_waits_for_a_survey_with_a_silent_node() {
-        let check = async {
-            let silent = timeout(Duration::from_secs(3), std::future::pending::<()>()).await;
-            Ok(silent.is_err())
-        };
-        assert_eq!(starved(within(MEASURE, check)).await.0, Ok(true));
+    async fn a_starved_voter_waits_for_surveys_with_a_silent_node() {
+        let survey = || patience::timeout(Duration::from_secs(2), pending::<()>());
+        let check = async { Ok(survey().await.is_err() && survey().await.is_err()) };
+        assert_eq!(patience::starved(within(MEASURE, check)).await.0, Ok(true));
     }
 }

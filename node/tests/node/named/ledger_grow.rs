@@ -15,7 +15,7 @@ use super::ledger_dead_cluster::{
     DeadCluster, RESTS, all_built, built, kept, long, prepared, unmet,
 };
 use super::tls::Pki;
-use crate::common::adapter::{SOON, action_with, order};
+use crate::common::adapter::{SOON, action_with, order, paused_once};
 use crate::common::eventually;
 
 /// Executes both parts of a reseat, and returns the seat's verdict.
@@ -208,6 +208,9 @@ async fn a_survivor_that_was_restarted_has_no_position_and_is_refused() {
     assert_eq!(survivor.position(SOON).await, None);
 }
 
+const PROCESS: &str = "[probe]\naddress = \"command:///bin/false\"\n\
+    [member_process]\ncommand = [\"/bin/true\"]\npid_file = \"pid\"\nstop_grace_ms = 30000\n";
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harmful() {
     let (dead, pki) = (two_nodes().await, Pki::new());
@@ -218,9 +221,7 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
         let front = pki.front(&address).await;
         table = table.replace(&format!("http://{address}"), &format!("https://{front}"));
     }
-    let process = "[probe]\naddress = \"command:///bin/false\"\n\
-        [member_process]\ncommand = [\"/bin/true\"]\npid_file = \"pid\"\nstop_grace_ms = 30000\n";
-    let config = pki.load(&format!("{process}{table}")).expect("a configuration");
+    let config = pki.load(&format!("{PROCESS}{table}")).expect("a configuration");
     let adapters = config.adapters(&Permits::default()).expect("adapters");
     let restarter = adapters.of(Kind::Restart).expect("it restarts");
     let before = prepared(&*restarter, &action_with(Kind::Restart, "member:n1", &[])).await;
@@ -233,6 +234,19 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
     assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Effective);
     dead.world.lock().await.empty(1);
     assert_eq!(judge.after(&before.witness, SOON).await.effect, Effect::Harmful);
+}
+
+#[tokio::test]
+async fn a_restart_is_refused_if_its_checks_leave_too_little_time() {
+    let (dead, pki) = (two_nodes().await, Pki::new());
+    let table = dead.table(&dead.survivor.data, "");
+    let config = pki.load(&format!("{PROCESS}{table}")).expect("a configuration");
+    let adapters = config.adapters(&Permits::default()).expect("adapters");
+    let restarter = adapters.of(Kind::Restart).expect("it restarts");
+    let before = prepared(&*restarter, &action_with(Kind::Restart, "member:n1", &[])).await;
+    let done = paused_once(restarter.execute(&before, &order(Duration::from_secs(100)))).await;
+    assert_eq!(done.answer, Answer::RefusedPrecondition);
+    assert!(done.detail.contains("half of `action.execute_ms`"), "{done:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -8,10 +8,11 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::proposal::Target;
-use quorate_proto::{file, resolve};
+use quorate_proto::file;
 use serde::Deserialize;
 
 use super::{EvidenceTable, Offence, invalid};
+use crate::host::patience;
 use crate::transport::{Access, AccessInvalid, HttpAddress, redact};
 
 /// The default of `max_age_blocks`.
@@ -96,7 +97,7 @@ impl<P: Protocol> Chain<P> {
         let key = key.ok_or_else(|| format!("evidence.validators has no key for {target}"))?;
         let text = file::decode(evidence.to_vec());
         let text = text.map_err(|why| format!("the evidence is not text: {why}"))?;
-        let tip = resolve::timeout(deadline, P::tip(&self.rpc)).await;
+        let tip = patience::timeout(deadline, P::tip(&self.rpc)).await;
         let tip = tip.unwrap_or_else(|_| Err("it did not answer in time".to_owned()));
         let (chain, tip) =
             tip.map_err(|why| format!("cannot ask the node at evidence.rpc: {why}"))?;

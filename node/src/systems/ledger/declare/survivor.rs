@@ -24,8 +24,12 @@ impl LedgerAdapter {
         prepared: &Prepared,
         order: &Order,
     ) -> Execution {
-        let now = self.measured(declare, declared, ASK).await;
+        let (began, now) = (Instant::now(), self.measured(declare, declared, ASK).await);
         let conditions = self.before(declared, declared.ended(), &now, ASK).await;
+        // Lost hosts use up these three waits on an idle host too.
+        if let Some(refusal) = order.refuse_if_late(began.elapsed().saturating_sub(ASK * 3)) {
+            return refusal;
+        }
         if let Err(why) = Precondition::require(&conditions) {
             return Execution::refused(why);
         }
