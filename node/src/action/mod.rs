@@ -233,12 +233,18 @@ impl Order {
         }
     }
 
-    /// Refuses if the checks before a stop have `used` half of the deadline, as they can under load. If time
-    /// ran out between the stop and the start, the member would stay down.
-    pub(crate) fn refuse_if_late(&self, used: Duration) -> Option<Execution> {
-        let why = "the checks before the action took more than half of `action.execute_ms`; raise it, \
-                   or reduce this host's load";
-        (used > self.deadline / 2).then(|| Execution::refused(why))
+    /// Returns the order for the time that slow checks have not `used`.
+    ///
+    /// # Errors
+    /// They used over half of it. If time ran out between a stop and a start, the member would stay down.
+    pub(crate) fn after_checks(&self, used: Duration) -> Result<Self, Execution> {
+        if used > self.deadline / 2 {
+            return Err(Execution::refused(
+                "the checks before the action took more than half of `action.execute_ms`; raise it, or \
+                 reduce this host's load",
+            ));
+        }
+        Ok(Self { deadline: self.deadline.saturating_sub(used), ..self.clone() })
     }
 
     /// Runs `work` for at most `limit`, unless operators abandon the action.

@@ -33,7 +33,7 @@ thread_local! {
 
 /// Runs a measurement for `limit`, not counting the time in which the agent did not run, in which a
 /// program of the measurement waited for a CPU, or in which a name was looked up. Each pause or lookup
-/// still counts as two [`STEPS`] at most.
+/// still counts as two steps at most.
 ///
 /// The time beyond `limit` is excused in turn, so a caller's longer [`timeout`] still gets the result.
 /// Concurrent measurements add theirs up, within the caller's own bound.
@@ -69,10 +69,16 @@ fn allowed(limit: Duration, stretched: Duration, excused: Duration) -> Duration 
     loaded.saturating_add(excused).min(limit.saturating_mul(STARVED_MAX))
 }
 
-/// Returns the time that the current load adds to a measurement of `limit`, for a caller that must end
-/// within a fixed time.
-pub(crate) fn overrun(limit: Duration) -> Duration {
-    allowed(limit, pace::stretch(limit), Duration::ZERO).saturating_sub(limit)
+/// Shortens `wait` by what the current load adds to `count` measurements of `limit` after it, for a
+/// caller that must end within a fixed time.
+pub(crate) fn leave_room(wait: Duration, count: u32, limit: Duration) -> Duration {
+    let added = allowed(limit, pace::stretch(limit), Duration::ZERO).saturating_sub(limit);
+    shortened(wait, added * count)
+}
+
+/// A short wait stays whole, or a slow member would have no time to show that it works.
+fn shortened(wait: Duration, by: Duration) -> Duration {
+    wait.saturating_sub(by).max(wait.min(AMPLE * 2))
 }
 
 /// Keeps the waits of the program `pid` for a CPU out of every [`timeout`] that polls this future.
@@ -172,6 +178,13 @@ mod tests {
         let endless = async { while timeout(SECOND, pending::<()>()).await.is_err() {} };
         let (hung, pauses) = starved(timeout(SECOND * 3, endless)).await;
         assert_eq!((hung.is_err(), pauses), (true, 4 * STARVED_MAX));
+    }
+
+    #[test]
+    fn only_a_long_wait_is_shortened() {
+        for (wait, expected) in [(2, 2), (10, 10), (12, 10), (120, 116)] {
+            assert_eq!(shortened(SECOND * wait, SECOND * 4), SECOND * expected);
+        }
     }
 
     #[test]

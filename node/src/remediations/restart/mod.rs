@@ -69,12 +69,12 @@ impl Adapter for JudgedRestart {
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
         let (began, (_, preconditions)) = (Instant::now(), self.judge.before(RECHECK).await);
-        if let Some(refusal) = order.refuse_if_late(began.elapsed().saturating_sub(RECHECK)) {
-            return refusal;
+        if let Err(why) = Precondition::require(&preconditions) {
+            return Execution::refused(why);
         }
-        match Precondition::require(&preconditions) {
-            Err(why) => Execution::refused(why),
-            Ok(()) => self.restarter.execute(prepared, order).await,
+        match order.after_checks(began.elapsed().saturating_sub(RECHECK)) {
+            Ok(rest) => self.restarter.execute(prepared, &rest).await,
+            Err(refusal) => refusal,
         }
     }
 

@@ -29,8 +29,8 @@ impl RestartJudge for CometAdapter {
 
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
         // The last look and the witness follow the wait.
-        let rest = ASK + patience::overrun(ASK) * 2;
-        let (wait, mut first) = (Wait::at_most(deadline.saturating_sub(rest), POLL), None);
+        let wait = patience::leave_room(deadline.saturating_sub(ASK), 2, ASK);
+        let (wait, mut first) = (Wait::at_most(wait, POLL), None);
         let (effect, difference) = loop {
             let why = match self.came_back(before, &mut first).await {
                 Ok(verdict) => break verdict,

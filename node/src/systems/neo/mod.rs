@@ -235,14 +235,14 @@ impl NeoAdapter {
 
     async fn act(&self, action: &Action, order: &Order) -> Execution {
         let (began, chain) = (Instant::now(), self.survey(order.deadline).await);
-        if let Some(refusal) = order.refuse_if_late(began.elapsed()) {
-            return refusal;
-        }
-        let end = began + order.deadline;
         let conditions = self.conditions(action, &chain).await.map_err(|why| why.to_string());
         if let Err(why) = conditions.and_then(|all| Precondition::require(&all)) {
             return Execution::refused(why);
         }
+        let end = match order.after_checks(began.elapsed()) {
+            Ok(rest) => Instant::now() + rest.deadline,
+            Err(refusal) => return refusal,
+        };
         // The conditions have checked that this is the action's height.
         match chain.height().filter(|_| action.kind == Kind::ForceViewChange) {
             Some(height) => Box::pin(self.restart_consensus(&chain, height, end)).await,

@@ -119,7 +119,7 @@ impl NeoAdapter {
             let is_level = is_in_step && kind != Kind::ResetPeers && !blocks.is_zero();
             let window =
                 if is_level { blocks } else { self.verify.unwrap_or(CATCH_UP.max(blocks)) };
-            let mut end = start + window.min(deadline.saturating_sub(patience::overrun(ASK)));
+            let mut end = start + window.min(patience::leave_room(deadline, 1, ASK));
             if kind == Kind::ForceViewChange
                 && effect == Effect::Ineffective
                 && self.has_committed_since(&prepared.witness, &chain).await

@@ -1,5 +1,6 @@
 //! Growing a ledger back and restarting its members, against the fake with version A's defects.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -239,6 +240,8 @@ async fn a_restart_that_would_empty_a_member_is_refused_and_one_that_did_is_harm
 #[tokio::test]
 async fn a_restart_is_refused_if_its_checks_leave_too_little_time() {
     let (dead, pki) = (two_nodes().await, Pki::new());
+    // Version A may restart only without data.
+    dead.world.lock().await.tips.values_mut().for_each(BTreeMap::clear);
     let table = dead.table(&dead.survivor.data, "");
     let config = pki.load(&format!("{PROCESS}{table}")).expect("a configuration");
     let adapters = config.adapters(&Permits::default()).expect("adapters");

@@ -26,10 +26,6 @@ impl LedgerAdapter {
     ) -> Execution {
         let (began, now) = (Instant::now(), self.measured(declare, declared, ASK).await);
         let conditions = self.before(declared, declared.ended(), &now, ASK).await;
-        // Lost hosts use up these three waits on an idle host too.
-        if let Some(refusal) = order.refuse_if_late(began.elapsed().saturating_sub(ASK * 3)) {
-            return refusal;
-        }
         if let Err(why) = Precondition::require(&conditions) {
             return Execution::refused(why);
         }
@@ -39,7 +35,12 @@ impl LedgerAdapter {
         if let Err(failure) = declare.copies.room() {
             return Execution::refused(failure);
         }
-        match order.unless_abandoned(self.stop_copy_start(declare, declared, prepared, order)).await
+        // Lost hosts use up three waits on an idle host too.
+        let rest = match order.after_checks(began.elapsed().saturating_sub(ASK * 3)) {
+            Ok(rest) => rest,
+            Err(refusal) => return refusal,
+        };
+        match rest.unless_abandoned(self.stop_copy_start(declare, declared, prepared, &rest)).await
         {
             Some(done) => done,
             None => declare.abandoned().await,
