@@ -90,6 +90,8 @@ pub mod tiles;
 mod version;
 pub mod vote;
 mod word;
+#[doc(hidden)]
+pub mod wording;
 
 pub use encoding::hex;
 pub use ladder::terms;

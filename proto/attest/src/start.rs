@@ -30,7 +30,7 @@ pub const HAS_RUN_WORD: &str = "has-run";
 /// The key of the fact `unstarted <member>`: the agent's own member has never run on its host.
 pub const UNSTARTED_FACT: &str = "unstarted";
 /// The problem in the reading of a stopped member until its disk has been read.
-pub const DISK_PENDING: &str = "it is stopped, and its disk is being read";
+pub const DISK_PENDING: &str = crate::wording::DiskProblem::Pending.sentence();
 
 /// The occasion of a start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]

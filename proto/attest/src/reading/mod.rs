@@ -18,6 +18,7 @@ pub use self::verdict::{Cause, ServiceState, Verdict};
 use crate::id::Word;
 use crate::preflight::Loss;
 use crate::text::{UnknownWord, words};
+use crate::wording::DiskProblem;
 
 /// The key of the fact `idle <member>`: the agent's own member answers, but does not participate.
 pub const IDLE_FACT: &str = "idle";
@@ -133,6 +134,12 @@ impl Reading {
     /// Returns a reading of which only the position may be known.
     pub fn at(position: Option<u64>) -> Self {
         Self { position, ..Self::default() }
+    }
+
+    /// Returns the reason why the member's disk gave no reading, if the problem states one.
+    #[doc(hidden)]
+    pub fn disk_problem(&self) -> Option<DiskProblem> {
+        DiskProblem::decode(self.problem.as_deref()?)
     }
 
     /// Returns how far this data is ahead of `kept`, and so lost if only `kept` remains.
