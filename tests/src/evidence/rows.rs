@@ -15,10 +15,10 @@ pub struct Row {
 
 /// The checks that measure, and the command of each.
 pub const MEASURES: &[(&str, &str)] = &[
-    ("simulation", "cargo run --release -p quorate-tests --bin sim -- --seeds 200"),
+    ("simulation", "cargo run --profile dist -p quorate-tests --bin sim -- --seeds 200"),
     (
         "simulation-long",
-        "cargo run --release -p quorate-tests --bin sim -- --recovery --storms 5 --storm 60 --minutes 1 --simulated-hours 10",
+        "cargo run --profile dist -p quorate-tests --bin sim -- --recovery --storms 5 --storm 60 --minutes 1 --simulated-hours 10",
     ),
     ("mutants", "cargo run -p quorate-tests --bin sim -- --mutants"),
     (

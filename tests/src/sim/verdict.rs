@@ -95,7 +95,7 @@ impl fmt::Display for Verdict {
         }
         write!(
             out,
-            "REPRODUCE WITH: cargo run --release -p quorate-tests --bin sim -- {course} --reproduce \
+            "REPRODUCE WITH: cargo run --profile dist -p quorate-tests --bin sim -- {course} --reproduce \
              {seed}"
         )
     }

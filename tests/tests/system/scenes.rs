@@ -157,7 +157,7 @@ A scene is a short scripted simulation that reaches a few safety checks directly
 runs each scene with fresh seeds and without mutants, and requires that no guarantee is violated.
 
 ```console
-$ cargo run --release -p quorate-tests --bin sim -- --scene gates --reproduce 1
+$ cargo run --profile dist -p quorate-tests --bin sim -- --scene gates --reproduce 1
 $ QUORATE_MUTANT=tombstone-not-asked cargo run -p quorate-tests --bin sim -- --scene gates --reproduce 1
 ```
 
