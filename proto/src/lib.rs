@@ -34,9 +34,13 @@ pub mod hosts;
 pub mod identity;
 pub mod inspection;
 pub mod key_file;
+#[doc(hidden)]
+pub mod names;
 pub mod pace;
 pub mod page;
 pub mod pb;
+#[doc(hidden)]
+pub mod planner;
 pub mod problem;
 pub mod record;
 pub mod resolve;

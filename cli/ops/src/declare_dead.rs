@@ -4,9 +4,8 @@
 //! [advice](crate::recovery) into the next acts; otherwise [`crate::recover`] comes first.
 
 mod amendment;
-mod due;
 mod quorum;
 
 pub use self::amendment::changes_only_hosts;
-pub use self::due::{Choice, Due};
 pub use self::quorum::Quorum;
+pub use crate::recovery::compat::{Choice, Due};

@@ -14,11 +14,12 @@ use quorate_attest::remediation::Kind;
 use quorate_node::playbook::{Playbook, Step};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Draft, GetStatusRequest, ListDraftsRequest};
+use quorate_proto::planner::{Declare, Operation, Renderer, plan};
 
 use crate::failure::Failure;
 use crate::files::{AGENT_CONFIG, playbook};
 use crate::proposal::step::newest;
-use crate::recovery::{Action, advise};
+use crate::recovery::read;
 use crate::session::{Session, incidents};
 
 /// Returns the open draft whose id is, or begins with, `typed`.
@@ -163,22 +164,29 @@ pub fn check_answers(draft: &Draft, playbook: &Playbook, open: &Proposal) -> Res
 /// # Errors
 /// The cluster has its quorum, or something must be done first; the help names it.
 pub async fn declaration(draft: &Draft, session: &Session) -> Result<Vec<String>, Failure> {
+    let options = Box::pin(planned_declaration(draft, session)).await?.options();
+    Ok(options.iter().map(|(flag, value)| format!("{flag}={value}")).collect())
+}
+
+/// Like [`declaration`], but returns the planner's own value.
+#[doc(hidden)]
+pub async fn planned_declaration(draft: &Draft, session: &Session) -> Result<Declare, Failure> {
     let request = GetStatusRequest { consistency: session.consistency, with_hashes: false };
     let status = session.client.get_status(request).await?;
-    let advice = match status.clusters.iter().find(|cluster| cluster.name == draft.cluster) {
-        Some(cluster) => advise(session, &status, cluster, None).await?,
-        None => None,
-    };
-    let steps = advice.as_ref().map(|advice| advice.next.as_slice()).unwrap_or_default();
-    if let [only] = steps
-        && only.action == Action::Declare
+    let listed = session.client.cluster_readings().await.unwrap_or_default();
+    let mut summary = "Its agents see no lost quorum".to_owned();
+    if let Some(cluster) = status.clusters.iter().find(|cluster| cluster.name == draft.cluster)
+        && let Some(state) =
+            Box::pin(read::state_if_troubled(session, &status, cluster, &listed)).await?
+        && let Some(plan) = plan(&state)
     {
-        let pairs = only.arguments.windows(2);
-        let wanted = pairs.filter(|it| ["--survivor", "--dead", "--fenced"].contains(&&*it[0]));
-        return Ok(wanted.map(|pair| pair.join("=")).collect());
+        if let [only] = &plan.steps[..]
+            && let Operation::Declare(declare) = &only.operation
+        {
+            return Ok(declare.clone());
+        }
+        summary = Renderer::new(&state).summary(&state, Some(&plan));
     }
-    let summary =
-        advice.map_or_else(|| "Its agents see no lost quorum".to_owned(), |it| it.summary);
     let why = format!("{} cannot be declared dead yet. {summary}", draft.cluster);
     let failure = Failure::known(ErrorCode::ExpectationFailed, why).with("field", "cluster");
     Err(failure.help("quorate status"))

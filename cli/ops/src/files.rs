@@ -20,7 +20,7 @@ use zeroize::Zeroizing;
 use crate::failure::{Failure, LocalReason, chain};
 
 /// The default path of an agent's configuration, as in the shipped systemd unit.
-pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
+pub const AGENT_CONFIG: &str = quorate_proto::planner::AGENT_CONFIG;
 /// The default path of a coordinator's configuration.
 pub const COORDINATOR_CONFIG: &str = "/etc/quorate/coordinator/coordinator.toml";
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_ops::failure::{Failure, FailureKind};
-use quorate_ops::recovery::{Action, Recovery, advise_by, in_context, restrictions_by};
+use quorate_ops::recovery::{Recovery, advise_by, in_context, restrictions_by};
 use quorate_ops::session::Session;
 use quorate_ops::settle;
 use quorate_proto::client::{CallError, Route};
@@ -227,16 +227,7 @@ async fn page(session: &Session, status: GetStatusResponse, env: &Env) -> Status
         Vec::new()
     });
     let settlement = OpenSettlement::of(unsettled);
-    let mut recovery = recovery(session, &status, &readings, env).await;
-    for one in restrictions.iter().filter(|one| one.state == "isolated") {
-        // The gate would refuse the start.
-        let member = one.target.strip_prefix("member:");
-        for advice in recovery.iter_mut().filter(|advice| advice.cluster == one.cluster) {
-            advice
-                .next
-                .retain(|it| it.action != Action::StartMember || it.member.as_deref() != member);
-        }
-    }
+    let recovery = recovery(session, &status, &readings, env).await;
     let context = context.map(str::to_owned);
     let unheard = Unheard::of(&status);
     StatusPage { status, recovery, readings, restrictions, settlement, unheard, context }

@@ -1,6 +1,7 @@
 //! The status page: the verdicts, what is in force, the members, the coordinators, and the advice.
 
 use quorate_attest::reading::Cause;
+use quorate_attest::wording::FirstStep;
 use quorate_ops::recovery::{Recovery, Restriction, Survivor};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterStatus, GetStatusResponse, MemberReading, MemberState,
@@ -220,7 +221,7 @@ impl View for StatusPage {
         for recovery in &self.recovery {
             let own = self.readings.iter().filter(|it| it.cluster == recovery.cluster);
             let mut verdicts = own.filter_map(|it| it.verdict.as_ref());
-            let has_guide = verdicts.any(|it| it.command.starts_with("quorate declare-dead"));
+            let has_guide = verdicts.any(|it| it.first_step() == Some(FirstStep::DeclareDead));
             draw_recovery(recovery, has_guide, paper);
         }
         self.unheard.iter().for_each(|unheard| unheard.draw(paper));

@@ -2,20 +2,20 @@
 
 use std::cmp::Reverse;
 
+use quorate_attest::wording::FirstStep;
 use quorate_ops::recovery::{Recovery, in_context};
 use quorate_proto::pb::v1::{ClusterReading, ClusterVerdict, ServiceState};
 
 use super::{at, readings};
 use crate::output::{Paper, Tone};
 
-/// The command of a verdict whose steps only the advice knows.
-const STATUS: &str = "quorate status";
-/// The step where there is no advice either.
+/// The step where there is no advice for a verdict that points to this page.
 const DOCTOR: &str = "quorate doctor";
 
 /// Returns the verdict's command, unless that only leads to the status page.
 pub(crate) fn own_command(verdict: &ClusterVerdict) -> Option<&str> {
-    Some(verdict.command.as_str()).filter(|it| !it.is_empty() && *it != STATUS)
+    Some(verdict.command.as_str())
+        .filter(|it| !it.is_empty() && verdict.first_step() != Some(FirstStep::Status))
 }
 
 /// Draws the verdicts. Where one points to this page, the next step is `settle` if a settlement is open,
@@ -27,7 +27,7 @@ pub(super) fn draw(
     context: Option<&str>,
 ) {
     draw_each(paper, readings, |cluster, verdict| {
-        if verdict.command != STATUS {
+        if verdict.first_step() != Some(FirstStep::Status) {
             return in_context(&verdict.command, context);
         }
         let advice = recovery.iter().find(|it| it.cluster == cluster);
@@ -121,8 +121,11 @@ mod tests {
 
     #[test]
     fn a_stall_shows_every_account_once_and_never_points_to_this_page() {
-        let mut chain =
-            reading("neo", ServiceState::NotServing, ["stalled", "it is stalled: late", STATUS]);
+        let mut chain = reading(
+            "neo",
+            ServiceState::NotServing,
+            ["stalled", "it is stalled: late", "quorate status"],
+        );
         let reports = [("n1", "late"), ("n2", "late."), ("n4", "consensus is off")];
         chain.agent_alarms.push(AgentAlarm {
             kind: "stalled".to_owned(),
@@ -132,6 +135,6 @@ mod tests {
         let page = page(&[chain]);
         assert_eq!(page.matches("late").count(), 1, "{page}");
         assert!(page.contains("\n  according to n4: consensus is off.\n"), "{page}");
-        assert!(page.contains(DOCTOR) && !page.contains(STATUS), "{page}");
+        assert!(page.contains(DOCTOR) && !page.contains("quorate status"), "{page}");
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! The topic names neither a coordinator nor an incarnation, so whoever can send continues the same page.
 
+use quorate_attest::wording::FirstStep;
 use quorate_attest::{
     id::{ClusterId, Origin},
     ladder::Severity,
@@ -106,7 +107,7 @@ impl Pager<'_> {
             summary += &format!(
                 " Sent by {sender}, which reaches no quorum of coordinators; it may be the one that is cut off."
             );
-            if command.starts_with("quorate declare-dead ") {
+            if FirstStep::decode(&command) == Some(FirstStep::DeclareDead) {
                 summary += " The command checks that first, and asks before it changes anything.";
             }
         }

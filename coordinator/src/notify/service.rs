@@ -8,10 +8,10 @@ use quorate_attest::{
     reading::{Cause, ClusterReport, MemberReport, ServiceState, Source, Verdict},
     shell,
 };
+use quorate_proto::pb::v1::ClusterVerdict;
 use tokio::time::Instant;
 
 use super::event::clip;
-use crate::tasks::verdicts;
 
 /// The most bytes of a verdict in a summary, which leaves room for the command.
 const VERDICT_BYTES_MAX: usize = 560;
@@ -90,7 +90,7 @@ pub(super) struct Facts {
 
 impl Facts {
     fn of(cluster: &ClusterId, verdict: &Verdict) -> Self {
-        let headline = verdicts::show(verdict).headline(cluster.as_str());
+        let headline = ClusterVerdict::of(verdict).headline(cluster.as_str());
         let missing: Vec<&str> = verdict.missing.iter().map(MemberId::as_str).collect();
         Self {
             verdict: clip(&format!("{headline}: {}", verdict.summary), VERDICT_BYTES_MAX),

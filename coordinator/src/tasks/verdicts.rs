@@ -8,18 +8,13 @@ use quorate_attest::{
     id::{ClusterId, KeyName, MemberId},
     log_time::LogTime,
     number::LeafIndex,
-    reading::{
-        CANDIDATE_FACT, ClusterReport, HaltReport, MemberReport, Seat, ServiceState, Verdict,
-    },
+    reading::{CANDIDATE_FACT, ClusterReport, HaltReport, MemberReport, Seat, Verdict},
     remediation::Kind,
     signed::Signed,
     start::{DECLARE_WORD, HAS_RUN_WORD, RECOVERY_FACT, StartKind, UNSTARTED_FACT},
 };
 use quorate_core::{Ledger, Machine, Seen, seen};
-use quorate_proto::{
-    blocking,
-    pb::v1::{self as pb, AgentState},
-};
+use quorate_proto::{blocking, pb::v1::AgentState};
 
 use super::{
     presence::Presence,
@@ -76,26 +71,6 @@ impl Verdicts {
             names.map(judge).collect()
         });
         judged.await.unwrap_or_default()
-    }
-}
-
-/// Converts a verdict to its message.
-pub(crate) fn show(verdict: &Verdict) -> pb::ClusterVerdict {
-    let state = match verdict.state {
-        ServiceState::Serving => pb::ServiceState::Serving,
-        ServiceState::Degraded => pb::ServiceState::Degraded,
-        ServiceState::NotServing => pb::ServiceState::NotServing,
-        ServiceState::Unknown => pb::ServiceState::Unknown,
-        _ => pb::ServiceState::Unspecified,
-    };
-    pb::ClusterVerdict {
-        state: state.into(),
-        cause: verdict.cause.map(|cause| cause.to_string()).unwrap_or_default(),
-        since: verdict.since.map(Into::into),
-        summary: verdict.summary.clone(),
-        command: verdict.command.clone().unwrap_or_default(),
-        missing: verdict.missing.iter().map(ToString::to_string).collect(),
-        unstarted: verdict.unstarted.iter().map(ToString::to_string).collect(),
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_attest::id::MemberId;
 use super::{BackupStore, FlagError, Flags, HostPort, Start, SystemMember, chain, fence, member};
 
 /// The script in an agent's folder that creates its member's data directory.
-pub const SETUP_FILE: &str = "setup-member.sh";
+pub const SETUP_FILE: &str = quorate_proto::planner::SETUP_FILE;
 /// An agent's copy of the system file.
 pub const SYSTEM_FILE: &str = "system-file.toml";
 

@@ -7,10 +7,10 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::declared::is_apart;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 
-use super::declared::is_apart;
 use super::one_writer::adds_no_writer;
 use super::{Readings, declared_loss, discards_data};
 use crate::action::{Action, Precondition, Preflight};

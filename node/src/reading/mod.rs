@@ -2,7 +2,6 @@
 //! before an action.
 
 mod chain;
-mod declared;
 mod forecast;
 mod memory;
 mod one_writer;
@@ -15,14 +14,14 @@ use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
 pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain, is_needed};
-pub(crate) use self::declared::{BEFORE, declared_loss, ended};
-pub use self::declared::{is_foreign, is_superseded, loss_of_surviving};
 pub(crate) use self::forecast::{Discard, Forecast};
 pub(crate) use self::memory::{Attempt, Doubt, Memory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
 use crate::host::clock::Clock;
 use crate::log::quorum::{Asked, Quorum, Unanswered};
 use crate::log::trust::{Succession, View};
+pub(crate) use quorate_attest::reading::declared::{BEFORE, declared_loss, ended};
+pub use quorate_attest::reading::declared::{is_foreign, is_superseded, loss_of_surviving};
 pub(crate) use quorate_proto::cost::discards_data;
 
 /// An agent's access to the readings of its cluster. Cheap to clone.

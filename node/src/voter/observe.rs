@@ -18,12 +18,12 @@ use crate::probe::Reading;
 
 /// The key of the fact `stopped <id> <digest>`: this agent keeps its member stopped under that hold.
 /// Without a digest, for its tombstone.
-pub const STOPPED_FACT: &str = "stopped";
+pub const STOPPED_FACT: &str = quorate_attest::start::STOPPED_FACT;
 /// The key of the fact `released <id> <ms>`, which withdraws all earlier stops at that time. It
 /// makes a withdrawal differ from earlier observations, so that it is replicated.
 pub const RELEASED_FACT: &str = "released";
 /// The key of the fact `fenced <id> <digest>`: its fencing device says that it is cut off.
-pub const FENCED_FACT: &str = "fenced";
+pub const FENCED_FACT: &str = quorate_attest::start::FENCED_FACT;
 /// The key of the fact `place <host> <directory>`: where this agent's member would be readmitted.
 pub const PLACE_FACT: &str = "place";
 /// The key of the fact `stall <key> <value>`: a parameter of the view change that may end a stall.

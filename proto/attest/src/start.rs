@@ -29,6 +29,15 @@ pub const DECLARE_WORD: &str = "declare";
 pub const HAS_RUN_WORD: &str = "has-run";
 /// The key of the fact `unstarted <member>`: the agent's own member has never run on its host.
 pub const UNSTARTED_FACT: &str = "unstarted";
+/// The key of the fact `starting <member>`: the agent's own member is starting.
+#[doc(hidden)]
+pub const STARTING_FACT: &str = "starting";
+/// The key of the fact `stopped <member> <digest>`, which is a signed stop.
+#[doc(hidden)]
+pub const STOPPED_FACT: &str = "stopped";
+/// The key of the fact `fenced <member> <digest>`, which is a fencing proof.
+#[doc(hidden)]
+pub const FENCED_FACT: &str = "fenced";
 /// The problem in the reading of a stopped member until its disk has been read.
 pub const DISK_PENDING: &str = crate::wording::DiskProblem::Pending.sentence();
 

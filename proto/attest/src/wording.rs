@@ -6,7 +6,11 @@
 //!
 //! Give a new cause a type or a field, never a sentence here.
 
+mod first_step;
+
 use std::fmt::{self, Display, Formatter};
+
+pub use self::first_step::FirstStep;
 
 /// The reason why a member's disk gives no reading.
 ///

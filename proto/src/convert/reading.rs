@@ -1,5 +1,8 @@
 //! The words for verdicts, readings and alarms, shared by `status`, the board and the metrics.
 
+use quorate_attest::reading::{self, Verdict};
+use quorate_attest::wording::FirstStep;
+
 use crate::pb::v1::{
     AgentAlarm, ClusterReading, ClusterVerdict, MemberReading, MemberRole, MemberStatus,
     ReadingSource, ServiceState,
@@ -19,6 +22,33 @@ impl ServiceState {
 }
 
 impl ClusterVerdict {
+    /// Converts a verdict to its message.
+    #[doc(hidden)]
+    pub fn of(verdict: &Verdict) -> Self {
+        let state = match verdict.state {
+            reading::ServiceState::Serving => ServiceState::Serving,
+            reading::ServiceState::Degraded => ServiceState::Degraded,
+            reading::ServiceState::NotServing => ServiceState::NotServing,
+            reading::ServiceState::Unknown => ServiceState::Unknown,
+            _ => ServiceState::Unspecified,
+        };
+        Self {
+            state: state.into(),
+            cause: verdict.cause.map(|cause| cause.to_string()).unwrap_or_default(),
+            since: verdict.since.map(Into::into),
+            summary: verdict.summary.clone(),
+            command: verdict.command.clone().unwrap_or_default(),
+            missing: verdict.missing.iter().map(ToString::to_string).collect(),
+            unstarted: verdict.unstarted.iter().map(ToString::to_string).collect(),
+        }
+    }
+
+    /// Returns the step that `command` names.
+    #[doc(hidden)]
+    pub fn first_step(&self) -> Option<FirstStep> {
+        FirstStep::decode(&self.command)
+    }
+
     /// Returns the words that precede the summary: `kv is not serving`.
     #[must_use]
     pub fn headline(&self, cluster: &str) -> String {

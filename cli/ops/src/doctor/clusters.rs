@@ -3,17 +3,19 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::reading::Cause;
+use quorate_attest::log_time::LogTime;
+use quorate_attest::reading::{Cause, ClusterReadings};
 use quorate_attest::shell;
 use quorate_proto::pb::v1::{
     AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus, ServiceState,
 };
+use quorate_proto::planner::{Answers, ClusterState, is_idle};
 
 use super::readings;
 use super::report::{Findings, Outcome};
 use super::survey::{INSPECTION_MAX, Survey, members};
 use crate::names::last;
-use crate::recovery::advise_by;
+use crate::recovery::{advise_by, read};
 use crate::settle;
 
 /// `inspected` holds the key names of the agents that were inspected from this host.
@@ -85,8 +87,7 @@ pub(super) fn participates(
     cluster: &ClusterStatus,
     member: &MemberStatus,
 ) -> bool {
-    let is_idle =
-        survey.readings.get(&cluster.name).is_some_and(|it| readings::is_idle(it, member));
+    let is_idle = survey.readings.get(&cluster.name).is_some_and(|it| is_idle(member, it));
     member.health() == MemberState::Up && !is_idle
 }
 
@@ -106,18 +107,17 @@ pub(super) fn count(
     (size, needed, (unknown == 0 || up >= needed).then_some(up))
 }
 
-/// Returns how a cluster's service counts, and the words for it. Only without a verdict, as from a
-/// released coordinator, are the members counted here.
+/// Returns how a cluster's service counts, and the words for it.
 fn service(survey: &Survey, charter: &Charter, cluster: &ClusterStatus) -> (Outcome, String) {
+    let readings = survey.readings.get(&cluster.name).cloned();
+    let readings = readings.unwrap_or_else(|| ClusterReadings::new([], LogTime::MAX));
+    let mut answers = Answers::new(cluster.clone(), readings, read::system(&cluster.adapter));
     let listed = survey.listed.iter().find(|it| it.cluster == cluster.name);
-    let Some(verdict) = listed.and_then(|it| it.verdict.as_ref()) else {
-        let (_, needed, up) = count(survey, charter, cluster);
-        let (result, words) = match up {
-            None => (Outcome::Unknown, "it is unknown whether the cluster has a quorum"),
-            Some(up) if up < needed => (Outcome::Failed, "the cluster has lost its quorum"),
-            Some(_) => (Outcome::Passed, "the cluster still has its quorum"),
-        };
-        return (result, words.to_owned());
+    answers.verdict = listed.and_then(|it| it.verdict.clone());
+    answers.charter = Some(charter.clone());
+    let verdict = match ClusterState::new(answers) {
+        Ok(state) => state.verdict,
+        Err(why) => return (Outcome::Unknown, format!("the coordinator sent an invalid {why}")),
     };
     let result = match verdict.state() {
         ServiceState::Serving | ServiceState::Degraded => Outcome::Passed,

@@ -1,7 +1,8 @@
 //! The checks of the members' readings: who participates, who writes, and whether data fell.
 
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
-use quorate_proto::pb::v1::{ClusterStatus, MemberState, MemberStatus};
+use quorate_proto::pb::v1::{ClusterStatus, MemberStatus};
+use quorate_proto::planner::is_idle;
 
 use super::clusters::is_in_service;
 use super::report::{Findings, Outcome};
@@ -42,14 +43,6 @@ const fn is_a_reading(note: &ReadingNote) -> bool {
     note.reading.participating.is_some() || note.reading.role.is_some()
 }
 
-/// Returns whether `member` answers its probe, but its agent says that it does not do its part.
-pub(super) fn is_idle(readings: &ClusterReadings, member: &MemberStatus) -> bool {
-    let says_so = |note: &ReadingNote| {
-        note.is_fresh(readings.now()) && note.reading.participating == Some(false)
-    };
-    member.health() == MemberState::Up && note_of(readings, member).is_some_and(says_so)
-}
-
 fn participation(
     readings: &ClusterReadings,
     member: &MemberStatus,
@@ -57,7 +50,7 @@ fn participation(
     findings: &mut Findings,
 ) {
     let (name, Some(note)) = (&member.member, note_of(readings, member)) else { return };
-    if is_idle(readings, member) {
+    if is_idle(member, readings) {
         let why = note.reading.problem.as_ref().map(|why| format!(": {why}")).unwrap_or_default();
         let message = format!("{name} answers, but does not participate{why}");
         let fix = "remove the cause, which the member's log names; `quorate status` shows its lag";

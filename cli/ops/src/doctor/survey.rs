@@ -13,12 +13,12 @@ use quorate_proto::pb::v1::{
     GetCharterRequest, GetStatusRequest, GetStatusResponse, HostReport, InspectRequest,
     InspectSinksResponse, Inspection, ListBudgetsRequest, ListReadingsRequest, MemberStatus, View,
 };
+use quorate_proto::planner::is_idle;
 use quorate_proto::wkt::Timestamp;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::clusters::is_in_service;
-use super::readings::is_idle;
 use crate::clock::{ms_of, now_ms};
 use crate::session::Session;
 
@@ -145,7 +145,7 @@ impl Survey {
     fn may_be_changing(&self) -> bool {
         self.status().into_iter().flat_map(|status| &status.clusters).any(|cluster| {
             self.readings.get(&cluster.name).is_some_and(|all| {
-                all.writers().len() > 1 || cluster.members.iter().any(|it| is_idle(all, it))
+                all.writers().len() > 1 || cluster.members.iter().any(|it| is_idle(it, all))
             })
         })
     }

@@ -7,14 +7,9 @@ use quorate_attest::proposal::Proposal;
 
 use super::former;
 
-fn seconds(charter: &Charter, cluster: &ClusterId) -> u64 {
-    let (whole, first) = (charter.recovery_wait(cluster), charter.decision_wait(cluster));
-    whole.get().saturating_sub(first.get()).div_ceil(1_000)
-}
-
 /// Returns the seconds that the attestation `stays-off` saves, unless the rules do not know it.
 pub fn avoidable_seconds(charter: &Charter, cluster: &ClusterId) -> Option<u64> {
-    charter.is_v3().then(|| seconds(charter, cluster))
+    charter.is_v3().then(|| charter.survivor_wait_seconds(cluster))
 }
 
 /// Returns the sentences that every signer of the attestation `stays-off` for `hosts` reads.
@@ -42,7 +37,8 @@ pub fn describe(charter: &Charter, proposal: &Proposal) -> Option<String> {
     if !charter.waits_for_gates(proposal) {
         return Some("no wait, because every other member has a signed stop".to_owned());
     }
-    let (seconds, staying) = (seconds(charter, &proposal.cluster), former::staying_off(proposal));
+    let (seconds, staying) =
+        (charter.survivor_wait_seconds(&proposal.cluster), former::staying_off(proposal));
     if !charter.may_skip_wait(proposal) {
         let mut others = former::attested(proposal);
         others.retain(|host| !staying.contains(host));

@@ -1,5 +1,6 @@
 //! The header of every page: the verdicts, the deployment, its mode and the age of the data.
 
+use quorate_attest::wording::FirstStep;
 use quorate_proto::pb::v1 as pb;
 
 use super::{
@@ -76,7 +77,7 @@ impl Frame {
 
     /// Returns whether a verdict's next step also recovers the coordinators.
     pub(super) fn advises_declaration(&self) -> bool {
-        self.verdicts.iter().any(|it| it.verdict.command.starts_with("quorate declare-dead "))
+        self.verdicts.iter().any(|it| it.verdict.first_step() == Some(FirstStep::DeclareDead))
     }
 }
 

@@ -16,7 +16,7 @@ use super::{
     Context, caller, check_ins, own_text, parse, parse_optional,
     size_limit::{self, Room},
 };
-use crate::{api::readings, notify, replica::verify, tasks::verdicts};
+use crate::{api::readings, notify, replica::verify};
 
 /// The most bytes of a backup's problem.
 const PROBLEM_BYTES_MAX: usize = 600;
@@ -119,7 +119,7 @@ impl Context {
         for one in &mut all {
             if let Ok(cluster) = one.cluster.parse::<ClusterId>() {
                 one.bans = self.bans(&cluster, now).await?;
-                one.verdict = judged.get(&cluster).map(verdicts::show);
+                one.verdict = judged.get(&cluster).map(pb::ClusterVerdict::of);
                 one.restrictions_unknown = !is_read;
                 if is_read {
                     one.restrictions = self.restrictions(&cluster, now)?;

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_attest::wording::FirstStep;
 use quorate_attest::{
     id::ProposalId,
     ladder::{Rung, Severity},
@@ -82,12 +83,11 @@ fn severity(kind: Kind, stated: Option<Severity>, service: Option<&Service>) -> 
 }
 
 /// Returns the verdict's next step, if that is the guide which votes on a proposal of `kind`.
-fn guide<'a>(kind: Kind, cluster: &str, service: &'a Service) -> Option<&'a str> {
+fn guide(kind: Kind, service: &Service) -> Option<&str> {
     let is_due = (kind == Kind::DeclareDead && service.has_cause(Cause::QuorumLost))
         || (kind == Kind::Readmit && service.has_cause(Cause::MemberMissing));
     let command = service.facts.command.as_str();
-    (is_due && command == shell::quorate("declare-dead").argument(cluster).to_string())
-        .then_some(command)
+    (is_due && FirstStep::decode(command) == Some(FirstStep::DeclareDead)).then_some(command)
 }
 
 /// Returns the line for a further operator, as the command that leads through `open` prints it.
@@ -100,7 +100,7 @@ fn vote_command(scene: &Inputs, open: &OpenProposal) -> String {
         other.kind == *kind && other.cluster == *cluster && other.target == *target
     });
     let service = scene.services.get(cluster).filter(|_| !has_rival);
-    match service.and_then(|service| guide(*kind, cluster.as_str(), service)) {
+    match service.and_then(|service| guide(*kind, service)) {
         Some(command) => command.to_owned(),
         None => shell::quorate("vote approve").argument(short(&open.id().0)).into(),
     }
@@ -355,7 +355,7 @@ mod tests {
         ] {
             let mut service = Scene::new(Condition::Down, 0).service;
             (service.facts.cause, service.facts.command) = (cause.to_string(), command.to_owned());
-            assert_eq!(guide(kind, "kv", &service), is_named.then_some(GUIDE), "{kind} {cause}");
+            assert_eq!(guide(kind, &service), is_named.then_some(GUIDE), "{kind} {cause}");
         }
     }
 

@@ -34,6 +34,7 @@ use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
 use crate::offline::Statements;
 use crate::reading::{Memory, Readings};
+#[doc(inline)]
 pub use crate::reading::{is_foreign, is_superseded, loss_of_surviving};
 
 /// The interval between two readings of the member, and between two looks for new coordinators.

@@ -43,6 +43,13 @@ impl Charter {
         Span::from_millis(waits.iter().fold(0, |sum, wait| wait.get().saturating_add(sum)))
     }
 
+    /// Returns the seconds of [`Self::recovery_wait`] that come after the decision.
+    #[doc(hidden)]
+    pub fn survivor_wait_seconds(&self, cluster: &ClusterId) -> u64 {
+        let (whole, first) = (self.recovery_wait(cluster), self.decision_wait(cluster));
+        whole.get().saturating_sub(first.get()).div_ceil(1_000)
+    }
+
     /// Returns whether the proposal's expiry limits only when it is decided, so that its decision gets
     /// the whole start window however late the votes come.
     pub fn keeps_start_window(&self, proposal: &Proposal) -> bool {

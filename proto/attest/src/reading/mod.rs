@@ -3,6 +3,8 @@
 
 mod alarm;
 mod cluster;
+#[doc(hidden)]
+pub mod declared;
 mod note;
 mod report;
 mod verdict;

@@ -107,6 +107,12 @@ impl MemberReport {
         }
     }
 
+    /// Returns whether it runs without participating.
+    #[doc(hidden)]
+    pub fn is_idle(&self, now: LogTime) -> bool {
+        self.condition(now) == Condition::Idle
+    }
+
     /// Returns its reading if that says that it acknowledges writes.
     pub(super) fn serving_note(&self, now: LogTime) -> Option<&ReadingNote> {
         let note = self.running_note(now).filter(|_| self.seat != Seat::Dead);

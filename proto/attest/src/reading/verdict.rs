@@ -2,14 +2,14 @@
 //!
 //! It authorises nothing. `status`, `doctor`, the board, the metrics and notifications all show it.
 
-use super::report::{ClusterReport, Condition, MemberReport, Seat};
+use super::report::{ClusterReport, Condition, HaltReport, MemberReport, Seat};
 use super::{AlarmKind, ClusterReadings, FRESH, ReadingNote, Role, Source};
 use crate::charter::QuorumKind;
 use crate::id::MemberId;
 use crate::log_time::{LogTime, Span};
-use crate::shell;
 use crate::start::StartKind;
 use crate::text::words;
+use crate::wording::FirstStep;
 
 /// An election, or a restart of the writer, ends within this time. Only a longer pause is an outage.
 const ELECTION: Span = Span::from_secs(10);
@@ -109,7 +109,7 @@ struct Outage {
     cause: Cause,
     since: Option<LogTime>,
     summary: String,
-    command: String,
+    step: FirstStep,
     /// Whether it may still be an election.
     is_young: bool,
 }
@@ -147,10 +147,6 @@ fn exceeded(members: &[&MemberReport], spare: usize) -> Option<LogTime> {
     times.get(spare).copied().flatten()
 }
 
-fn status() -> String {
-    shell::quorate("status").into()
-}
-
 impl ClusterReport {
     /// Judges the cluster.
     pub fn verdict(&self) -> Verdict {
@@ -166,13 +162,21 @@ impl ClusterReport {
         (state, cause): (ServiceState, Cause),
         since: Option<LogTime>,
         summary: String,
-        command: Option<String>,
+        step: FirstStep,
     ) -> Verdict {
+        let command = Some(step.command(&self.cluster));
         let missing = self.missing().map(|one| one.name.clone()).collect();
         let unstarted = self.missing().filter(|one| one.is_unstarted);
         let unstarted = unstarted.map(|one| one.name.clone()).collect();
         let since = since.map(|since| since.min(self.now));
         Verdict { state, cause: Some(cause), since, summary, command, missing, unstarted }
+    }
+
+    /// Returns the verdict on a halted cluster, which names the command that ends the halt.
+    fn halted(&self, state: ServiceState, halt: &HaltReport, since: Option<LogTime>) -> Verdict {
+        let verdict =
+            self.conclude((state, Cause::Halted), since, halt.summary.clone(), FirstStep::Status);
+        Verdict { command: halt.command.clone(), ..verdict }
     }
 
     fn missing(&self) -> impl Iterator<Item = &MemberReport> {
@@ -222,17 +226,9 @@ impl ClusterReport {
         all
     }
 
-    /// Returns the command that leads through a declaration and the regrowth, or else the advice.
-    fn recover(&self) -> String {
-        if self.declares {
-            shell::quorate("declare-dead").argument(&self.cluster).into()
-        } else {
-            status()
-        }
-    }
-
-    fn start(&self) -> String {
-        shell::quorate("system start").option("--cluster", &self.cluster).into()
+    /// Returns the command that leads through a declaration and the regrowth, or else shows the plan.
+    const fn recover(&self) -> FirstStep {
+        if self.declares { FirstStep::DeclareDead } else { FirstStep::Status }
     }
 
     fn unheard(&self) -> Option<Verdict> {
@@ -241,19 +237,23 @@ impl ClusterReport {
             return None;
         }
         let silent = Vec::from_iter(self.members.iter().filter(|it| it.has_agent == Some(false)));
-        let doctor = Some(shell::quorate("doctor").into());
         if silent.is_empty() {
             let summary = "this coordinator has not heard from any of its agents yet".to_owned();
             return Some(self.conclude(
                 (ServiceState::Unknown, Cause::NoReports),
                 None,
                 summary,
-                doctor,
+                FirstStep::Doctor,
             ));
         }
         let since = silent.iter().filter_map(|one| one.failing_since).max();
         let summary = format!("no agent checks in from {}", names(&silent));
-        Some(self.conclude((ServiceState::Unknown, Cause::AgentsSilent), since, summary, doctor))
+        Some(self.conclude(
+            (ServiceState::Unknown, Cause::AgentsSilent),
+            since,
+            summary,
+            FirstStep::Doctor,
+        ))
     }
 
     fn split(&self) -> Option<Verdict> {
@@ -270,8 +270,7 @@ impl ClusterReport {
                  all but one",
                 names(&writers)
             );
-            let doctor = Some(shell::quorate("doctor").into());
-            self.conclude((ServiceState::NotServing, Cause::TwoWriters), Some(since), summary, doctor)
+            self.conclude((ServiceState::NotServing, Cause::TwoWriters), Some(since), summary, FirstStep::Doctor)
         })
     }
 
@@ -284,18 +283,18 @@ impl ClusterReport {
         if start == Some(StartKind::First) {
             let summary = format!("decision {number} is starting it for the first time");
             let cause = (ServiceState::NotServing, Cause::NotStarted);
-            return Some(self.conclude(cause, None, summary, Some(status())));
+            return Some(self.conclude(cause, None, summary, FirstStep::Status));
         }
         let since = exceeded(&Vec::from_iter(self.voters_that(Condition::Gone)), self.spare());
         let survivor = Vec::from_iter(self.members.iter().filter(|one| one.seat == Seat::Voter));
-        let (cause, state, command) = if start.is_some() {
-            (Cause::ColdStart, "needs a cold start", status())
+        let (cause, state, step) = if start.is_some() {
+            (Cause::ColdStart, "needs a cold start", FirstStep::Status)
         } else {
             (Cause::QuorumLost, "has lost quorum", self.recover())
         };
         let summary =
             format!("it {state}, and decision {number} is recovering it from {}", names(&survivor));
-        Some(self.conclude((ServiceState::NotServing, cause), since, summary, Some(command)))
+        Some(self.conclude((ServiceState::NotServing, cause), since, summary, step))
     }
 
     fn stall(&self) -> Option<Outage> {
@@ -311,10 +310,10 @@ impl ClusterReport {
             cause: Cause::Stalled,
             since: Some(stall.since),
             summary: format!("it is stalled: {text}; reported by {reporters}"),
-            command: if self.voters().any(|one| one.is_candidate) {
-                shell::quorate("view-change").option("--cluster", &self.cluster).into()
+            step: if self.voters().any(|one| one.is_candidate) {
+                FirstStep::ViewChange
             } else {
-                status()
+                FirstStep::Status
             },
             is_young: false,
         })
@@ -348,7 +347,7 @@ impl ClusterReport {
             cause: Cause::QuorumLost,
             since,
             summary: because("it has lost quorum", details),
-            command: self.recover(),
+            step: self.recover(),
             is_young,
         };
         let since = exceeded(&gone, spare);
@@ -399,38 +398,43 @@ impl ClusterReport {
                 (Cause::NoWrites, because("no member takes writes", &details))
             }
         };
-        Outage { cause, since, summary, command: status(), is_young: self.is_young(since) }
+        Outage { cause, since, summary, step: FirstStep::Status, is_young: self.is_young(since) }
     }
 
     /// Returns whether a cold start is due. The only member that is left of several needs a declaration.
-    fn is_cold(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_cold(&self) -> bool {
         let members = self.members.iter().filter(|one| one.seat != Seat::Enforcer);
         let live = members.filter(|one| one.has_agent == Some(true)).count();
         self.needs_cold_start && (live > 1 || self.voters().count() == 1)
     }
 
     fn explain(&self, outage: Outage) -> Verdict {
-        let Outage { cause, since, summary, command, is_young } = outage;
+        let Outage { cause, since, summary, step, is_young } = outage;
         let (down, details) = (ServiceState::NotServing, self.describe(self.missing()));
         let is_whole = self.voters_that(Condition::Gone).next().is_none();
         let may_be_meant = cause == Cause::NoWrites || cause == Cause::Stalled && is_whole;
         if !self.has_started() {
             let summary = because("it has not been started yet", &details);
-            self.conclude((down, Cause::NotStarted), None, summary, Some(self.start()))
+            self.conclude((down, Cause::NotStarted), None, summary, FirstStep::Start)
         } else if let Some(halt) = self.halt.as_ref().filter(|_| may_be_meant) {
-            let (summary, command) = (halt.summary.clone(), halt.command.clone());
-            self.conclude((down, Cause::Halted), halt.since.or(since), summary, command)
+            self.halted(down, halt, halt.since.or(since))
         } else if is_young {
             let summary = because("no member is known to take writes at this moment", &details);
-            self.conclude((ServiceState::Degraded, Cause::Electing), since, summary, Some(status()))
+            self.conclude(
+                (ServiceState::Degraded, Cause::Electing),
+                since,
+                summary,
+                FirstStep::Status,
+            )
         } else if cause != Cause::Stalled && self.is_cold() {
             let summary = because("it needs a cold start", &details);
             // The start needs an attestation for each member whose agent is silent.
             let has_all = self.members.iter().all(|one| one.has_agent == Some(true));
-            let command = if has_all { self.start() } else { status() };
-            self.conclude((down, Cause::ColdStart), since, summary, Some(command))
+            let step = if has_all { FirstStep::Start } else { FirstStep::Status };
+            self.conclude((down, Cause::ColdStart), since, summary, step)
         } else {
-            self.conclude((down, cause), since, summary, Some(command))
+            self.conclude((down, cause), since, summary, step)
         }
     }
 
@@ -443,8 +447,12 @@ impl ClusterReport {
         if !self.serves() && able < least {
             let summary =
                 because("too few members are known to work", &self.describe(self.voters()));
-            let doctor = Some(shell::quorate("doctor").into());
-            return self.conclude((ServiceState::Unknown, Cause::NoReports), None, summary, doctor);
+            return self.conclude(
+                (ServiceState::Unknown, Cause::NoReports),
+                None,
+                summary,
+                FirstStep::Doctor,
+            );
         }
         let working = self.members.iter().filter(|one| one.condition(now) == Condition::Works);
         let count = working.clone().count();
@@ -463,17 +471,11 @@ impl ClusterReport {
                 (ServiceState::Degraded, Cause::MemberMissing),
                 since,
                 because(&statement, &self.describe(self.missing())),
-                Some(if regrows { self.recover() } else { status() }),
+                if regrows { self.recover() } else { FirstStep::Status },
             );
         }
         if let Some(halt) = &self.halt {
-            let (summary, command) = (halt.summary.clone(), halt.command.clone());
-            return self.conclude(
-                (ServiceState::Degraded, Cause::Halted),
-                halt.since,
-                summary,
-                command,
-            );
+            return self.halted(ServiceState::Degraded, halt, halt.since);
         }
         let mut parts = vec![format!("{count} of {total} members work")];
         parts.extend(self.describe(self.members.iter()));

@@ -1,16 +1,16 @@
 //! The loss of a declaration. Plans, dry runs, preflights and verdicts all use this one rule.
 
-use quorate_attest::id::{MemberId, Word};
-use quorate_attest::mutant;
-use quorate_attest::preflight::Loss;
-use quorate_attest::proposal::Param;
-use quorate_attest::reading::{ClusterReadings, Fork, Reading, ReadingNote, Source};
+use super::{ClusterReadings, Fork, Reading, ReadingNote, Source};
+use crate::id::{MemberId, Word};
+use crate::mutant;
+use crate::preflight::Loss;
+use crate::proposal::Param;
 
 /// Joins an id and a decision into the name of the history which that declaration ended.
-pub(crate) const BEFORE: &str = "-before-";
+pub const BEFORE: &str = "-before-";
 
 /// Splits the name of a history that a declaration ended into its id and the decision.
-pub(crate) fn ended(fork: &Fork) -> Option<(Word, u64)> {
+pub fn ended(fork: &Fork) -> Option<(Word, u64)> {
     let (id, number) = fork.history.as_str().rsplit_once(BEFORE)?;
     Some((id.parse().ok()?, number.parse().ok()?))
 }
@@ -26,7 +26,7 @@ fn recounted(data: &Reading) -> Option<(Word, u64, u64)> {
 }
 
 /// Returns whether `other` neither shares the history of `own` nor comes of a declaration that ended it.
-pub(super) fn is_apart(own: &Reading, other: &Reading) -> bool {
+pub fn is_apart(own: &Reading, other: &Reading) -> bool {
     let mut ends = other.forks.iter().filter_map(ended);
     !own.is_related_to(other) && !ends.any(|(id, _)| Some(&id) == own.history.as_ref())
 }
@@ -62,7 +62,7 @@ pub fn loss_of_surviving(all: &ClusterReadings, survivor: &MemberId, is_left_beh
 }
 
 /// Returns the loss of a declaration whose `survivor` goes on from `kept`, which may be its own data.
-pub(crate) fn declared_loss(
+pub fn declared_loss(
     (params, ended): (&[Param], &[MemberId]),
     (survivor, is_own_data, is_left_behind): (&MemberId, bool, bool),
     kept: &Reading,
@@ -133,19 +133,17 @@ fn branch(data: &Reading, decided: u64, forks: &[Fork]) -> Option<Word> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_attest::log_time::Span;
-    use quorate_world::{CLUSTER, World, note_signer};
-
     use super::*;
+    use crate::log_time::{LogTime, Span};
 
     /// Returns a reading of the disk of a member that last took part after the decision `decided`.
     fn disk(position: u64, decided: u64, forks: &[&str]) -> ReadingNote {
-        let (world, signer) = (World::new(), note_signer("agent", "n1"));
-        let names = (world.origin(), CLUSTER.parse().unwrap(), signer.vkey().name().clone());
+        let origin = "q.org/kv/1-0f0e0d0c0b0a09080706050403020100".parse().unwrap();
+        let names = (origin, "kv".parse().unwrap(), "q.org/agent/n1".parse().unwrap());
         let mut reading = Reading::at(Some(position));
         (reading.history, reading.serving) = ("h".parse().ok(), Some(false));
         reading.forks = forks.iter().map(|fork| fork.parse().unwrap()).collect();
-        let mut note = ReadingNote::new(names, world.now, reading);
+        let mut note = ReadingNote::new(names, LogTime::new(1_790_000_000_000).unwrap(), reading);
         (note.source, note.decided) = (Source::Disk, decided);
         note
     }

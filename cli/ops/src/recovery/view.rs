@@ -1,0 +1,193 @@
+//! A plan as `status` shows it, in sentences and in JSON.
+
+use quorate_proto::pb::v1::MemberState;
+use quorate_proto::planner::{
+    Candidate, Caution, ClusterState, Operation, PlannedStep, RecoveryPlan, Renderer,
+};
+use quorate_proto::shell;
+use quorate_proto::wkt::Timestamp;
+use serde::Serialize;
+
+/// Advice for one cluster that has lost a member or its quorum.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Recovery {
+    /// The cluster's name.
+    pub cluster: String,
+    /// Whether the cluster cannot take writes for lack of a majority.
+    pub quorum_lost: bool,
+    /// The situation in one sentence.
+    pub summary: String,
+    /// The members that could be the survivor; empty unless one must be chosen.
+    pub survivors: Vec<Survivor>,
+    /// The steps that are due now, in order.
+    pub next: Vec<Step>,
+}
+
+/// A member, compared with the others as the possible survivor.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Survivor {
+    /// Its name.
+    pub member: String,
+    /// `up`, `down`, `unreachable`, `stopped` or `unknown`.
+    pub health: &'static str,
+    /// Whether its agent is connected. Only then can it be the survivor.
+    pub agent_live: bool,
+    /// Its last known revision or height, in decimal like every 64-bit number of the API.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position: Option<String>,
+    /// The time of that reading.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub position_observed: Option<Timestamp>,
+    /// Whether it is the best choice.
+    pub recommended: bool,
+}
+
+/// The purpose of a step, for scripts.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "kebab-case")]
+#[non_exhaustive]
+pub enum Action {
+    /// Start a member whose host is fine.
+    StartMember,
+    /// Stop a member and have its agent sign that.
+    Hold,
+    /// Propose the declaration.
+    Declare,
+    /// Cast a missing vote.
+    Vote,
+    /// Follow a proposal or decision.
+    Wait,
+    /// Register the agent of a replacement host.
+    Enrol,
+    /// Start an agent.
+    RunAgent,
+    /// Begin the recovery of the coordinators.
+    Collect,
+    /// Propose that a member joins again.
+    Rejoin,
+    /// Re-issue a stuck action to its executor.
+    Reissue,
+    /// Give up a stuck action whose executor is lost.
+    Abandon,
+    /// Raise the rules version, so that a tombstoned member can be the survivor.
+    Upgrade,
+    /// Give the cluster its first start, or a cold start.
+    Start,
+    /// Request keys for a new host.
+    Join,
+    /// Restart a member that hangs.
+    Restart,
+    /// Propose that a standby replaces the primary.
+    Failover,
+    /// Propose to fence a standby that is in the way of a failover.
+    Isolate,
+    /// Give a standby a new copy of the primary's data.
+    Copy,
+}
+
+/// One command, and when to run it.
+#[derive(Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
+#[non_exhaustive]
+pub struct Step {
+    /// Its purpose.
+    pub action: Action,
+    /// The member that it concerns, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub member: Option<String>,
+    /// Its reason and conditions. Consecutive steps may share them.
+    pub why: String,
+    /// The command line, quoted for a POSIX shell.
+    pub command: String,
+    /// The same as separate words.
+    pub arguments: Vec<String>,
+    /// The act, which tells apart the steps that share an `action`.
+    pub operation: &'static str,
+    /// The condition that only a person can check, or `now`.
+    pub when: &'static str,
+    /// One word for each warning in `why`.
+    pub cautions: Vec<&'static str>,
+}
+
+impl Recovery {
+    /// Renders `plan`.
+    #[doc(hidden)]
+    pub fn of(state: &ClusterState, plan: &RecoveryPlan, renderer: &Renderer) -> Self {
+        Self {
+            cluster: state.id.to_string(),
+            quorum_lost: plan.is_outage,
+            summary: renderer.summary(state, Some(plan)),
+            survivors: plan.candidates.iter().map(Survivor::of).collect(),
+            next: plan.steps.iter().map(|step| Step::of(step, renderer)).collect(),
+        }
+    }
+}
+
+impl Survivor {
+    fn of(Candidate { member, is_recommended, .. }: &Candidate) -> Self {
+        Self {
+            member: member.id.to_string(),
+            health: match member.status.health() {
+                _ if member.is_held => "stopped",
+                MemberState::Up => "up",
+                MemberState::Down => "down",
+                MemberState::Unreachable => "unreachable",
+                MemberState::Unspecified | MemberState::Dead | MemberState::Fenced => "unknown",
+            },
+            agent_live: member.has_agent(),
+            position: member.status.position.map(|position| position.to_string()),
+            position_observed: member.status.position_observed,
+            recommended: *is_recommended,
+        }
+    }
+}
+
+impl Action {
+    const fn of(operation: &Operation) -> Self {
+        match operation {
+            Operation::StartMember(_) => Self::StartMember,
+            Operation::Hold(..) => Self::Hold,
+            Operation::Restart(..) => Self::Restart,
+            Operation::RunAgent(_) => Self::RunAgent,
+            Operation::Enrol { .. } => Self::Enrol,
+            Operation::Join { .. } => Self::Join,
+            Operation::Declare(_) => Self::Declare,
+            Operation::Start { .. } => Self::Start,
+            Operation::Rejoin(_) | Operation::Readmit(_) => Self::Rejoin,
+            Operation::Failover(_) => Self::Failover,
+            Operation::Isolate(_) => Self::Isolate,
+            Operation::Copy { .. } => Self::Copy,
+            Operation::Vote { .. } => Self::Vote,
+            Operation::Reissue { .. } => Self::Reissue,
+            Operation::Abandon { .. } => Self::Abandon,
+            Operation::Upgrade => Self::Upgrade,
+            Operation::Collect => Self::Collect,
+            Operation::Inspect { .. }
+            | Operation::Follow { .. }
+            | Operation::LookAgain { .. }
+            | _ => Self::Wait,
+        }
+    }
+}
+
+impl Step {
+    /// Renders `step`.
+    #[doc(hidden)]
+    pub fn of(step: &PlannedStep, renderer: &Renderer) -> Self {
+        let arguments = renderer.arguments(&step.operation);
+        Self {
+            action: Action::of(&step.operation),
+            member: step.operation.member().map(ToString::to_string),
+            why: renderer.why(step),
+            command: shell::command(&arguments),
+            arguments,
+            operation: step.operation.word(),
+            when: step.when.word(),
+            cautions: step.cautions.iter().map(Caution::word).collect(),
+        }
+    }
+}

@@ -1,0 +1,105 @@
+//! The planner's inputs, as the coordinators send them.
+
+use std::collections::BTreeSet;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::history::History;
+use quorate_attest::id::MemberId;
+use quorate_attest::number::{Incarnation, LeafIndex};
+use quorate_attest::reading::ClusterReadings;
+
+use crate::pb::v1::{ClusterStatus, ClusterVerdict, Decision, Fact, Proposal};
+
+/// The ways in which a guarded system recovers, by its profile.
+#[derive(Debug, Clone, Copy, Default)]
+#[non_exhaustive]
+pub struct System {
+    /// Whether it recovers by a declaration, after which agents rejoin the other members.
+    pub rejoins: bool,
+    /// Whether the survivor must keep running, because a member may lose its data at a restart.
+    pub reseats: bool,
+    /// Whether a rejoin moves the member's old data aside by itself.
+    pub keeps_old_data: bool,
+    /// Whether it has one primary, which a standby replaces.
+    pub fails_over: bool,
+    /// Whether it is a chain.
+    pub is_chain: bool,
+    /// The system's own instructions, where `agent start-member` would fail or do harm.
+    pub start_advice: Option<&'static str>,
+}
+
+/// The coordinators' answers about one cluster.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Answers {
+    /// The cluster's members and slot.
+    pub status: ClusterStatus,
+    /// The last reading of each member.
+    pub readings: ClusterReadings,
+    /// The profile of the cluster's adapter.
+    pub system: System,
+    /// The coordinator's verdict; an older coordinator gives none.
+    pub verdict: Option<ClusterVerdict>,
+    /// The newest facts of the cluster's agents.
+    pub facts: Vec<Fact>,
+    /// The open and approved proposals, newest first.
+    pub proposals: Vec<Proposal>,
+    /// The newest `declare-dead` decisions, newest first.
+    pub declarations: Vec<Decision>,
+    /// The charter in force, if a coordinator has answered.
+    pub charter: Option<Charter>,
+    /// The targets of the bans, isolations and halts in force.
+    pub restricted: BTreeSet<String>,
+    /// The targets of the isolations in force, oldest first.
+    pub isolated: Vec<String>,
+    /// The incarnation of the log.
+    pub incarnation: Option<Incarnation>,
+    /// Whether the coordinators have a leader, and so can decide.
+    pub has_leader: bool,
+    /// Whether the deployment guards other clusters, so that commands must name this one.
+    pub has_other_clusters: bool,
+    /// The proposal whose decision holds the slot. Only an agenda needs it.
+    pub running: Option<Proposal>,
+    /// The dead members whose agents have got new keys since the declaration. Only an agenda needs them.
+    pub replaced: BTreeSet<MemberId>,
+}
+
+impl Answers {
+    /// Returns the answers of coordinators that have a leader, and know nothing else of the cluster.
+    pub const fn new(status: ClusterStatus, readings: ClusterReadings, system: System) -> Self {
+        Self {
+            status,
+            readings,
+            system,
+            verdict: None,
+            facts: Vec::new(),
+            proposals: Vec::new(),
+            declarations: Vec::new(),
+            charter: None,
+            restricted: BTreeSet::new(),
+            isolated: Vec::new(),
+            incarnation: None,
+            has_leader: true,
+            has_other_clusters: false,
+            running: None,
+            replaced: BTreeSet::new(),
+        }
+    }
+}
+
+/// The verified decision log. Only a start needs it, so `status` never downloads it.
+#[derive(Debug)]
+#[non_exhaustive]
+pub struct VerifiedLog {
+    /// The state after the last leaf.
+    pub history: History,
+    /// The leaf of the cluster's newest start or declaration; 0 without one.
+    pub declared: LeafIndex,
+}
+
+impl VerifiedLog {
+    /// Returns the log with the state `history`.
+    pub const fn new(history: History, declared: LeafIndex) -> Self {
+        Self { history, declared }
+    }
+}

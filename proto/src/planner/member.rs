@@ -1,0 +1,217 @@
+//! One member, classified once from the coordinators' answers.
+
+use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::reading::{
+    ClusterReadings, IDLE_FACT, MemberReport, Reading, ReadingNote, Role, Seat, Source,
+};
+use quorate_attest::remediation::Kind;
+use quorate_attest::start::{STARTING_FACT, STOPPED_FACT};
+use quorate_attest::wording::DiskProblem;
+
+use super::answers::Answers;
+use crate::pb::v1::{AgentState, MemberState, MemberStatus};
+
+/// The state of one member.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Member {
+    /// The member's name.
+    pub id: MemberId,
+    /// The coordinator's report.
+    pub status: MemberStatus,
+    /// Whether the member's agent signs now that it has stopped the member.
+    pub is_held: bool,
+    /// The digest of the agent's last signed stop, however old. A start repeats it.
+    pub(super) stop: Option<Digest>,
+    pub(super) is_enforcer: bool,
+    /// Whether the decision in the slot readmits the member.
+    pub(super) is_joining: bool,
+    /// Whether the member's agent is live, and has sent facts.
+    pub(super) is_heard: bool,
+    pub(super) is_starting: bool,
+    /// Whether the member has answered without participating for more than a moment.
+    pub(super) stays_idle: bool,
+    /// The last reading, however old.
+    pub(super) note: Option<ReadingNote>,
+    /// Whether the agent has renewed that reading lately.
+    pub(super) is_fresh: bool,
+    /// The last known data: that of the reading, or else the bare position in the status.
+    pub(super) data: Reading,
+    /// The reason why a stopped member has only a remembered position.
+    pub(super) disk_problem: Option<DiskProblem>,
+}
+
+/// Returns what a verdict needs to know of a voter.
+fn report(id: MemberId, status: &MemberStatus, readings: &ClusterReadings) -> MemberReport {
+    let mut report = MemberReport::new(id);
+    let agent = status.agent_state();
+    report.has_agent = (agent != AgentState::Unspecified).then_some(agent == AgentState::Live);
+    report.answers = match status.health() {
+        MemberState::Up => Some(true),
+        MemberState::Down | MemberState::Unreachable => Some(false),
+        MemberState::Unspecified | MemberState::Dead | MemberState::Fenced => None,
+    };
+    report.note = readings.of(&report.name).cloned();
+    report.position = report.note.as_ref().and_then(|it| it.reading.position).or(status.position);
+    report
+}
+
+/// Returns whether a member answers its probe, but does not participate, if only for a moment.
+pub fn is_idle(status: &MemberStatus, readings: &ClusterReadings) -> bool {
+    status.health() == MemberState::Up
+        && status
+            .member
+            .parse()
+            .is_ok_and(|id| report(id, status, readings).is_idle(readings.now()))
+}
+
+/// Returns whether a member's idleness counts although no agent reports that it lasts. Agents report
+/// that only from rules version 3 on. Under older rules, any election would look like a stall, so
+/// idleness counts only where there is no election, or a host is missing as well.
+fn counts_unreported_idleness(answers: &Answers) -> bool {
+    let is_lost = |member: &MemberStatus| {
+        !member.tombstoned_by.is_empty() || member.agent_state() != AgentState::Live
+    };
+    answers.charter.as_ref().is_some_and(|charter| !charter.is_v3())
+        && (answers.system.fails_over || answers.status.members.iter().any(is_lost))
+}
+
+impl Member {
+    pub(super) fn new(
+        id: MemberId,
+        status: &MemberStatus,
+        is_enforcer: bool,
+        answers: &Answers,
+    ) -> Self {
+        let facts = || answers.facts.iter().filter(|fact| fact.agent == status.agent);
+        let says = |key: &str| {
+            facts().find(|fact| fact.key == key && fact.values.first() == Some(&status.member))
+        };
+        let stop = says(STOPPED_FACT).filter(|fact| fact.values.len() == 2);
+        let in_slot = answers.status.action.as_ref().and_then(|action| action.decision.as_ref());
+        let (note, fresh) = (answers.readings.of(&id), answers.readings.renewed(&id));
+        let data = note.map(|note| &note.reading).filter(|reading| reading.position.is_some());
+        // The survivor of a reseat is never read from its disk.
+        let needs_disk = status.health() != MemberState::Up && !answers.system.reseats;
+        let unread = fresh.filter(|note| needs_disk && note.source == Source::Memory);
+        Self {
+            status: status.clone(),
+            is_held: stop.is_some_and(|fact| fact.fresh),
+            stop: stop.and_then(|fact| fact.values.last()?.parse().ok()),
+            is_enforcer,
+            is_joining: in_slot.is_some_and(|decision| {
+                decision.kind == Kind::Readmit.as_str() && is_target(&decision.target, &id)
+            }),
+            is_heard: status.agent_state() == AgentState::Live && facts().next().is_some(),
+            is_starting: facts().any(|fact| fact.key == STARTING_FACT),
+            stays_idle: is_idle(status, &answers.readings)
+                && (says(IDLE_FACT).is_some() || counts_unreported_idleness(answers)),
+            note: note.cloned(),
+            is_fresh: fresh.is_some(),
+            data: data.cloned().unwrap_or_else(|| Reading::at(status.position)),
+            disk_problem: unread.and_then(|it| DiskProblem::decode(it.reading.problem.as_ref()?)),
+            id,
+        }
+    }
+
+    /// Returns the member's part of a verdict's input.
+    pub(super) fn report(&self, readings: &ClusterReadings) -> MemberReport {
+        let mut report = report(self.id.clone(), &self.status, readings);
+        // Idleness that is not known to last may have begun just now, with an election.
+        let is_new = is_idle(&self.status, readings) && !self.stays_idle;
+        report.failing_since = is_new.then(|| readings.now());
+        if self.is_tombstoned() {
+            report.seat = Seat::Dead;
+        } else if self.is_joining {
+            report.seat = Seat::Joining;
+        } else if self.is_enforcer {
+            report.seat = Seat::Enforcer;
+        }
+        report
+    }
+
+    /// Returns whether the member's agent checks in.
+    pub fn has_agent(&self) -> bool {
+        self.status.agent_state() == AgentState::Live
+    }
+
+    /// Returns whether the agent is known not to check in. For a moment after the coordinators start,
+    /// an agent is neither live nor silent.
+    pub(super) fn is_silent(&self) -> bool {
+        self.status.agent_state() == AgentState::Silent
+    }
+
+    pub(super) fn is_up(&self) -> bool {
+        self.status.health() == MemberState::Up
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        matches!(self.status.health(), MemberState::Down | MemberState::Unreachable)
+    }
+
+    pub(super) fn is_tombstoned(&self) -> bool {
+        !self.status.tombstoned_by.is_empty()
+    }
+
+    /// Returns whether the member is declared dead, and has to come back.
+    pub(super) fn is_dead(&self) -> bool {
+        self.is_tombstoned() && !self.status.removed
+    }
+
+    /// A member that `remove-member` took out stays in the charter, but its cluster does not miss it.
+    pub(super) fn is_missing(&self) -> bool {
+        !self.status.removed && (self.is_tombstoned() || self.is_failing())
+    }
+
+    /// Returns whether the member counts towards the quorum.
+    pub(super) fn is_voter(&self) -> bool {
+        !(self.is_enforcer || self.status.removed || self.is_tombstoned() || self.is_joining)
+    }
+
+    /// Returns whether `target`, of a proposal or a restriction, names the member.
+    pub(super) fn is(&self, target: &str) -> bool {
+        is_target(target, &self.id)
+    }
+
+    pub(super) fn fresh_note(&self) -> Option<&ReadingNote> {
+        self.note.as_ref().filter(|_| self.is_fresh)
+    }
+
+    pub(super) fn role(&self) -> Option<Role> {
+        self.note.as_ref()?.reading.role
+    }
+
+    pub(super) fn problem(&self) -> Option<&str> {
+        self.note.as_ref()?.reading.problem.as_deref()
+    }
+
+    /// Returns whether the member participates, if it answers and has a fresh reading that tells.
+    pub(super) fn participates(&self) -> Option<bool> {
+        self.fresh_note()?.reading.participating.filter(|_| self.is_up())
+    }
+
+    /// Returns whether the member is stopped on data that cannot be read, which fails its preflight.
+    pub(super) fn is_unreadable(&self) -> bool {
+        matches!(self.disk_problem, Some(DiskProblem::Unreadable | DiskProblem::DataGone))
+    }
+
+    pub(super) fn is_being_read(&self) -> bool {
+        self.disk_problem == Some(DiskProblem::Pending)
+    }
+
+    pub(super) fn has_data(&self) -> bool {
+        self.data.position > Some(0)
+    }
+
+    pub(super) fn has_readable_data(&self) -> bool {
+        self.has_data() && !self.is_unreadable()
+    }
+}
+
+fn is_target(target: &str, member: &MemberId) -> bool {
+    target.strip_prefix("member:") == Some(member.as_str())
+}
+
+pub(super) fn ids(members: &[&Member]) -> Vec<MemberId> {
+    members.iter().map(|member| member.id.clone()).collect()
+}

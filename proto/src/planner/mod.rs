@@ -1,0 +1,39 @@
+//! The recovery planner: what is wrong with a cluster, and who runs what next.
+//!
+//! ```text
+//! Answers ─► ClusterState::new ─► plan ─► RecoveryPlan ─┬─► Renderer: status, doctor, JSON
+//!                                                       └─► Agenda: declare-dead
+//! ```
+//!
+//! The planner is pure: it makes no call, and reads no clock or file. It authorises nothing, because
+//! the rules, the preflights and the gates check every step again when it runs.
+//!
+//! A new situation is a branch in `plan`, with its [`Reason`] and a golden script.
+
+mod agenda;
+mod answers;
+mod data;
+mod member;
+mod plan;
+mod rank;
+mod reason;
+mod render;
+mod service;
+mod start;
+mod state;
+mod step;
+
+pub use self::agenda::Agenda;
+pub use self::answers::{Answers, System, VerifiedLog};
+pub use self::member::{Member, is_idle};
+pub use self::plan::{Candidate, RecoveryPlan, plan};
+pub use self::reason::{Caution, Reason, Situation};
+pub use self::render::{AGENT_CONFIG, Renderer, SETUP_FILE};
+pub use self::service::Service;
+pub use self::start::{
+    Exclusion, Pending, StartEvidence, StartNeed, StartPart, StartPlan, StartRefusal,
+};
+pub use self::state::{ClusterState, Strategy};
+pub use self::step::{
+    Declare, LeftOut, Operation, Place, PlannedStep, StopEvidence, Symptom, When,
+};

@@ -1,0 +1,86 @@
+//! The steps towards a declaration, with the best evidence that each other member has stopped.
+
+use crate::planner::member::Member;
+use crate::planner::reason::{Caution, Reason};
+use crate::planner::state::ClusterState;
+use crate::planner::step::{Declare, LeftOut, Operation, PlannedStep, StopEvidence, Symptom, When};
+
+impl ClusterState {
+    /// Returns the known loss if `survivor` goes on alone.
+    pub(super) fn known_loss(&self, survivor: &Member) -> Option<Caution> {
+        let by = self.behind(survivor);
+        (by > 0).then(|| Caution::Behind { member: survivor.id.clone(), by })
+    }
+
+    /// Asks for a signed stop of every other member whose agent can give one; then declares. That includes
+    /// removed and tombstoned members, whose hosts may run.
+    pub(super) fn towards_declaration(
+        &self,
+        best: &Member,
+        is_alternative: bool,
+    ) -> Vec<PlannedStep> {
+        let running = self.select(|other| {
+            // A new seat has a live agent and no running member, and must not be held.
+            let is_seat = self.answers.system.reseats && !other.is_up();
+            let may_run = !other.is_held && !self.has_proof(other, Some(best));
+            other.id != best.id && other.has_agent() && may_run && !is_seat
+        });
+        let when = match (best.is_unreadable(), is_alternative) {
+            (true, _) => When::AfterRepair,
+            (false, true) => When::Otherwise,
+            (false, false) => When::Now,
+        };
+        let hold = |other: &Member| {
+            let reason = Reason::MakesWayFor(best.id.clone());
+            Operation::Hold(other.id.clone(), Symptom::QuorumLost).because(reason).when(when)
+        };
+        let mut holds: Vec<PlannedStep> = running.into_iter().map(hold).collect();
+        let Some(first) = holds.first_mut() else { return vec![self.declare(best).when(when)] };
+        first.cautions.extend(being_read(best).into_iter().chain(self.known_loss(best)));
+        holds
+    }
+
+    pub(super) fn declare(&self, survivor: &Member) -> PlannedStep {
+        let leave_out = |other: &Member| LeftOut {
+            member: other.id.clone(),
+            is_fenced: other.is_up() && !other.is_held,
+            evidence: if other.is_held {
+                StopEvidence::SignedStop
+            } else if self.has_proof(other, Some(survivor)) {
+                StopEvidence::Proof
+            } else {
+                StopEvidence::Attested
+            },
+        };
+        let others = self.members.iter().filter(|other| other.id != survivor.id);
+        let others = others.map(leave_out).collect();
+        let declare = Declare { survivor: survivor.id.clone(), others };
+        let proven = declare.stopped_by(StopEvidence::Proof);
+        let attested = declare.stopped_by(StopEvidence::Attested);
+        let reseats = self.answers.system.reseats;
+        // The stronger attestation is refused for a host whose agent runs, as that of a new seat must.
+        let may_stay_off = !attested.is_empty()
+            && !reseats
+            && !self.members.iter().any(|it| attested.contains(&it.id) && it.has_agent());
+        let charter = self.answers.charter.as_ref().filter(|it| it.is_v3() && may_stay_off);
+        let cautions = [
+            (!proven.is_empty()).then_some(Caution::KeepFenced(proven)),
+            (!attested.is_empty()).then_some(Caution::KeepPoweredOff(attested)),
+            charter.map(|charter| Caution::MayAttestStaysOff {
+                saves_seconds: charter.survivor_wait_seconds(&self.id),
+            }),
+            (self.unrelated_members(survivor) > 0).then_some(Caution::UnrelatedData),
+            self.known_loss(survivor),
+            being_read(survivor),
+            (!reseats && !survivor.is_up()).then_some(Caution::MayNeedBackup),
+        ];
+        let reason = if reseats { Reason::Reseats } else { Reason::GoesOnAlone };
+        let cautions = cautions.into_iter().flatten().collect();
+        PlannedStep { cautions, ..Operation::Declare(declare).because(reason) }
+    }
+}
+
+/// Returns a warning if the disk of `member` may yet prove unreadable.
+fn being_read(member: &Member) -> Option<Caution> {
+    member.is_being_read().then(|| Caution::DiskBeingRead(member.id.clone()))
+}

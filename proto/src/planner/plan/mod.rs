@@ -1,0 +1,102 @@
+//! Chooses the next steps of a recovery. Each module has the branches for one kind of trouble.
+
+mod chain;
+mod decisions;
+mod declaration;
+mod failover;
+mod idle;
+mod quorum;
+mod regrow;
+mod second_choice;
+mod start;
+
+use super::member::Member;
+use super::reason::{Reason, Situation};
+use super::state::{ClusterState, Strategy};
+use super::step::{Operation, PlannedStep, When};
+
+/// The steps that are due for one cluster.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct RecoveryPlan {
+    /// What is wrong.
+    pub situation: Situation,
+    /// Whether the cluster takes no writes for lack of members.
+    pub is_outage: bool,
+    /// The members that could be the survivor; empty unless one must be chosen.
+    pub candidates: Vec<Candidate>,
+    /// The steps, with the least harmful first.
+    pub steps: Vec<PlannedStep>,
+}
+
+/// A member that is compared with the others as the possible survivor.
+#[derive(Debug, Clone)]
+#[non_exhaustive]
+pub struct Candidate {
+    /// The member's state.
+    pub member: Member,
+    /// Whether it is the best choice, and can be read.
+    pub is_recommended: bool,
+}
+
+/// Returns the plan, or `None` if the cluster needs none, its system has no way of recovery, or a
+/// settlement must come first.
+pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
+    if state.is_untroubled() || state.is_unsettled() {
+        return None;
+    }
+    let mut plan = match state.strategy()? {
+        Strategy::Failover => state.failover(),
+        Strategy::Chain => state.chain(),
+        Strategy::Declaration => state
+            .start_due()
+            .or_else(|| state.declaration_under_way())
+            .or_else(|| state.second_choice())
+            .or_else(|| state.not_started())
+            .or_else(|| state.lost_quorum())
+            .or_else(|| state.stalled())
+            .or_else(|| state.unread_members())
+            .or_else(|| state.missing_members()),
+    }?;
+    // The gate would refuse to start an isolated member. `status` shows how to end the isolation.
+    for member in state.select(|member| state.is_isolated(member)) {
+        plan.steps.retain(|step| step.operation != Operation::StartMember(member.id.clone()));
+    }
+    plan.steps.splice(0..0, state.free_slot());
+    if !state.answers.has_leader {
+        plan.steps.retain(|step| {
+            matches!(step.operation, Operation::StartMember(_) | Operation::RunAgent(_))
+        });
+        plan.steps
+            .push(Operation::Collect.because(Reason::NoCoordinatorQuorum).when(When::IfHostLost));
+    }
+    Some(plan)
+}
+
+impl RecoveryPlan {
+    const fn new(situation: Situation, is_outage: bool, steps: Vec<PlannedStep>) -> Self {
+        Self { situation, is_outage, candidates: Vec::new(), steps }
+    }
+
+    fn comparing(self, members: Vec<&Member>, best: Option<&Member>) -> Self {
+        let candidate = |member: &Member| Candidate {
+            member: member.clone(),
+            is_recommended: best.is_some_and(|best| best.id == member.id && !best.is_unreadable()),
+        };
+        Self { candidates: members.into_iter().map(candidate).collect(), ..self }
+    }
+}
+
+/// Returns the step that starts `member` on its own data.
+fn start(member: &Member, reason: Reason) -> PlannedStep {
+    let when = if member.is_held { When::AfterRelease } else { When::IfDataIntact };
+    Operation::StartMember(member.id.clone()).because(reason).when(when)
+}
+
+fn run_agent(member: Option<&Member>, reason: Reason) -> PlannedStep {
+    Operation::RunAgent(member.map(|it| it.id.clone())).because(reason).when(When::IfHostReturns)
+}
+
+fn look_again(member: Option<&Member>, reason: Reason) -> PlannedStep {
+    Operation::LookAgain { about: member.map(|it| it.id.clone()) }.because(reason)
+}

@@ -1,0 +1,176 @@
+//! The plans for a cluster that recovers by a declaration, and does not serve or is not known to.
+
+use quorate_attest::reading::{Cause, Source};
+use quorate_attest::remediation::Kind;
+
+use super::decisions::{follow, votes};
+use super::{RecoveryPlan, look_again, run_agent, start};
+use crate::planner::member::{Member, ids};
+use crate::planner::reason::{Caution, Reason, Situation};
+use crate::planner::service::Service;
+use crate::planner::state::{ClusterState, is_start};
+use crate::planner::step::{PlannedStep, When};
+
+/// Returns the step that starts a stopped member, after a repair if its disk cannot be read.
+fn start_stopped(member: &Member, best: Option<&Member>) -> PlannedStep {
+    let Some(problem) = member.problem().filter(|_| member.is_unreadable()) else {
+        return start(member, Reason::Stopped);
+    };
+    let ahead_of = best.filter(|best| member.is_ahead_of(best)).map(|best| best.id.clone());
+    start(member, Reason::NeedsRepair { problem: problem.to_owned(), ahead_of })
+        .when(When::AfterRepair)
+}
+
+impl ClusterState {
+    /// Returns whether the cause of an outage is that too few members answer.
+    fn has_lost_quorum(&self) -> bool {
+        let voters = self.voters();
+        let failing = voters.iter().filter(|member| member.is_failing()).count();
+        // A BFT quorum is lost before the majority is.
+        let lacks_quorum = 2 * failing >= voters.len()
+            || self.cause() == Some(Cause::QuorumLost) && failing > 1 && !self.none_participates();
+        self.failed_declaration().is_some()
+            || self.needs_second_choice()
+            || self.service() == Service::Outage && voters.len() > 1 && lacks_quorum
+    }
+
+    /// Returns whether the cause of an outage is that the members which answer do not participate.
+    fn is_stalled(&self) -> bool {
+        self.service() == Service::Outage && self.members.len() > 1 && self.none_participates()
+    }
+
+    pub(super) fn declaration_under_way(&self) -> Option<RecoveryPlan> {
+        if let Some(decision) = self.declaring() {
+            let is_outlived = self.is_outlived(decision);
+            let situation = Situation::Recovering { decision: decision.number, is_outlived };
+            return Some(RecoveryPlan::new(situation, true, vec![follow(decision, None)]));
+        }
+        let steps = Vec::from_iter(self.proposed(Kind::DeclareDead).flat_map(|it| votes(it, None)));
+        let situation =
+            Situation::Proposed { is_start: self.answers.proposals.iter().any(is_start) };
+        let is_outage = self.has_lost_quorum() || self.is_stalled();
+        (!steps.is_empty()).then(|| RecoveryPlan::new(situation, is_outage, steps))
+    }
+
+    /// Returns the voters that could be the survivor.
+    fn usable_voters(&self) -> Vec<&Member> {
+        self.select(|member| {
+            let is_out = member.is_held || self.has_proof(member, None) || self.is_outsider(member);
+            member.is_voter() && member.has_agent() && !is_out
+        })
+    }
+
+    pub(super) fn lost_quorum(&self) -> Option<RecoveryPlan> {
+        if !self.has_lost_quorum() {
+            return None;
+        }
+        let voters = self.voters();
+        let best = self.best_survivor(self.usable_voters(), None);
+        let answering = voters.iter().filter(|member| member.is_up()).count();
+        let mut stopped = self.usable_voters();
+        stopped.retain(|member| !member.is_up());
+        let can_restart = self.failed_declaration().is_none()
+            && !self.answers.system.reseats
+            && 2 * (answering + stopped.len()) > voters.len();
+        let needs_repair = |member: &Member| {
+            member.is_unreadable()
+                && best.is_some_and(|best| best.id == member.id || member.is_ahead_of(best))
+        };
+        stopped.retain(|member| can_restart || needs_repair(member));
+        let mut steps = Vec::from_iter(stopped.iter().map(|member| start_stopped(member, best)));
+        if best.is_some_and(needs_repair) {
+            steps.extend(self.releases());
+        }
+        let is_alternative = can_restart || !steps.is_empty();
+        match best {
+            Some(best) => steps.extend(self.towards_declaration(best, is_alternative)),
+            None => steps.push(run_agent(None, Reason::NoSurvivor)),
+        }
+        self.warn_of_outsiders(&mut steps);
+        let situation = Situation::QuorumLost { answering, voters: voters.len() };
+        Some(RecoveryPlan::new(self.unless_failed(situation), true, steps).comparing(voters, best))
+    }
+
+    /// Returns `situation`, unless a failed declaration explains the outage.
+    pub(super) fn unless_failed(&self, situation: Situation) -> Situation {
+        let failed = self.failed_declaration();
+        failed.map_or(situation, |decision| Situation::NotRecovered { decision: decision.number })
+    }
+
+    /// Returns the steps that release the held members which have the cluster's data, and can be read.
+    fn releases(&self) -> Vec<PlannedStep> {
+        let held = self.select(|member| {
+            let has_data = member.has_readable_data() && !self.is_outsider(member);
+            member.is_voter() && member.has_agent() && member.is_held && has_data
+        });
+        let release = |member: &Member| PlannedStep {
+            cautions: Vec::from_iter(self.known_loss(member)),
+            ..start(member, Reason::HeldAndReadable)
+        };
+        held.into_iter().map(release).collect()
+    }
+
+    fn warn_of_outsiders(&self, steps: &mut [PlannedStep]) {
+        let Some(first) = steps.first_mut() else { return };
+        for member in self.select(|member| member.is_voter() && self.is_outsider(member)) {
+            first.warn(Caution::ForeignData(member.id.clone()));
+        }
+    }
+
+    /// Returns the step that brings a missing member back to a stalled cluster, with its data.
+    fn recall(&self, member: &Member, best: Option<&Member>) -> Option<PlannedStep> {
+        if self.is_outsider(member) {
+            None
+        } else if !member.has_agent() {
+            Some(run_agent(Some(member), Reason::Awaited))
+        } else if self.answers.system.reseats {
+            // The member may have lost its data at the stop, and returns as a new seat.
+            None
+        } else if member.is_held {
+            // A hold is also the first step towards a declaration, which the release would undo.
+            let is_needed = best.is_none_or(|best| member.is_ahead_of(best));
+            is_needed.then(|| start(member, Reason::HeldAndAwaited))
+        } else {
+            Some(start_stopped(member, best))
+        }
+    }
+
+    pub(super) fn stalled(&self) -> Option<RecoveryPlan> {
+        if !self.is_stalled() {
+            return None;
+        }
+        let voters = self.voters();
+        let best = self.best_survivor(self.usable_voters(), None);
+        let missing = self.select(|member| member.is_voter() && member.is_failing());
+        let mut steps = Vec::from_iter(missing.iter().filter_map(|it| self.recall(it, best)));
+        if let Some(decision) = self.in_slot() {
+            steps.push(follow(decision, None));
+        } else {
+            steps.push(look_again(None, Reason::MayBeElecting).when(When::AfterElection));
+            steps.extend(best.into_iter().flat_map(|best| self.towards_declaration(best, true)));
+        }
+        self.warn_of_outsiders(&mut steps);
+        let answering = voters.iter().filter(|member| member.is_up()).count();
+        let situation =
+            Situation::NoneParticipates { answering, voters: voters.len(), missing: ids(&missing) };
+        Some(RecoveryPlan::new(situation, true, steps).comparing(voters, best))
+    }
+
+    /// Returns the plan if members that answer but cannot be read make the verdict unknown. Only their
+    /// clients can tell whether they hang or the reading is at fault, so the step only waits.
+    pub(super) fn unread_members(&self) -> Option<RecoveryPlan> {
+        // After a declaration, the regrowth has its own steps.
+        if self.cause() != Some(Cause::NoReports) || self.members.iter().any(Member::is_tombstoned)
+        {
+            return None;
+        }
+        let unread = self.select(|member| {
+            let is_unread = member.note.as_ref().is_some_and(|note| note.source == Source::Memory);
+            member.is_voter() && member.has_agent() && member.is_up() && is_unread
+        });
+        let must_keep_running = self.answers.system.reseats;
+        let reason = Reason::Unread { members: ids(&unread), must_keep_running };
+        let steps = vec![look_again(Some(unread.first()?), reason)];
+        Some(RecoveryPlan::new(Situation::Unread(ids(&unread)), false, steps))
+    }
+}

@@ -1,0 +1,130 @@
+//! The plan for a cluster that works without some of its members.
+
+use quorate_attest::reading::Source;
+use quorate_attest::remediation::Kind;
+
+use super::decisions::{follow, inspect, votes};
+use super::{RecoveryPlan, look_again, run_agent, start};
+use crate::planner::member::{Member, ids};
+use crate::planner::reason::{Reason, Situation};
+use crate::planner::state::ClusterState;
+use crate::planner::step::{Operation, PlannedStep, Symptom, When};
+
+impl ClusterState {
+    pub(super) fn missing_members(&self) -> Option<RecoveryPlan> {
+        if let Some(plan) = self.only_member_down() {
+            return Some(plan);
+        }
+        let missing = self.select(|member| member.is_missing() || member.is_joining);
+        let idle = if self.takes_writes() { self.idle_members() } else { Vec::new() };
+        if missing.is_empty() && idle.is_empty() {
+            return None;
+        }
+        let mut steps = Vec::from_iter(missing.iter().flat_map(|member| self.bring_back(member)));
+        steps.extend(idle.iter().flat_map(|member| self.reconnect(member)));
+        let members = self.roster().len();
+        let situation = Situation::Incomplete { members, missing: ids(&missing), idle: ids(&idle) };
+        Some(RecoveryPlan::new(situation, false, steps))
+    }
+
+    /// Returns the step that begins the replacement of a member's host, and of a coordinator on it.
+    pub(super) fn join(&self, member: &Member, reason: Reason) -> PlannedStep {
+        let agent = &member.status.agent;
+        let network = agent.rsplit_once("/agent/").map(|(network, _)| network.to_owned());
+        // A recovery has removed the coordinators of the lost hosts.
+        let has_coordinator = self.answers.charter.as_ref().is_some_and(|charter| {
+            agent.parse().is_ok_and(|name| charter.host_of(&name).is_some())
+                || charter.shares_hosts() && charter.coordinator.len() < 3
+        });
+        let join = Operation::Join { member: member.id.clone(), network, has_coordinator };
+        join.because(reason).when(When::IfHostLost)
+    }
+
+    /// Returns the step for a member that hangs: a start does nothing while its process runs.
+    pub(super) fn restart(&self, member: &Member) -> PlannedStep {
+        let step = match self.proposed_for(Kind::Restart, member) {
+            Some(open) => inspect(open, Some(member)).because(Reason::RestartProposed),
+            None => {
+                Operation::Restart(member.id.clone(), Symptom::NoAnswer).because(Reason::MayHang)
+            }
+        };
+        step.when(When::IfHung)
+    }
+
+    /// Returns the steps that start a member which does not answer, on its own data.
+    pub(super) fn start_again(&self, member: &Member) -> Vec<PlannedStep> {
+        if member.is_held {
+            return vec![start(member, Reason::Held)];
+        }
+        vec![start(member, Reason::Stopped), self.restart(member)]
+    }
+
+    fn bring_back(&self, member: &Member) -> Vec<PlannedStep> {
+        let under_way = self.in_slot().filter(|decision| {
+            let restarts = decision.kind == Kind::Restart.as_str() && member.is(&decision.target);
+            member.is_joining || restarts && member.has_agent()
+        });
+        if let Some(decision) = under_way {
+            return vec![follow(decision, Some(member))];
+        }
+        let open = self.proposed_for(Kind::Readmit, member);
+        if let Some(open) = open.filter(|_| member.has_agent()) {
+            return votes(open, Some(member));
+        }
+        if let Some(step) = self.follow_start(member).or_else(|| self.first_start(member)) {
+            return vec![step];
+        }
+        let system = self.answers.system;
+        let needs_rejoin =
+            member.is_tombstoned() || system.reseats || system.rejoins && self.is_foreign(member);
+        let mut steps = Vec::new();
+        if !member.has_agent() {
+            let agent = member.status.agent.clone();
+            let enrol = Operation::Enrol { member: member.id.clone(), agent };
+            steps.push(enrol.because(Reason::HostGone).when(When::IfHostLost));
+            steps.push(run_agent(Some(member), Reason::HostGone));
+            steps.push(self.join(member, Reason::NeedsOwnKeys));
+        } else if !needs_rejoin {
+            steps.extend(self.start_again(member));
+        }
+        match open {
+            Some(open) => steps.extend(votes(open, Some(member))),
+            None => steps.extend(self.rejoin(member)),
+        }
+        steps
+    }
+
+    /// Returns the step that rejoins `member`, or the one that says why its data must be kept. A rejoin
+    /// begins with an empty directory, and this one may hold the only good copy (*last-copy*).
+    fn rejoin(&self, member: &Member) -> Option<PlannedStep> {
+        let system = self.answers.system;
+        let has_own_data = member.has_agent() && !member.is_tombstoned();
+        let is_back = member.fresh_note().is_some_and(|note| {
+            note.source == Source::Running && note.reading.participating == Some(true)
+        });
+        Some(if has_own_data && is_back {
+            look_again(None, Reason::ProbesLag(member.id.clone()))
+        } else if !self.can_rely_on(Member::is_up) {
+            look_again(None, Reason::NoMajority)
+        } else if self.none_participates() {
+            look_again(None, Reason::NoneParticipates)
+        } else if !system.rejoins && !member.is_tombstoned() {
+            // A readmission would only open the gate, which is open.
+            return None;
+        } else if has_own_data && self.holds_more(member) {
+            self.keep_data(member)
+        } else {
+            let operation = if system.rejoins { Operation::Rejoin } else { Operation::Readmit };
+            let when = if system.keeps_old_data { When::Otherwise } else { When::AfterDataMoved };
+            operation(member.id.clone())
+                .because(Reason::ComesBack { joins: system.rejoins })
+                .when(when)
+        })
+    }
+
+    /// Returns the step in place of a rejoin that would replace the best known copy.
+    pub(super) fn keep_data(&self, member: &Member) -> PlannedStep {
+        let is_foreign = !member.is_up() && self.is_foreign(member);
+        look_again(Some(member), Reason::HoldsMore { is_foreign })
+    }
+}

@@ -1,0 +1,116 @@
+//! The explanations of a plan, as values. `render` has the sentence for each.
+#![allow(missing_docs, reason = "each variant is described by its sentence in `render`")]
+
+use quorate_attest::id::MemberId;
+
+/// What is wrong with a cluster.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Situation {
+    NotStarted,
+    NeedsColdStart,
+    QuorumLost { answering: usize, voters: usize },
+    NoneParticipates { answering: usize, voters: usize, missing: Vec<MemberId> },
+    OnlyMemberDown,
+    SurvivorsLost(Vec<MemberId>),
+    Proposed { is_start: bool },
+    Recovering { decision: u64, is_outlived: bool },
+    NotRecovered { decision: u64 },
+    PrimaryLost { primary: MemberId, is_isolated: bool },
+    Incomplete { members: usize, missing: Vec<MemberId>, idle: Vec<MemberId> },
+    ChainLacks(Vec<MemberId>),
+    Unread(Vec<MemberId>),
+}
+
+/// The reason for a step. It speaks of the step's member. `act` is the kind and target of a proposal.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Reason {
+    // Proposals and decisions.
+    NoCoordinatorQuorum,
+    Stuck { decision: u64, act: String, can_report: bool },
+    UnderWay { act: String },
+    NeedsVotes { act: String, count: u32 },
+    InVetoWindow { act: String },
+    Waiting { act: String },
+
+    // Starts of the cluster.
+    NotRunning,
+    OwnStart(&'static str),
+    StartNeedsAgent,
+    FirstStart,
+    ColdStart { absent: Vec<MemberId> },
+
+    // A lost quorum.
+    NeedsRepair { problem: String, ahead_of: Option<MemberId> },
+    HeldAndReadable,
+    HeldAndAwaited,
+    Awaited,
+    MayBeElecting,
+    NoSurvivor,
+    MakesWayFor(MemberId),
+    GoesOnAlone,
+    Reseats,
+    Unread { members: Vec<MemberId>, must_keep_running: bool },
+
+    // A survivor that is lost, or has failed.
+    OnlyCopy,
+    OnlyCopyFails,
+    HasNewestData,
+    SecondChoiceNeedsAgent(Vec<MemberId>),
+    SecondChoiceNeedsUpgrade,
+
+    // A missing member.
+    Stopped,
+    Held,
+    MayHang,
+    RestartProposed,
+    NeverAnswered,
+    StartingFirstTime,
+    StartedByAgent,
+    HostGone,
+    NeedsOwnKeys,
+    ProbesLag(MemberId),
+    NoMajority,
+    NoneParticipates,
+    HoldsMore { is_foreign: bool },
+    ComesBack { joins: bool },
+
+    // An idle member.
+    NotAdded { problem: String },
+    IdleButNeeded,
+    IdleBlocksRejoin,
+    IdleMayCatchUp,
+    StaysIdle { can_rejoin: bool },
+
+    // A primary and its standbys.
+    HostMayReturn,
+    StandbyHostGone,
+    NotFollowing { primary: MemberId },
+    StandbyAhead { primary: MemberId },
+    StandbyMayNeedCopy,
+    StandbyBlocksFailover { primary: MemberId },
+    PrimaryLost,
+    NeedsCopy { primary: MemberId, is_isolated: bool, is_held: bool },
+
+    // A chain.
+    AgentSilent,
+    ValidatorStopped { is_held: bool },
+}
+
+/// A warning that comes with a step.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Caution {
+    Behind { member: MemberId, by: u64 },
+    UnrelatedData,
+    ForeignData(MemberId),
+    DiskBeingRead(MemberId),
+    KeepFenced(Vec<MemberId>),
+    KeepPoweredOff(Vec<MemberId>),
+    MayAttestStaysOff { saves_seconds: u64 },
+    MayNeedBackup,
+    SecondChoice { survivor: MemberId, former: String },
+    HasFailed,
+    MaySign,
+}

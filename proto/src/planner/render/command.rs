@@ -1,0 +1,171 @@
+//! The command line of each operation.
+
+use std::fmt::{self, Display, Formatter};
+use std::path::Path;
+
+use quorate_attest::id::MemberId;
+use quorate_attest::shell::{Command, quorate};
+
+use super::Renderer;
+use crate::names::{last, short};
+use crate::planner::step::{Declare, LeftOut, Operation, StopEvidence, Symptom};
+
+/// The path of an agent's configuration, as the packages install it.
+pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
+/// The script beside that configuration that sets a member up.
+pub const SETUP_FILE: &str = "setup-member.sh";
+
+impl Display for StopEvidence {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::SignedStop => "stop",
+            Self::Proof => "proof",
+            Self::Attested => "attest:powered-off",
+        })
+    }
+}
+
+impl Display for Symptom {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        out.write_str(match self {
+            Self::QuorumLost => "quorum lost",
+            Self::NoAnswer => "does not answer",
+            Self::Idle => "does not participate",
+        })
+    }
+}
+
+/// Writes the value of `--dead` or `--fenced`.
+impl Display for LeftOut {
+    fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
+        write!(out, "{}={}", self.member, self.evidence)
+    }
+}
+
+impl Declare {
+    /// Returns the flags and values that describe the declaration to `proposal create`.
+    pub fn options(&self) -> Vec<(&'static str, String)> {
+        let mut options = vec![("--survivor", self.survivor.to_string())];
+        for other in &self.others {
+            options.push((if other.is_fenced { "--fenced" } else { "--dead" }, other.to_string()));
+        }
+        options
+    }
+}
+
+/// Adds the attestation that the hosts of `members` are off.
+pub(super) fn attesting(command: Command, members: &[MemberId]) -> Command {
+    members.iter().fold(command, |command, member| {
+        command.option("--dead", format_args!("{member}={}", StopEvidence::Attested))
+    })
+}
+
+fn create(kind: &str, member: &MemberId) -> Command {
+    quorate("proposal create").argument(kind).argument(format_args!("member:{member}"))
+}
+
+impl Renderer {
+    /// Returns the words of the command that carries out `operation`.
+    pub fn arguments(&self, operation: &Operation) -> Vec<String> {
+        let on_host = |verb| quorate(verb).option("--config", AGENT_CONFIG);
+        let of_decision =
+            |verb, number: &u64| quorate(verb).argument(format_args!("{}/{number}", self.cluster));
+        let approved = |command: Command, reason: &str| {
+            self.proposing(command.option("--reason", reason).flag("--approve"))
+        };
+        let fence =
+            |command: Command| approved(command.option("--param", "gate=closed"), "primary lost");
+        let command = match operation {
+            Operation::StartMember(_) => on_host("agent start-member"),
+            Operation::Hold(_, symptom) => {
+                on_host("agent hold").option("--reason", symptom).flag("--wait")
+            }
+            Operation::Restart(member, symptom) => {
+                self.proposing(quorate("restart").argument(member).option("--reason", symptom))
+            }
+            Operation::RunAgent(_) => on_host("agent run"),
+            Operation::Enrol { agent, .. } => {
+                let enrol = quorate("agent enrol").argument(last(agent));
+                self.calling(
+                    enrol.option("--new-journal", AGENT_CONFIG).option("--reason", "new host"),
+                )
+            }
+            Operation::Join { member, network, has_coordinator } => {
+                self.join(member, network.as_deref(), *has_coordinator)
+            }
+            Operation::Declare(declare) => {
+                let mut command = quorate("proposal create declare-dead");
+                for (flag, value) in declare.options() {
+                    command = command.option(flag, value);
+                }
+                approved(command, "quorum lost")
+            }
+            Operation::Start { absent, .. } => {
+                let command = self.proposing(attesting(quorate("system start"), absent));
+                // A guided command goes on only once the start has ended.
+                if self.is_guided { command.flag("--wait") } else { command }
+            }
+            Operation::Rejoin(member) => approved(create("rejoin", member), "back to full size"),
+            Operation::Readmit(member) => approved(create("readmit", member), "back to full size"),
+            Operation::Failover(member) => fence(create("failover", member)),
+            Operation::Isolate(member) => fence(create("isolate-member", member)),
+            Operation::Copy { source, .. } => {
+                let script = Path::new(AGENT_CONFIG).with_file_name(SETUP_FILE);
+                let words = ["sh".to_owned(), script.display().to_string(), "standby".to_owned()];
+                return words.into_iter().chain(source.clone()).collect();
+            }
+            Operation::Vote { proposal, operator, .. } => self.vote(proposal, last(operator)),
+            Operation::Inspect { proposal, .. } => {
+                self.calling(quorate("proposal show").argument(short(proposal)))
+            }
+            Operation::Follow { decision, .. } => {
+                self.calling(of_decision("decision show", decision).flag("--wait"))
+            }
+            Operation::LookAgain { .. } => self.calling(quorate("status")),
+            Operation::Reissue { decision } => {
+                self.calling(of_decision("action reissue", decision).flag("--wait"))
+            }
+            Operation::Abandon { decision, .. } => {
+                let abandon = of_decision("action abandon", decision);
+                self.calling(
+                    abandon.option("--stopped", "powered-off").option("--reason", "executor lost"),
+                )
+            }
+            Operation::Upgrade => quorate("charter next").flag("--upgrade"),
+            Operation::Collect => quorate("recover collect").option("--out", "survivor.collection"),
+        };
+        command.arguments().into_iter().map(str::to_owned).collect()
+    }
+
+    /// Completes a command that talks to the coordinators as the reader.
+    fn calling(&self, command: Command) -> Command {
+        self.context.iter().fold(command, |command, context| command.option("--context", context))
+    }
+
+    /// Completes a command that opens a proposal.
+    pub(super) fn proposing(&self, mut command: Command) -> Command {
+        if self.names_cluster {
+            command = command.option("--cluster", &self.cluster);
+        }
+        self.calling(command)
+    }
+
+    fn vote(&self, proposal: &str, operator: &str) -> Command {
+        let vote = quorate("vote approve").argument(short(proposal));
+        let vote = if self.contexts.iter().any(|context| context == operator) {
+            vote.option("--context", operator)
+        } else {
+            vote.option("--key", format_args!("{operator}.pem"))
+        };
+        vote.flag("--wait")
+    }
+
+    fn join(&self, member: &MemberId, network: Option<&str>, has_coordinator: bool) -> Command {
+        let cluster = if self.names_cluster { format!("{}/", self.cluster) } else { String::new() };
+        let request = quorate("join request")
+            .argument("/etc/quorate")
+            .option("--network", network.unwrap_or("NETWORK"))
+            .option("--agent", format_args!("{cluster}{member}=HOST:PORT"));
+        if has_coordinator { request.option("--coordinator", "HOST") } else { request }
+    }
+}

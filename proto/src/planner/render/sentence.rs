@@ -1,0 +1,388 @@
+//! The sentence for each situation, reason and caution.
+
+use quorate_attest::declaration::STAYS_OFF;
+use quorate_attest::id::MemberId;
+use quorate_attest::shell::quorate;
+
+use super::{Renderer, names};
+use crate::planner::plan::RecoveryPlan;
+use crate::planner::reason::{Caution, Reason, Situation};
+use crate::planner::state::ClusterState;
+use crate::planner::step::{PlannedStep, Symptom, When};
+
+const KEEP: &str = "Keep every data directory as it is.";
+const RELEASE: &str = "run `quorate agent release --wait` on its host, then:";
+const ELECTION: &str = "An election ends by itself, so go on only if this lasts for a minute:";
+
+/// Lists the members that do not do their part, for the end of a summary.
+fn absences(missing: &[MemberId], idle: &[MemberId]) -> String {
+    let lists = [("missing", missing), ("not participating", idle)].into_iter();
+    let lists = lists.filter(|(_, members)| !members.is_empty());
+    lists.map(|(state, members)| format!("; {state}: {}", names(members))).collect()
+}
+
+fn situation(plan: &RecoveryPlan) -> String {
+    match &plan.situation {
+        Situation::NotStarted => "has not been started yet".to_owned(),
+        Situation::NeedsColdStart => "takes no writes, and needs a cold start".to_owned(),
+        Situation::QuorumLost { answering, voters } => {
+            format!("has lost quorum: {answering} of {voters} members answer")
+        }
+        Situation::NoneParticipates { answering, voters, missing } => format!(
+            "has lost quorum: {answering} of {voters} members answer, but none participates{}",
+            absences(missing, &[])
+        ),
+        Situation::OnlyMemberDown => "has lost quorum: its only member is down".to_owned(),
+        Situation::SurvivorsLost(members) => {
+            format!("has lost quorum: nothing shows that {} still runs", names(members))
+        }
+        Situation::Proposed { is_start } => format!(
+            "has {}lost quorum; a {} is proposed",
+            if plan.is_outage { "" } else { "not " },
+            if *is_start { "start" } else { "declaration" }
+        ),
+        Situation::Recovering { decision, is_outlived: false } => {
+            format!("has lost quorum; decision {decision} is recovering it")
+        }
+        Situation::Recovering { decision, is_outlived: true } => format!(
+            "has lost quorum; decision {decision} was under way when the coordinators were \
+             recovered, and must end first"
+        ),
+        Situation::NotRecovered { decision } => format!(
+            "has lost quorum: decision {decision} did not recover it (`{}` gives the cause)",
+            quorate("decision show").argument(decision)
+        ),
+        Situation::PrimaryLost { primary, is_isolated } => format!(
+            "takes no writes: its primary {primary} {}",
+            if *is_isolated { "is isolated" } else { "does not answer" }
+        ),
+        Situation::Incomplete { members, missing, idle } => format!(
+            "runs with {} of {members} members{}{}",
+            members - missing.len() - idle.len(),
+            if plan.is_outage { ", and takes no writes" } else { "" },
+            absences(missing, idle)
+        ),
+        Situation::ChainLacks(missing) => format!("lacks members{}", absences(missing, &[])),
+        Situation::Unread(members) => {
+            format!("is not known to serve; cannot be read: {}", names(members))
+        }
+    }
+}
+
+/// Returns the sentence of a caution about the member `name`, with the space or line break after it.
+fn caution(caution: &Caution, reason: &Reason, name: &str) -> String {
+    let until = if *reason == Reason::Reseats { "has a quorum again" } else { "has restarted" };
+    match caution {
+        Caution::Behind { member, by } => {
+            format!("{member} is at least {by} revisions behind; they will be lost.\n")
+        }
+        Caution::UnrelatedData => format!(
+            "Another member's data has a different history than that of {name}, so their \
+             positions do not show all that will be lost.\n"
+        ),
+        Caution::ForeignData(member) => {
+            format!("{member} holds the data of another cluster, so do not start it.\n")
+        }
+        Caution::DiskBeingRead(member) => format!(
+            "The disk of {member} is still being read, which may change this advice. Look again \
+             first.\n"
+        ),
+        Caution::KeepFenced(members) => format!(
+            "A fencing device reports {} as off. Leave it so until {name} {until}. Some devices \
+             also say that of a suspended VM: power it off instead.\n",
+            names(members)
+        ),
+        Caution::KeepPoweredOff(members) => format!(
+            "Make sure that {} stay powered off until {name} {until}. A paused or disconnected \
+             host is not off.\n",
+            names(members)
+        ),
+        Caution::MayAttestStaysOff { saves_seconds } => format!(
+            "The survivor waits {saves_seconds} s in case one of them boots. If nothing can boot \
+             them until it has started, write attest:{STAYS_OFF} for each instead: it then does \
+             not wait.\n"
+        ),
+        Caution::MayNeedBackup => format!(
+            "If no member has its data any more, restore a backup instead: `quorate data list` on \
+             the host of {name} prints the command.\n"
+        ),
+        Caution::SecondChoice { survivor, former } => format!(
+            "{survivor} can be the survivor instead of {former}. Every write since it was \
+             declared dead is then lost. {KEEP}\n"
+        ),
+        Caution::HasFailed => format!("Or repair {name}, and try it again. "),
+        Caution::MaySign => {
+            format!("{name} may still sign, and a restart can stall a chain that needs it. ")
+        }
+    }
+}
+
+impl Renderer {
+    /// Describes the cluster in one sentence without a full stop: by its plan, or else by its verdict.
+    pub fn summary(&self, state: &ClusterState, plan: Option<&RecoveryPlan>) -> String {
+        let (cluster, verdict) = (self.cluster.as_str(), &state.verdict);
+        match plan {
+            Some(plan) => format!("Cluster {cluster} {}", situation(plan)),
+            None => format!("{}: {}", verdict.headline(cluster), verdict.summary),
+        }
+    }
+
+    /// Returns the lines that introduce the command of `step`: its cautions, then its reason.
+    pub fn why(&self, step: &PlannedStep) -> String {
+        let name = step.operation.member().map_or("", MemberId::as_str);
+        let is_shown =
+            |it: &&Caution| !(self.is_guided && matches!(it, Caution::MayAttestStaysOff { .. }));
+        let cautions = step.cautions.iter().filter(is_shown);
+        let cautions = String::from_iter(cautions.map(|it| caution(it, &step.reason, name)));
+        cautions + &self.reason(step, name)
+    }
+
+    #[expect(clippy::too_many_lines, reason = "a table with one row for each reason")]
+    fn reason(&self, step: &PlannedStep, name: &str) -> String {
+        match &step.reason {
+            Reason::NoCoordinatorQuorum => String::from(
+                "The coordinators have no quorum, so nothing can be decided. Start them; if most \
+                 are lost for good, run this on a surviving coordinator's host:",
+            ),
+            Reason::Stuck { decision, act, can_report } => format!(
+                "Decision {}/{decision} ({act}) is stuck and blocks the recovery. {}:",
+                self.cluster,
+                if *can_report {
+                    "Have its executor report again"
+                } else {
+                    "Make sure that its executor is off, then"
+                }
+            ),
+            Reason::UnderWay { act } => format!("Follow {act} to its outcome:"),
+            Reason::NeedsVotes { act, count } => {
+                format!("{act} needs {count} more of these votes:")
+            }
+            Reason::InVetoWindow { act } => format!(
+                "{act} is approved. Its veto window ends early if these operators approve too:"
+            ),
+            Reason::Waiting { act } => format!("See what {act} is waiting for:"),
+
+            Reason::NotRunning => format!("On the host of {name}:"),
+            Reason::OwnStart(advice) => format!("{advice} Then look again:"),
+            Reason::StartNeedsAgent => {
+                format!("The start needs to know what {name} holds. Start its agent on its host:")
+            }
+            Reason::FirstStart => "Start the cluster for the first time:".to_owned(),
+            Reason::ColdStart { absent } if absent.is_empty() => {
+                "Start the member with the newest data alone. The others then join it:".to_owned()
+            }
+            Reason::ColdStart { absent } => format!(
+                "Otherwise, make sure that {} stay powered off until the cluster serves. Writes \
+                 that only they hold are lost. Then:",
+                names(absent)
+            ),
+
+            Reason::NeedsRepair { problem, ahead_of } => format!(
+                "{name} {}cannot be the survivor now: {problem}\n\
+                 First try to repair it, and start it on its host:",
+                ahead_of.as_ref().map(|it| format!("was ahead of {it}, but ")).unwrap_or_default()
+            ),
+            Reason::HeldAndReadable => {
+                format!("{name} is held, and can be read. To continue with it instead, {RELEASE}")
+            }
+            Reason::HeldAndAwaited => {
+                format!("{name} is held. To wait for it after all, {RELEASE}")
+            }
+            Reason::Awaited => format!(
+                "The others may be waiting for {name}. If its host can come back, start it, and \
+                 there:"
+            ),
+            Reason::MayBeElecting => format!(
+                "Keep every data directory as it is, and check that the members reach each other. \
+                 {ELECTION}"
+            ),
+            Reason::NoSurvivor => String::from(
+                "No member can be the survivor: each with the cluster's data is held or has no \
+                 agent. If all of that data is gone, start an agent: `quorate data list` on its \
+                 host prints how to restore a backup. Otherwise, on the host with the newest data, \
+                 run `quorate agent release`, or start the agent:",
+            ),
+            Reason::MakesWayFor(survivor) => {
+                let lead = if step.when == When::AfterRepair {
+                    "After the repair, to"
+                } else if step.when == When::Otherwise {
+                    "Otherwise, to"
+                } else {
+                    "To"
+                };
+                let then = if self.is_guided { "" } else { ", then `quorate status`" };
+                format!(
+                    "{lead} continue with {survivor} alone, run this on the host of {name}{then}:"
+                )
+            }
+            Reason::GoesOnAlone => format!("Declare the others dead and restart {name} alone:"),
+            Reason::Reseats => format!(
+                "Do not restart {name}. Run the agent of one lost member on a new host with an \
+                 empty data directory, then declare the others dead:"
+            ),
+            Reason::Unread { members, must_keep_running } => {
+                let (verb, rest) = if *must_keep_running {
+                    ("keep", "running, since a restart may lose data, and see the logs")
+                } else {
+                    ("stop", "with `quorate agent hold` on each host, so that the disks are read")
+                };
+                format!(
+                    "If clients can write, remove the cause that `quorate doctor` names. If they \
+                     cannot, {verb} {} {rest}. Then look again:",
+                    names(members)
+                )
+            }
+
+            Reason::OnlyCopy => format!("{name} holds the only copy. Start it on its host:"),
+            Reason::OnlyCopyFails => format!(
+                "If {name} does not start any more, hold it. `quorate status` then names another \
+                 survivor. {KEEP}"
+            ),
+            Reason::HasNewestData => {
+                format!("If the host of {name} can come back, no data is lost. Start its agent:")
+            }
+            Reason::SecondChoiceNeedsAgent(members) => format!(
+                "{KEEP} To continue with the data of another member ({}), start its agent on its \
+                 host, then run `quorate status`:",
+                names(members)
+            ),
+            Reason::SecondChoiceNeedsUpgrade => format!(
+                "A member that was declared dead can be the survivor only under rules version 3. \
+                 {KEEP} Upgrade every coordinator and agent. Save this draft, have two operators \
+                 run `quorate charter sign` on it, submit it with `quorate charter amend`, and run \
+                 `quorate status` again:"
+            ),
+
+            Reason::Stopped => format!("If the data of {name} is intact, start it on its host:"),
+            Reason::Held => format!("{name} is held. If its data is intact, {RELEASE}"),
+            Reason::MayHang => format!("If {name} runs but does not answer, restart it:"),
+            Reason::RestartProposed => {
+                format!("If {name} runs but does not answer, see what its restart is waiting for:")
+            }
+            Reason::NeverAnswered => {
+                format!("{name} has never answered. Unless it is starting, run on its host:")
+            }
+            Reason::StartingFirstTime => {
+                format!("{name} is starting for the first time. Look again:")
+            }
+            Reason::StartedByAgent => {
+                format!("The agent of {name} is starting it. Wait until it has joined:")
+            }
+            Reason::HostGone => format!(
+                "If the host of {name} is gone, install the folder agent-{name} from `quorate init` \
+                 on a new host, and run there as an operator (on the old host, only the second line):"
+            ),
+            Reason::NeedsOwnKeys => String::from(
+                "Without that folder, at another address, or if the host also ran a coordinator, \
+                 give the new host its own keys instead. Run there:",
+            ),
+            Reason::ProbesLag(member) => format!(
+                "The agent of {member} reports that it participates, so keep its data, and look \
+                 again:"
+            ),
+            Reason::NoMajority => String::from(
+                "No majority is known to answer, so keep every data directory as it is. Start the \
+                 silent agents, and look again:",
+            ),
+            Reason::NoneParticipates => String::from(
+                "No member participates right now, so keep every data directory as it is, and \
+                 look again:",
+            ),
+            Reason::HoldsMore { is_foreign } => {
+                let rejoin = quorate("proposal create rejoin")
+                    .argument(format_args!("member:{name}"))
+                    .option("--reason", "its own writes are given up");
+                let holds = if *is_foreign {
+                    "the data of another cluster, so do not start it, and"
+                } else {
+                    "data that the serving members lack, so"
+                };
+                format!(
+                    "{name} holds {holds} keep its data directory. To give that data up after all, \
+                     save a copy, stop {name} with `quorate agent hold`, and run `{rejoin}`. \
+                     Otherwise repair it, and look again:"
+                )
+            }
+            Reason::ComesBack { joins } => {
+                let effect = if *joins { "join" } else { "start again" };
+                if step.when == When::AfterDataMoved {
+                    format!(
+                        "Once the agent of {name} runs and its data directory is empty (move old \
+                         data aside), let it {effect}:"
+                    )
+                } else {
+                    format!(
+                        "Once the agent of {name} runs, let it {effect}. The agent keeps any old \
+                         data in its forensic directory:"
+                    )
+                }
+            }
+
+            Reason::NotAdded { problem } => format!("{name} says: {problem}. Then look again:"),
+            Reason::IdleButNeeded => format!(
+                "{name} does not participate, but the quorum may need it, so do not stop it. Bring \
+                 back the other members, and check its log and its links; `{}` restarts it. Then \
+                 look again:",
+                quorate("restart").argument(name).option("--reason", Symptom::Idle)
+            ),
+            Reason::IdleBlocksRejoin => format!(
+                "{name} answers without participating, and is not rejoined while it answers. Stop \
+                 it on its host:"
+            ),
+            Reason::IdleMayCatchUp => format!(
+                "{name} answers, but does not participate. Wait if its log shows that it copies \
+                 data, and check that it reaches the others. {ELECTION}"
+            ),
+            Reason::StaysIdle { can_rejoin: true } => format!(
+                "Otherwise stop {name} on its host. `quorate status` then prints how to start it \
+                 again, or to rejoin it:"
+            ),
+            Reason::StaysIdle { can_rejoin: false } => "Otherwise restart it:".to_owned(),
+
+            Reason::HostMayReturn => {
+                format!("If the host of {name} can come back, start it, and there:")
+            }
+            Reason::StandbyHostGone => {
+                "If it is gone, give a new host its own keys. Run there:".to_owned()
+            }
+            Reason::NotFollowing { primary } => format!(
+                "{name} answers, but does not follow {primary}. Its alarm names the cause. Wait if \
+                 it replays its log; otherwise repair that, and look again:"
+            ),
+            Reason::StandbyAhead { primary } => format!(
+                "{name} holds data that {primary} lacks, so keep its data directory. To restart it:"
+            ),
+            Reason::StandbyMayNeedCopy => format!(
+                "If {name} needs a new copy, stop it with `quorate agent hold` on its host, and \
+                 `quorate status` prints the next step. To restart it instead:"
+            ),
+            Reason::StandbyBlocksFailover { primary } => format!(
+                "No standby is promoted while {name} is silent. If neither it nor {primary} can \
+                 come back, give up the writes that only they hold. Synchronous commits then need \
+                 another standby:"
+            ),
+            Reason::PrimaryLost => format!(
+                "To fence {name} and promote the best standby, unless the agents do so by \
+                 themselves:"
+            ),
+            Reason::NeedsCopy { primary, is_isolated, is_held } => format!(
+                "If the data of {name} is lost or damaged, move it aside and copy that of \
+                 {primary}, by your own means or on the host of {name} with this script. Then {}:",
+                match (is_isolated, is_held) {
+                    (true, _) => "end its isolation",
+                    (false, true) => "release and start it",
+                    (false, false) => "start it",
+                }
+            ),
+
+            Reason::AgentSilent => {
+                format!("The agent of {name} is silent. Start its host, and there:")
+            }
+            Reason::ValidatorStopped { is_held } => {
+                let (state, next) =
+                    if *is_held { ("held", RELEASE) } else { ("stopped", "start it on its host:") };
+                format!("{name} is {state}. Unless another node signs with its key, {next}")
+            }
+        }
+    }
+}

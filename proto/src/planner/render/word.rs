@@ -1,0 +1,71 @@
+//! The stable words by which JSON names the parts of a step.
+
+use crate::planner::reason::Caution;
+use crate::planner::step::{Operation, When};
+
+impl Operation {
+    /// Returns the word for scripts.
+    pub const fn word(&self) -> &'static str {
+        match self {
+            Self::StartMember(..) => "start-member",
+            Self::Hold(..) => "hold",
+            Self::Restart(..) => "restart",
+            Self::RunAgent(..) => "run-agent",
+            Self::Enrol { .. } => "enrol",
+            Self::Join { .. } => "join",
+            Self::Declare(..) => "declare",
+            Self::Start { .. } => "start",
+            Self::Rejoin(..) => "rejoin",
+            Self::Readmit(..) => "readmit",
+            Self::Failover(..) => "failover",
+            Self::Isolate(..) => "isolate",
+            Self::Copy { .. } => "copy",
+            Self::Vote { .. } => "vote",
+            Self::Inspect { .. } => "inspect",
+            Self::Follow { .. } => "follow",
+            Self::LookAgain { .. } => "look-again",
+            Self::Reissue { .. } => "reissue",
+            Self::Abandon { .. } => "abandon",
+            Self::Upgrade => "upgrade",
+            Self::Collect => "collect",
+        }
+    }
+}
+
+impl When {
+    /// Returns the word for scripts.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Now => "now",
+            Self::IfDataIntact => "if-data-intact",
+            Self::IfDataLost => "if-data-lost",
+            Self::IfHung => "if-hung",
+            Self::IfHostReturns => "if-host-returns",
+            Self::IfHostLost => "if-host-lost",
+            Self::AfterRelease => "after-release",
+            Self::AfterRepair => "after-repair",
+            Self::AfterDataMoved => "after-data-moved",
+            Self::AfterElection => "after-election",
+            Self::Otherwise => "otherwise",
+        }
+    }
+}
+
+impl Caution {
+    /// Returns the word for scripts.
+    pub const fn word(&self) -> &'static str {
+        match self {
+            Self::Behind { .. } => "behind",
+            Self::UnrelatedData => "unrelated-data",
+            Self::ForeignData(..) => "foreign-data",
+            Self::DiskBeingRead(..) => "disk-being-read",
+            Self::KeepFenced(..) => "keep-fenced",
+            Self::KeepPoweredOff(..) => "keep-powered-off",
+            Self::MayAttestStaysOff { .. } => "may-attest-stays-off",
+            Self::MayNeedBackup => "may-need-backup",
+            Self::SecondChoice { .. } => "second-choice",
+            Self::HasFailed => "has-failed",
+            Self::MaySign => "may-sign",
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! One step of a recovery: what is done, where, and under which condition.
+
+use quorate_attest::id::MemberId;
+use quorate_attest::start::StartKind;
+
+use super::reason::{Caution, Reason};
+
+/// One step. Programs act on `operation` and `when`; the other fields explain it to people.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct PlannedStep {
+    /// The act.
+    pub operation: Operation,
+    /// The condition that only a person can check.
+    pub when: When,
+    /// The reason why the step is advised.
+    pub reason: Reason,
+    /// The warnings, in the order in which they are shown.
+    pub cautions: Vec<Caution>,
+}
+
+impl PlannedStep {
+    pub(super) fn when(self, when: When) -> Self {
+        Self { when, ..self }
+    }
+
+    /// Puts `caution` before the other warnings.
+    pub(super) fn warn(&mut self, caution: Caution) {
+        self.cautions.insert(0, caution);
+    }
+}
+
+/// An operator's act. `about` is the member that a step concerns without acting on it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "each variant's description names its fields")]
+pub enum Operation {
+    /// Start a member on its own data.
+    StartMember(MemberId),
+    /// Stop a member, and have its agent sign that.
+    Hold(MemberId, Symptom),
+    /// Propose to restart a member.
+    Restart(MemberId, Symptom),
+    /// Start the agent of a member, or of one that the operator chooses.
+    RunAgent(Option<MemberId>),
+    /// Register a new journal for the key `agent`, on a replacement host.
+    Enrol { member: MemberId, agent: String },
+    /// Request keys for a new host, and for a coordinator on it.
+    Join { member: MemberId, network: Option<String>, has_coordinator: bool },
+    /// Propose a declaration.
+    Declare(Declare),
+    /// Start the cluster, attesting that the hosts of the `absent` members are off.
+    Start { kind: StartKind, absent: Vec<MemberId> },
+    /// Propose that a member joins again with a new copy of the data.
+    Rejoin(MemberId),
+    /// Propose only to open the gate of a member whose agent cannot rejoin it.
+    Readmit(MemberId),
+    /// Propose that a standby replaces this primary.
+    Failover(MemberId),
+    /// Propose to fence a standby that is in the way of a failover.
+    Isolate(MemberId),
+    /// Give a standby a new copy of the primary's data, from the address `source` if that has moved.
+    Copy { member: MemberId, source: Option<String> },
+    /// Approve the proposal with this id, with the key `operator`.
+    Vote { proposal: String, operator: String, about: Option<MemberId> },
+    /// See what the proposal with this id waits for.
+    Inspect { proposal: String, about: Option<MemberId> },
+    /// Follow a decision to its outcome.
+    Follow { decision: u64, about: Option<MemberId> },
+    /// Change nothing, and plan again later.
+    LookAgain { about: Option<MemberId> },
+    /// Re-issue a stuck decision to its executor.
+    Reissue { decision: u64 },
+    /// Give up a stuck decision whose executor is lost.
+    Abandon { decision: u64, about: Option<MemberId> },
+    /// Raise the rules version.
+    Upgrade,
+    /// Begin the recovery of the coordinators.
+    Collect,
+}
+
+impl Operation {
+    pub(super) const fn because(self, reason: Reason) -> PlannedStep {
+        PlannedStep { operation: self, when: When::Now, reason, cautions: Vec::new() }
+    }
+
+    /// Returns the member that the operation concerns.
+    pub const fn member(&self) -> Option<&MemberId> {
+        match self {
+            Self::StartMember(member)
+            | Self::Hold(member, _)
+            | Self::Restart(member, _)
+            | Self::Enrol { member, .. }
+            | Self::Join { member, .. }
+            | Self::Declare(Declare { survivor: member, .. })
+            | Self::Rejoin(member)
+            | Self::Readmit(member)
+            | Self::Failover(member)
+            | Self::Isolate(member)
+            | Self::Copy { member, .. } => Some(member),
+            Self::RunAgent(about)
+            | Self::Vote { about, .. }
+            | Self::Inspect { about, .. }
+            | Self::Follow { about, .. }
+            | Self::LookAgain { about }
+            | Self::Abandon { about, .. } => about.as_ref(),
+            Self::Start { .. } | Self::Reissue { .. } | Self::Upgrade | Self::Collect => None,
+        }
+    }
+
+    /// Returns the machine on which the operation runs.
+    pub const fn place(&self) -> Place {
+        use Operation::{Collect, Copy, Enrol, Hold, Join, RunAgent, StartMember};
+        if matches!(self, StartMember(_) | Hold(..) | RunAgent(_) | Enrol { .. } | Copy { .. }) {
+            Place::MemberHost
+        } else if matches!(self, Join { .. }) {
+            Place::NewHost
+        } else if matches!(self, Collect) {
+            Place::CoordinatorHost
+        } else {
+            Place::Operator
+        }
+    }
+}
+
+/// The machine on which a step runs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Place {
+    /// An operator's own machine.
+    Operator,
+    /// The host of the step's member.
+    MemberHost,
+    /// The host that replaces the one of the step's member.
+    NewHost,
+    /// The host of a surviving coordinator.
+    CoordinatorHost,
+}
+
+/// The condition of a step.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum When {
+    /// There is no condition.
+    Now,
+    /// The member's data is intact.
+    IfDataIntact,
+    /// The member's data is lost or damaged.
+    IfDataLost,
+    /// The member runs, but does not answer.
+    IfHung,
+    /// The host can come back.
+    IfHostReturns,
+    /// The host is gone for good.
+    IfHostLost,
+    /// An operator has ended the member's hold.
+    AfterRelease,
+    /// An operator has repaired the data that cannot be read.
+    AfterRepair,
+    /// An operator has moved the member's old data aside.
+    AfterDataMoved,
+    /// An election has had a minute to end.
+    AfterElection,
+    /// The earlier steps have not helped.
+    Otherwise,
+}
+
+/// The trouble that a hold or a restart answers, which becomes its signed reason.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum Symptom {
+    /// The cluster has lost its quorum.
+    QuorumLost,
+    /// The member does not answer.
+    NoAnswer,
+    /// The member answers, but does not participate.
+    Idle,
+}
+
+/// A declaration that can be proposed.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Declare {
+    /// The member that goes on alone.
+    pub survivor: MemberId,
+    /// Every other member, in the charter's order.
+    pub others: Vec<LeftOut>,
+}
+
+impl Declare {
+    /// Lists the members whose stop rests on `evidence`.
+    pub fn stopped_by(&self, evidence: StopEvidence) -> Vec<MemberId> {
+        let others = self.others.iter().filter(|other| other.evidence == evidence);
+        others.map(|other| other.member.clone()).collect()
+    }
+}
+
+/// A member that a declaration tombstones.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct LeftOut {
+    /// The member's name.
+    pub member: MemberId,
+    /// Whether the member answers, and so is listed as fenced instead of dead.
+    pub is_fenced: bool,
+    /// The best evidence that the member has stopped.
+    pub evidence: StopEvidence,
+}
+
+/// The evidence that a member has stopped.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[non_exhaustive]
+pub enum StopEvidence {
+    /// The member's agent signs that it has stopped the member.
+    SignedStop,
+    /// A fencing device reports the host as off.
+    Proof,
+    /// The operators attest that the host is powered off.
+    Attested,
+}
