@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use quorate_attest::wording;
 use serde::Serialize;
 
 use crate::error_code::{ErrorCode, Retry};
@@ -89,7 +90,7 @@ impl Problem {
     /// the next coordinator.
     #[must_use]
     pub fn local_to(mut self, id: u64) -> Self {
-        self.message = bounded(format!("coordinator {id}: {}", self.message));
+        self.message = bounded(wording::with_coordinator(id, &self.message));
         self.with(COORDINATOR, id)
     }
 

@@ -11,6 +11,7 @@ use quorate_attest::id::{ClusterId, MemberId, Nonce, Origin, ProposalId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::{DecisionNumber, Epoch};
 use quorate_attest::offline_start::StartRequest;
+use quorate_attest::wording::{self, PERMIT_REQUEST_END};
 use quorate_node::adapters::ProcessConfig;
 use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Gate, Means, Refusal};
@@ -28,8 +29,6 @@ use crate::service;
 
 /// The environment variable equivalent to the gate's `--wait-for-permit`.
 pub(super) const WAIT_VARIABLE: &str = "QUORATE_WAIT_FOR_PERMIT";
-/// The end of a gate's request.
-const NOTES: &str = "FIRST.permit SECOND.permit";
 /// The most of a member's log that is searched for the request.
 const LOG_BYTES_MAX: u64 = 64 << 10;
 /// The interval at which a waiting gate asks its peers again and looks for a permit.
@@ -182,7 +181,7 @@ pub(super) fn wait(
     env.printer.say_lines(format!(
         "gate: {} waits up to {} s for the coordinators, for peer statements or for a permit.\n\
          Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
-         Then, on this host:\n  {} {NOTES}",
+         Then, on this host:\n  {} {PERMIT_REQUEST_END}",
         config.member,
         limit.as_secs(),
         sign_command(&request),
@@ -282,8 +281,8 @@ impl<'a> GateLog<'a> {
         let deadline = Instant::now() + PRINTED_WITHIN;
         while Instant::now() < deadline {
             let text = self.read().unwrap_or_default();
-            if let Some(at) = text.find(NOTES) {
-                return text[..at + NOTES.len()].to_owned();
+            if let Some(request) = wording::permit_request(&text) {
+                return request.to_owned();
             }
             tokio::time::sleep(POLL).await;
         }

@@ -1,6 +1,7 @@
 //! The differences between a restored log and what agents have verified.
 
 use quorate_attest::id::Origin;
+use quorate_attest::wording;
 use quorate_ops::settle::{self, Listing};
 use quorate_proto::pb::v1::{AgentState, ClusterStatus, GetStatusResponse};
 use serde::Serialize;
@@ -47,8 +48,8 @@ pub(super) fn draw_listing(listing: &Listing, is_guided: bool, paper: &mut Paper
     let count = listing.differences.len() + listing.postponed;
     paper.facts(&[("agents heard", heard), ("differences", count.to_string())]);
     for unknown in &listing.unknown {
-        let cause = unknown.why.split_once("; add --agent").filter(|_| is_guided);
-        let why = cause.map_or(unknown.why.as_str(), |(cause, _)| cause);
+        let why =
+            if is_guided { wording::without_agent_options(&unknown.why) } else { &unknown.why };
         let text = format!("unknown: agent {}: {why}", unknown.agent);
         paper.line(paper.tone(Tone::Warn, text));
     }

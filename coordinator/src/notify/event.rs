@@ -9,7 +9,7 @@ use quorate_attest::{
     ladder::Severity,
     log_time::LogTime,
     remediation::Kind,
-    shell, terminal,
+    shell, terminal, wording,
 };
 use quorate_core::notify::{EVENT_BYTES_MAX, Event};
 
@@ -109,7 +109,7 @@ impl<'a> Topic<'a> {
             since: self.since,
             severity: self.severity,
             cluster: self.cluster.clone(),
-            summary: clip(&format!("{}: {summary}", self.cluster), TEXT_BYTES_MAX),
+            summary: clip(&wording::with_cluster(&self.cluster, summary), TEXT_BYTES_MAX),
             command: command.into(),
             details: BTreeMap::new(),
         }

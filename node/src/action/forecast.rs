@@ -1,19 +1,16 @@
 //! The obstacles that a preflight in a healthy cluster predicts for an outage (*true-forecast*).
 
+use quorate_attest::wording::{self, DiskProblem};
+
 use super::{ConditionResult, Precondition, Preflight};
 
-/// The start of the error of a [`MemberReader`](super::MemberReader) that cannot read a disk at all.
-pub(crate) const NO_DISK_READING: &str = "this system's data cannot be read while it is stopped";
-/// The start of the error of a [`MemberReader`](super::MemberReader) that reads a disk only once the
-/// member has stopped.
-pub(crate) const DISK_IN_USE: &str = "the running member holds its data";
 /// The start of the problem in the reading of a stopped member whose disk could not be read.
-pub const DISK_UNREADABLE: &str = "it is stopped, and its disk cannot be read";
+pub const DISK_UNREADABLE: &str = DiskProblem::Unreadable.sentence();
 /// The problem in the reading of a stopped member whose disk is empty, although it held data.
-pub const DATA_GONE: &str = "its data is gone; check that its volume is mounted";
+pub const DATA_GONE: &str = DiskProblem::DataGone.sentence();
 /// The start of the problem in the reading of a running member that waits to be added to its cluster.
 /// The rest says how to add it.
-pub const NOT_ADDED: &str = "it has not been added";
+pub const NOT_ADDED: &str = wording::NOT_ADDED;
 
 /// The preconditions that hold only in an outage, by their name up to the first colon.
 const ONLY_IN_AN_OUTAGE: [&str; 7] =

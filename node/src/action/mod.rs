@@ -40,7 +40,6 @@ use thiserror::Error;
 use tokio_util::sync::CancellationToken;
 
 pub use self::forecast::{DATA_GONE, DISK_UNREADABLE, NOT_ADDED};
-pub(crate) use self::forecast::{DISK_IN_USE, NO_DISK_READING};
 pub use self::parameters::{Carrier, Parameter, Parameters};
 pub(crate) use self::permit::PermitOffers;
 pub use self::permit::{Armed, Carried, NotOffered, Permission, Permits};

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::reading::{Reading, Role};
+use quorate_attest::wording::DiskProblem;
 
 /// The role of an adapter that reads its own member's role, history and position.
 #[async_trait]
@@ -25,7 +26,7 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// # Errors
     /// The data cannot be read, or this system has no way to read it.
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        Err(super::NO_DISK_READING.to_owned())
+        Err(DiskProblem::Unsupported.to_string())
     }
 
     /// Returns whether the member has ever been started on its data, where [`Self::read_disk`] cannot

@@ -9,10 +9,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::reading::{ReadingNote, Source};
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::blocking;
 use quorate_proto::resolve::timeout;
 
-use crate::action::DISK_UNREADABLE;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::gate::GateState;
@@ -86,15 +86,13 @@ impl FirstStart {
 
 /// Returns whether a stopped member's disk has data. One that cannot be read may have some.
 fn shows_data(note: &ReadingNote) -> bool {
-    let problem = note.reading.problem.as_deref();
     note.source == Source::Disk && note.reading.position > Some(0)
-        || problem.is_some_and(|why| why.starts_with(DISK_UNREADABLE))
+        || note.reading.disk_problem() == Some(DiskProblem::Unreadable)
 }
 
 #[cfg(test)]
 mod tests {
     use quorate_attest::reading::Reading;
-    use quorate_attest::start::DISK_PENDING;
     use quorate_world::{CLUSTER, World, note_signer};
 
     use super::*;
@@ -102,12 +100,12 @@ mod tests {
     #[test]
     fn only_a_disk_that_has_data_or_cannot_be_read_shows_an_earlier_run() {
         let (world, signer) = (World::new(), note_signer("agent", "n1"));
-        let unreadable = format!("{DISK_UNREADABLE}: its data may be half copied");
+        let unreadable = format!("{}: its data may be half copied", DiskProblem::Unreadable);
         for (source, position, problem, has_run) in [
             (Source::Disk, Some(41), None, true),
             (Source::Memory, None, Some(unreadable.as_str()), true),
             (Source::Disk, Some(0), None, false),
-            (Source::Memory, None, Some(DISK_PENDING), false),
+            (Source::Memory, None, Some(DiskProblem::Pending.sentence()), false),
             // It is in its first start, and does not answer the probe yet.
             (Source::Running, Some(1), None, false),
         ] {

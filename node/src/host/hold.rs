@@ -24,11 +24,10 @@ use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, Digest, MemberId, Nonce, Sentence};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::FencingToken;
+use quorate_attest::wording::{self, START_HOLD};
 
 /// First line of a hold's text.
 const FIRST_LINE: &str = "quorate-hold/v1";
-/// The beginning of the reason of a hold for a first or cold start. Its digest follows.
-const START_REASON: &str = "cluster start ";
 
 /// The stage of a hold.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -88,7 +87,7 @@ impl Hold {
             member: member.clone(),
             readmission: readmission(history, cluster, member),
             since,
-            reason: format!("{START_REASON}{digest}").parse().ok()?,
+            reason: format!("{START_HOLD}{digest}").parse().ok()?,
             nonce: Nonce::from_bytes([0; 16]),
             stage: Stage::Holding,
         })
@@ -101,7 +100,7 @@ impl Hold {
     }
 
     fn cited_by_start(&self) -> Option<Digest> {
-        self.reason.as_str().strip_prefix(START_REASON)?.parse().ok()
+        wording::start_of_hold(self.reason.as_str())
     }
 
     /// Parses [`Hold::text`]; `None` for any other text.

@@ -10,10 +10,10 @@ use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::cost::discards_data;
 use quorate_proto::file;
 
-use crate::action::DATA_GONE;
 use crate::host::durable;
 
 const FIRST_LINE: &str = "quorate-reading-state/v1";
@@ -138,7 +138,7 @@ impl Memory {
         let is_empty = matches!(&attempt, Attempt::Disk(disk) if disk.position == Some(0));
         // Its volume may only be unmounted, and what it held was acknowledged either way.
         let attempt = if is_empty && held > Some(0) && !may_be_empty {
-            let why = Some(DATA_GONE.to_owned());
+            let why = Some(DiskProblem::DataGone.to_string());
             Attempt::Failed { why, is_stopped: true }
         } else {
             attempt

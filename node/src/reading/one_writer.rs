@@ -6,10 +6,11 @@ use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::resolve::timeout;
 
 use super::Readings;
-use crate::action::{Action, DISK_IN_USE, MemberReader, NO_DISK_READING, Precondition, fencing};
+use crate::action::{Action, MemberReader, Precondition, fencing};
 use crate::log::trust::Succession;
 
 const NAME: &str = "one-writer";
@@ -93,13 +94,15 @@ impl Readings {
         let disk = match disk {
             Some(note) => note.reading.clone(),
             // Its host may have been powered on just now.
-            None => match timeout(deadline, reader?.read_disk(deadline)).await {
-                Ok(Ok(disk)) => disk,
-                Ok(Err(why)) if why.starts_with(NO_DISK_READING) => return None,
-                Ok(Err(why)) if why.starts_with(DISK_IN_USE) => return None,
-                // A disk that cannot be read now still has the role that it had.
-                Ok(Err(_)) | Err(_) => all.of(own)?.reading.clone(),
-            },
+            None => {
+                let read = timeout(deadline, reader?.read_disk(deadline)).await;
+                match read.map(|read| read.map_err(|why| DiskProblem::decode(&why))) {
+                    Ok(Ok(disk)) => disk,
+                    Ok(Err(Some(DiskProblem::Unsupported | DiskProblem::InUse))) => return None,
+                    // A disk that cannot be read now still has the role that it had.
+                    Ok(Err(_)) | Err(_) => all.of(own)?.reading.clone(),
+                }
+            }
         };
         // Every writer whose gate is open counts, also one that is down.
         let mut others = all.clone();

@@ -13,15 +13,16 @@ use crate::log_time::LogTime;
 use crate::note::SignatureLine;
 use crate::signed::{Signatures, Signed};
 use crate::text::words;
+use crate::wording::{self, SignOff};
 
 /// The key of the fact `check <incident>/<check> <result>:<value>`.
 pub const CHECK_FACT: &str = "check";
 /// The key of the fact `measure <name> <value>`, sent while a decision runs. No rule reads it.
 pub const MEASURE_FACT: &str = "measure";
 /// The start of each note of an execution record that holds such measurements.
-pub const SAMPLE_NOTE: &str = "measured at ";
+pub const SAMPLE_NOTE: &str = wording::SAMPLE_NOTE;
 /// The start of the sign-off, which ends the reason of a close.
-pub const SIGN_OFF: &str = "(signed off: ";
+pub const SIGN_OFF: &str = wording::SIGN_OFF;
 
 /// The number of observers whose reports stand in for that of the member's own agent.
 const OBSERVERS: usize = 2;
@@ -250,12 +251,9 @@ pub fn is_fresh(observe: &Observe, charter: &Charter, now: LogTime) -> bool {
 /// Such a reason ends in `(signed off: A B)`, `(signed off: all N checks)` or
 /// `(signed off: all but A B)`.
 pub fn is_signed_off(reason: &str, check: &str) -> bool {
-    let list = reason.strip_suffix(')').and_then(|rest| rest.rsplit_once(SIGN_OFF));
-    let names: Vec<&str> = list.map(|(_, names)| names.split(' ').collect()).unwrap_or_default();
-    match names.as_slice() {
-        ["all", "but", except @ ..] => !except.contains(&check),
-        ["all", _, "checks"] => true,
-        named => named.contains(&check),
+    match SignOff::decode(reason) {
+        SignOff::Only(named) => named.contains(&check),
+        SignOff::AllBut(except) => !except.contains(&check),
     }
 }
 

@@ -12,15 +12,14 @@ use quorate_attest::id::{ClusterId, Digest, IncidentId, Origin};
 use quorate_attest::leaf::{Decision, Leaf, Void};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::number::LeafIndex;
+use quorate_attest::wording::MissingRecord;
 use quorate_proto::record::Record;
 use serde_json::Value;
 
 use super::file::{DecisionTold, File, OutcomeTold};
 use super::known::{self, Closed, Known, Reader, abandons};
 use super::report::{fits, reported};
-use super::source::{
-    DecisionSource, LOST, LeafWithProof, NONE_NAMED, OutcomeRecord, OutcomeSource, Source,
-};
+use super::source::{DecisionSource, LeafWithProof, OutcomeRecord, OutcomeSource, Source};
 use super::tell::tell;
 use crate::audit::latest;
 use crate::clock;
@@ -274,9 +273,12 @@ impl<'t> Judge<'t> {
     ) -> Result<OutcomeRecord, Failure> {
         let inside = format!("{place}.record");
         let Some(text) = &told.record else {
-            return match (told.without_record.as_deref(), &told.signed_off) {
-                (Some(NONE_NAMED), None) if !report.names_record() => Ok(OutcomeRecord::NoneNamed),
-                (Some(LOST), Some(name)) if report.names_record() => {
+            let missing = told.without_record.as_deref().and_then(MissingRecord::decode);
+            return match (missing, &told.signed_off) {
+                (Some(MissingRecord::NoneNamed), None) if !report.names_record() => {
+                    Ok(OutcomeRecord::NoneNamed)
+                }
+                (Some(MissingRecord::Lost), Some(name)) if report.names_record() => {
                     self.operator(place, name)?;
                     Ok(OutcomeRecord::SignedOff(name.clone()))
                 }

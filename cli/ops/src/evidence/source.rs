@@ -52,11 +52,6 @@ pub(crate) enum OutcomeRecord {
     SignedOff(String),
 }
 
-/// The file's text for a report that names no record. Verifiers compare it, so it must not change.
-pub(crate) const NONE_NAMED: &str = "the signed report names no record";
-/// The file's text for a lost record. Verifiers compare it, so it must not change.
-pub(crate) const LOST: &str = "no coordinator holds it, and an operator closes without it";
-
 impl DecisionSource {
     /// Returns the executors whose reports are still awaited. There are none if the decision was
     /// refused, abandoned or continued by a later one.

@@ -9,13 +9,12 @@ use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
+use quorate_attest::wording::MissingRecord;
 
 use super::file::{
     DecisionTold, EndTold, FORMAT, File, OutcomeTold, PlaybookTold, RtoTold, VoidTold, VoterTold,
 };
-use super::source::{
-    DecisionSource, LOST, LeafWithProof, NONE_NAMED, OutcomeRecord, OutcomeSource, Source,
-};
+use super::source::{DecisionSource, LeafWithProof, OutcomeRecord, OutcomeSource, Source};
 
 /// Derives the document.
 pub(crate) fn tell(
@@ -118,8 +117,12 @@ fn outcome(one: &OutcomeSource) -> OutcomeTold {
     let report = &leaf.report.statement;
     let (record, why, signed_off) = match &one.record {
         OutcomeRecord::Here(text) => (Some(text.clone()), None, None),
-        OutcomeRecord::NoneNamed => (None, Some(NONE_NAMED.to_owned()), None),
-        OutcomeRecord::SignedOff(name) => (None, Some(LOST.to_owned()), Some(name.clone())),
+        OutcomeRecord::NoneNamed => {
+            (None, Some(MissingRecord::NoneNamed.sentence().to_owned()), None)
+        }
+        OutcomeRecord::SignedOff(name) => {
+            (None, Some(MissingRecord::Lost.sentence().to_owned()), Some(name.clone()))
+        }
     };
     OutcomeTold {
         agent: leaf.agent.to_string(),

@@ -1,5 +1,6 @@
 //! Conversion of coordinators' errors to failures.
 
+use quorate_attest::wording;
 use quorate_proto::client::{Attempt, Attempts, CallError};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::exit_code::ExitCode;
@@ -110,9 +111,7 @@ fn no_quorum(attempts: &Attempts) -> Failure {
 
 /// Returns an attempt's cause without the address and the OS error number.
 fn plainly(attempt: &Attempt) -> String {
-    let why = attempt.why.rsplit(&format!("{}: ", attempt.address)).next().unwrap_or_default();
-    let why = why.strip_prefix(&format!("coordinator {}: ", attempt.id)).unwrap_or(why);
-    let why = why.split(" (os error").next().unwrap_or_default();
+    let why = wording::cause_of_failed_call(&attempt.why, attempt.id, &attempt.address);
     let mut letters = why.chars();
     letters.next().map(|first| first.to_lowercase().chain(letters).collect()).unwrap_or_default()
 }

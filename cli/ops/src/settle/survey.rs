@@ -7,6 +7,7 @@ use quorate_attest::charter::{AgentLine, Charter};
 use quorate_attest::id::KeyName;
 use quorate_attest::memory::Subject;
 use quorate_attest::preflight::printable;
+use quorate_attest::wording::NO_AGENT_ADDRESS;
 use quorate_node::config::{Config, TlsFiles};
 use quorate_node::gate::GateState;
 use quorate_node::log::trust::Testimony;
@@ -63,9 +64,8 @@ type Candidates = Vec<(String, String)>;
 /// An option is malformed, or a file is no agent's state of this deployment.
 pub fn survey(context: &Context, charter: &Charter, inquiry: &Inquiry) -> Result<Survey, Failure> {
     let mut survey = Survey { keep: inquiry.keep.iter().cloned().collect(), ..Survey::default() };
-    let no_address = "its address is unknown; add --agent ID=HOST:PORT or --agent-state FILE";
     let agents = charter.agent.iter().map(|line| last(line.key.name().as_str()).to_owned());
-    let mut missing: BTreeMap<_, _> = agents.map(|id| (id, no_address.to_owned())).collect();
+    let mut missing: BTreeMap<_, _> = agents.map(|id| (id, NO_AGENT_ADDRESS.to_owned())).collect();
     for path in &inquiry.states {
         let (state, testimony) = from_file(path, charter)?;
         let agent = charter.agents(&state.cluster).find(|line| line.member == state.member);

@@ -1,7 +1,7 @@
 //! Decisions, proposals and incidents as several pages show them.
 
 use askama::{Template, filters::HtmlSafe};
-use quorate_attest::{preflight::Loss, shell};
+use quorate_attest::{preflight::Loss, shell, wording};
 use quorate_proto::{
     cost::Cost,
     pb::v1::{self as pb, ActionClass, AgentState, DecisionState, ProposalState, ValidatorRole},
@@ -187,12 +187,7 @@ impl ProposalCard {
         let is_live = proposal.leaf_index.is_none();
         let wait = |refusal: &pb::Refusal| Wait {
             // The time follows as a countdown.
-            message: refusal
-                .message
-                .split("; next allowed 2")
-                .next()
-                .unwrap_or_default()
-                .to_owned(),
+            message: wording::without_next_allowed(&refusal.message).to_owned(),
             until: Time::of(refusal.next_allowed, now),
             command: Command::unless_empty("To go ahead", &refusal.command),
         };

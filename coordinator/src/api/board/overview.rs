@@ -12,7 +12,7 @@ use super::{
     error::{Page, PageError, render},
     frame::Frame,
     source::PAGE_MAX,
-    widgets::{Badge, Chip, Command, Facts, Time, Tone, lasts, millis, span, word},
+    widgets::{Badge, Chip, Command, Facts, Time, Tone, lasts, millis, short_span, span, word},
 };
 
 /// The newest decisions on the overview.
@@ -475,12 +475,10 @@ impl BudgetRow {
     fn new(budget: pb::Budget, frame: &Frame) -> Self {
         let attempts = (budget.attempts > 0)
             .then(|| format!("{} of {}", budget.attempts, budget.attempts_max));
-        // Shown without a second unit of zero, as in `1h 0m`.
-        let period = millis(budget.period).map(span).unwrap_or_default();
         let next_allowed = Time::of(budget.next_allowed, frame.now_ms);
         Self {
             is_used: budget.used > 0 || budget.attempts > 0 || next_allowed.is_some(),
-            period: period.split(" 0").next().unwrap_or_default().to_owned(),
+            period: millis(budget.period).map(short_span).unwrap_or_default(),
             next_allowed,
             facts: Facts::default()
                 .time("Cooldown ends", budget.cooldown_until, frame.now_ms)

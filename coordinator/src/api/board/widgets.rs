@@ -2,6 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 use quorate_attest::log_time::LogTime;
+use quorate_attest::wording::Suggestion;
 use quorate_proto::wkt::{Duration, Timestamp};
 
 /// A time, shown relative to now and in UTC. The script keeps the relative part running.
@@ -32,13 +33,26 @@ impl Time {
 
 /// Formats milliseconds in at most two units, such as `4m 12s`.
 pub(super) fn span(ms: u64) -> String {
+    match units(ms) {
+        (first, Some((count, unit))) => format!("{first} {count}{unit}"),
+        (first, None) => first,
+    }
+}
+
+/// Like [`span`], but without a second unit of zero, as in `1h 0m`.
+pub(super) fn short_span(ms: u64) -> String {
+    if let (first, Some((0, _))) = units(ms) { first } else { span(ms) }
+}
+
+/// Splits a duration into its largest unit, as text, and the count and letter of the next one.
+fn units(ms: u64) -> (String, Option<(u64, char)>) {
     let seconds = ms / 1_000;
     let (minutes, hours, days) = (seconds / 60, seconds / 3_600, seconds / 86_400);
     match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds}s"),
-        (0, 0, _) => format!("{minutes}m {}s", seconds % 60),
-        (0, _, _) => format!("{hours}h {}m", minutes % 60),
-        _ => format!("{days}d {}h", hours % 24),
+        (0, 0, 0) => (format!("{seconds}s"), None),
+        (0, 0, _) => (format!("{minutes}m"), Some((seconds % 60, 's'))),
+        (0, _, _) => (format!("{hours}h"), Some((minutes % 60, 'm'))),
+        _ => (format!("{days}d"), Some((hours % 24, 'h'))),
     }
 }
 
@@ -112,21 +126,13 @@ impl HtmlSafe for Command {}
 impl Command {
     pub(super) fn new(label: impl Into<String>, line: impl Into<String>) -> Self {
         let line: String = line.into();
-        Self { label: label.into(), is_command: is_command(&line), line }
+        Self { label: label.into(), is_command: Suggestion::decode(&line).is_command(), line }
     }
 
     /// Returns `None` for the empty line that the API sends where there is no command.
     pub(super) fn unless_empty(label: &str, line: &str) -> Option<Self> {
         (!line.is_empty()).then(|| Self::new(label, line))
     }
-}
-
-/// Returns whether `line` is a command and nothing else. In place of one, a refusal may have a
-/// sentence such as `quorate agent run, on the host of n2`.
-fn is_command(line: &str) -> bool {
-    let line = line.replace(r"\'", "");
-    let is_prose = |part: &str| [", ", ";", "`", "…"].iter().any(|mark| part.contains(*mark));
-    line.starts_with("quorate ") && !line.split('\'').step_by(2).any(is_prose)
 }
 
 /// The place for the browser's verdict on a decision. The server claims nothing. It lists the facts
@@ -208,6 +214,13 @@ mod tests {
 
     fn can_be_copied(line: impl Into<String>) -> bool {
         Command::new("To go ahead", line).render().unwrap().contains("data-copy")
+    }
+
+    #[test]
+    fn a_short_span_omits_only_a_second_unit_of_zero() {
+        let spans = [0, 61_000, 3_600_000, 90_000_000];
+        assert_eq!(spans.map(span), ["0s", "1m 1s", "1h 0m", "1d 1h"]);
+        assert_eq!(spans.map(short_span), ["0s", "1m 1s", "1h", "1d 1h"]);
     }
 
     #[test]

@@ -6,7 +6,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::closing::SAMPLE_NOTE;
 use quorate_attest::{
     agent_statement::{Effect, Report},
     charter::Charter,
@@ -17,6 +16,7 @@ use quorate_attest::{
     proposal::Proposal,
     remediation::Kind,
     signed::Signed,
+    wording,
 };
 use quorate_proto::{
     blocking,
@@ -208,7 +208,7 @@ impl Context {
         for digest in &report.evidence {
             let bytes = self.records.get(*digest).await.ok().flatten();
             if let Some(record) = bytes.and_then(|bytes| Record::from_bytes(&bytes).ok()) {
-                let told = record.notes.iter().filter(|note| !note.starts_with(SAMPLE_NOTE));
+                let told = record.notes.iter().filter(|note| !wording::is_sample(note));
                 let notes = Some(Vec::from_iter(told.map(String::as_str)).join("; "))
                     .filter(|notes| !notes.is_empty());
                 return notes.map(|notes| printable(&notes, DETAIL_BYTES_MAX));

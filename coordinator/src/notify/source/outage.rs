@@ -8,6 +8,7 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     reading::{AlarmKind, Cause},
     remediation::{Class, Kind},
+    wording,
 };
 use quorate_core::{Ledger, notify::Event};
 use quorate_store::LeavesView;
@@ -177,7 +178,7 @@ pub(super) fn join(pages: &Pages, event: Event) -> Event {
             && is_local
             && detail(&event, "result") != "harmful");
     let asks = if is_symptom { "false" } else { "" };
-    let own = event.summary.strip_prefix(&format!("{}: ", event.cluster)).unwrap_or(&event.summary);
+    let own = wording::without_cluster(&event.cluster, &event.summary);
     // The verdict trails an effective declaration by some seconds, and would contradict it.
     let has_recovered = event.kind == event::PROPOSAL_CLOSED
         && detail(&event, "kind") == Kind::DeclareDead.as_str()

@@ -1,9 +1,10 @@
 //! Reads this agent's member as a recovery would: while it runs, and from its disk.
 
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
-use crate::action::{DISK_IN_USE, MemberReader, NO_DISK_READING, PREFLIGHT_MAX};
+use crate::action::{MemberReader, PREFLIGHT_MAX};
 use crate::host::patience;
 use crate::probe;
 
@@ -40,10 +41,12 @@ impl Rehearsal<'_> {
         };
         let disk = match read.unwrap_or_else(late) {
             Ok(disk) => disk,
-            Err(why) if why.starts_with(NO_DISK_READING) || why.starts_with(DISK_IN_USE) => {
-                return Vec::new();
+            Err(why) => {
+                return match DiskProblem::decode(&why) {
+                    Some(DiskProblem::Unsupported | DiskProblem::InUse) => Vec::new(),
+                    _ => vec![unreadable(&why)],
+                };
             }
-            Err(why) => return vec![unreadable(&why)],
         };
         let check = match disk.problem.as_ref().filter(|_| disk.position.is_none()) {
             Some(why) => unreadable(why),

@@ -12,14 +12,14 @@ use quorate_attest::position::Position;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_attest::start::DISK_PENDING;
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::pace;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
 use super::INTERVAL;
-use crate::action::{Adapter, DISK_UNREADABLE, NO_DISK_READING};
+use crate::action::Adapter;
 use crate::adapters::Adapters;
 use crate::host::patience::timeout;
 use crate::reading::{Attempt, Doubt, Memory, Readings};
@@ -161,13 +161,15 @@ impl Poller {
         }
         match disk {
             Disk::Read(reading, _) => Attempt::Disk(reading.clone()),
-            Disk::Reading(_) => Attempt::Failed { why: Some(DISK_PENDING.to_owned()), is_stopped },
+            Disk::Reading(_) => {
+                Attempt::Failed { why: Some(DiskProblem::Pending.to_string()), is_stopped }
+            }
             // It is read after the decision. Until then a start must not take it for unreadable.
             Disk::Unread if is_stopped && self.adapters.starts().is_some() => {
-                Attempt::Failed { why: Some(DISK_PENDING.to_owned()), is_stopped }
+                Attempt::Failed { why: Some(DiskProblem::Pending.to_string()), is_stopped }
             }
-            Disk::Failed { why: cause, .. } if !cause.starts_with(NO_DISK_READING) => {
-                let why = format!("{DISK_UNREADABLE}: {cause}");
+            Disk::Failed { why: cause, .. } if !is_unsupported(cause) => {
+                let why = format!("{}: {cause}", DiskProblem::Unreadable);
                 Attempt::Failed { why: Some(why), is_stopped }
             }
             Disk::Unread | Disk::Failed { .. } => Attempt::Failed { why: Some(why), is_stopped },
@@ -193,9 +195,7 @@ impl Poller {
                 };
                 match read().await {
                     // A start that failed at once may have had the disk open.
-                    Err(why)
-                        if !why.starts_with(NO_DISK_READING) && adapters.starts().is_some() =>
-                    {
+                    Err(why) if !is_unsupported(&why) && adapters.starts().is_some() => {
                         tokio::time::sleep(INTERVAL * 2).await;
                         read().await
                     }
@@ -271,6 +271,11 @@ fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
             && new.observed.distance(old.observed) >= SAVE_AFTER
     });
     has_moved || !memory.is_like(saved)
+}
+
+/// Returns whether a reader's `error` means that its system has no reading from a disk.
+fn is_unsupported(error: &str) -> bool {
+    DiskProblem::decode(error) == Some(DiskProblem::Unsupported)
 }
 
 #[cfg(test)]

@@ -11,7 +11,8 @@ use quorate_attest::preflight::{AcceptedLoss, Loss};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
-use quorate_attest::start::{DISK_PENDING, StartKind};
+use quorate_attest::start::StartKind;
+use quorate_attest::wording::DiskProblem;
 
 use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Measure, Verdict};
@@ -133,8 +134,9 @@ impl Judge<'_> {
             rest.renewed(member).is_some_and(|note| note.reading.serving != Some(true))
         };
         let cause = rest.iter().find_map(|(member, _)| {
-            let problem = rest.renewed(member)?.reading.problem.as_deref()?;
-            let problem = if problem == DISK_PENDING { "it is stopped" } else { problem };
+            let reading = &rest.renewed(member)?.reading;
+            let is_pending = reading.disk_problem() == Some(DiskProblem::Pending);
+            let problem = if is_pending { "it is stopped" } else { reading.problem.as_deref()? };
             Some(format!(" ({member}: {problem})"))
         });
         let cause = cause.unwrap_or_default();

@@ -8,9 +8,10 @@ use std::time::Duration;
 use quorate_attest::id::ProposalId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::{Reading, Role};
+use quorate_attest::wording::DiskProblem;
 use tokio_util::sync::CancellationToken;
 
-use crate::action::{NO_DISK_READING, Snapshots};
+use crate::action::Snapshots;
 use crate::host::program::Program;
 use crate::toolkit::guarded::GuardedSystems;
 
@@ -81,7 +82,7 @@ impl System {
     ) -> Result<Reading, String> {
         let own = match self.guarded.reader() {
             Some(reader) => reader.read_disk(deadline).await,
-            None => Err(NO_DISK_READING.to_owned()),
+            None => Err(DiskProblem::Unsupported.to_string()),
         };
         let mut reading = match self.commanded_role(Some(directory), deadline).await {
             Some(role) => {

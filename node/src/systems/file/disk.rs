@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::Reading;
+use quorate_attest::wording::DiskProblem;
 use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::FileAdapter;
 use super::settings::Source;
-use crate::action::{DISK_IN_USE, NO_DISK_READING};
 use crate::host::held;
 use crate::host::orphan::kill_orphans;
 use crate::toolkit::wait::Wait;
@@ -75,7 +75,7 @@ impl Disk {
 impl FileAdapter {
     pub(super) async fn read_stopped(&self) -> Result<Reading, String> {
         if self.service.is_starting_or_running().await {
-            return Err(DISK_IN_USE.to_owned());
+            return Err(DiskProblem::InUse.to_string());
         }
         let this = self.clone();
         let reading = tokio::spawn(async move {
@@ -94,7 +94,8 @@ impl FileAdapter {
         if !self.here.has_data(&self.values()).await? {
             return Ok(Reading::at(Some(0)));
         }
-        let source = self.here.file.read.stopped.as_ref().ok_or(NO_DISK_READING)?;
+        let source =
+            self.here.file.read.stopped.as_ref().ok_or(DiskProblem::Unsupported.sentence())?;
         let now = stamp(self.here.data.clone()).await;
         let stands = |it: &&LastReading| {
             it.stamp == now && (it.result.is_ok() || it.at.elapsed() < FAILURE_STANDS)
@@ -106,7 +107,7 @@ impl FileAdapter {
                 let stop = CancellationToken::new();
                 let result = self.run_stopped(source, deadline, &stop).await;
                 if stop.is_cancelled() {
-                    return Err(DISK_IN_USE.to_owned());
+                    return Err(DiskProblem::InUse.to_string());
                 }
                 let stamp = stamp(self.here.data.clone()).await;
                 *last = Some(LastReading { result: result.clone(), at: Instant::now(), stamp });
@@ -129,21 +130,25 @@ impl FileAdapter {
     async fn exclude_starts(&self) -> Result<std::fs::File, String> {
         // Another user's command, such as a local `doctor`'s, could leave files that the member cannot open.
         if self.agent.data_dir().is_err() {
-            return Err(format!("{NO_DISK_READING}, except by its running agent"));
+            return Err(format!("{}, except by its running agent", DiskProblem::Unsupported));
         }
         let wait = Wait::at_most(POLL * 10, POLL);
         let lock = loop {
             match held::exclude_starts(&self.here.state) {
                 Ok(Some(lock)) => break lock,
-                Ok(None) => wait.again_or(DISK_IN_USE).await?,
+                Ok(None) => wait.again_or(DiskProblem::InUse.sentence()).await?,
                 Err(why) => return Err(format!("cannot lock the gate: {why}")),
             }
         };
         kill_orphans(&self.reading_id());
         if self.service.is_starting_or_running().await {
-            return Err(DISK_IN_USE.to_owned());
+            return Err(DiskProblem::InUse.to_string());
         }
-        self.service.remains.check().await.map_err(|why| format!("{DISK_IN_USE}: {why}"))?;
+        self.service
+            .remains
+            .check()
+            .await
+            .map_err(|why| format!("{}: {why}", DiskProblem::InUse))?;
         Ok(lock)
     }
 

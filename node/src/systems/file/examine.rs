@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{START_PARAM, StartKind};
+use quorate_attest::wording::DiskProblem;
 
 use super::METHOD;
 use super::adapter::{FileAdapter, witness_of};
@@ -13,9 +14,7 @@ use super::installation::ASK;
 use super::script::SHELL;
 use super::settings::Probe;
 use crate::action::role::Starts as _;
-use crate::action::{
-    Action, DISK_IN_USE, Measure, NO_DISK_READING, Precondition, Preflight, PrepareRefused, Witness,
-};
+use crate::action::{Action, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::program::Program;
 use crate::remediations::declare::survivor::{can_stop, copy_time, silent};
 use crate::toolkit::service::Manager;
@@ -157,13 +156,14 @@ impl FileAdapter {
             Err(why) => why,
         };
         let member = &self.here.member;
-        let next = match self.read_stopped().await {
+        let why = match self.read_stopped().await {
             Ok(reading) => return Ok((reading, "disk")),
-            Err(why) if why.starts_with(DISK_IN_USE) => "stop it, so that its disk can be read",
-            Err(why) if why.starts_with(NO_DISK_READING) => {
-                "start it, or add [read] stopped_position"
-            }
-            Err(why) => {
+            Err(why) => why,
+        };
+        let next = match DiskProblem::decode(&why) {
+            Some(DiskProblem::InUse) => "stop it, so that its disk can be read",
+            Some(DiskProblem::Unsupported) => "start it, or add [read] stopped_position",
+            _ => {
                 return Err(format!(
                     "cannot read the disk of {member}: {why}; if it is damaged, choose another survivor"
                 ));

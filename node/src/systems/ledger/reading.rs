@@ -8,11 +8,12 @@ use std::time::Duration;
 use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::reading::{Reading, Role};
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::{blocking, shell};
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
-use crate::action::{MemberReader, NO_DISK_READING, NOT_ADDED};
+use crate::action::{MemberReader, NOT_ADDED};
 use crate::host::{patience, place};
 
 /// The time that the other nodes get to name their leader.
@@ -62,7 +63,7 @@ impl MemberReader for LedgerAdapter {
     /// Only a disk without data has a position. Version A discards its state at a start, and version B
     /// finds its heights only by executing its write-ahead log.
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        let directory = self.directory.clone().ok_or(NO_DISK_READING)?;
+        let directory = self.directory.clone().ok_or(DiskProblem::Unsupported.sentence())?;
         let failed = format!("cannot list {}", directory.display());
         let names = blocking::run(move || place::entries(&directory)).await;
         let names =
@@ -71,7 +72,7 @@ impl MemberReader for LedgerAdapter {
         if names.iter().all(|name| name == "node_id" || name.as_encoded_bytes().starts_with(b".")) {
             return Ok(Reading::at(Some(0)));
         }
-        Err(format!("{NO_DISK_READING}: only a start of the Ledger gives its heights"))
+        Err(format!("{}: only a start of the Ledger gives its heights", DiskProblem::Unsupported))
     }
 
     async fn was_started(&self) -> Option<bool> {

@@ -4,11 +4,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::reading::Reading;
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::file;
 
 use super::VERIFY_BLOCKS;
 use super::database::Database;
-use crate::action::NO_DISK_READING;
 use crate::host::ProcessConfig;
 use crate::host::launch::Launch;
 use crate::host::launch::yaml::Document;
@@ -168,7 +168,7 @@ impl Files {
 
     /// Reads the node's database. This call blocks.
     pub(super) fn read_database(&self) -> Result<Reading, String> {
-        let unknown = || format!("{NO_DISK_READING}: neo-go's database was not found");
+        let unknown = || format!("{}: neo-go's database was not found", DiskProblem::Unsupported);
         let database = self.config()?.database.ok_or_else(unknown)?.below(&self.base);
         let failed = |why: std::io::Error| {
             let path = database.path().display();

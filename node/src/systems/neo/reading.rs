@@ -6,14 +6,15 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::reading::{Reading, Role};
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::blocking;
 
 use super::NeoAdapter;
 use super::message::Key;
 use super::nodes::{LAG_MAX, Tip, lag};
 use super::traffic::Traffic;
+use crate::action::MemberReader;
 use crate::action::chain::missed_max;
-use crate::action::{MemberReader, NO_DISK_READING};
 use crate::host::patience;
 
 /// The time that the other nodes get to give their heights.
@@ -53,7 +54,7 @@ impl MemberReader for NeoAdapter {
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
-        let files = self.files.clone().ok_or(NO_DISK_READING)?;
+        let files = self.files.clone().ok_or(DiskProblem::Unsupported.sentence())?;
         blocking::run(move || files.read_database()).await.map_err(|why| why.to_string())?
     }
 }

@@ -14,6 +14,7 @@ use async_trait::async_trait;
 use futures::future::join_all;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{Fork, Gap, Reading, Role};
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::blocking;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
@@ -21,7 +22,7 @@ use tokio::time::Instant;
 use super::info::Info;
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
-use crate::action::{MemberReader, NO_DISK_READING};
+use crate::action::MemberReader;
 use crate::host::launch::Launch;
 use crate::probe::Probe;
 use crate::toolkit::peers::Peers;
@@ -149,8 +150,9 @@ impl Reader {
     }
 
     async fn settings(&self) -> Result<(Settings, Launch), String> {
-        let launch = self.service.as_ref().ok_or(NO_DISK_READING)?.launch().await?;
-        launch.arguments_of(super::PROGRAM).ok_or(NO_DISK_READING)?;
+        let launch =
+            self.service.as_ref().ok_or(DiskProblem::Unsupported.sentence())?.launch().await?;
+        launch.arguments_of(super::PROGRAM).ok_or(DiskProblem::Unsupported.sentence())?;
         let read = blocking::run(move || Ok((Settings::read(&launch)?, launch))).await;
         read.map_err(|why| why.to_string())?
     }

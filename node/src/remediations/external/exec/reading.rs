@@ -6,12 +6,13 @@ use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{FORKS_MAX, Fork, Reading};
 use quorate_attest::remediation::Kind;
+use quorate_attest::wording::DiskProblem;
 use serde::Deserialize;
 use serde_json::Value;
 
 use super::ExecAdapter;
 use super::document::untargeted;
-use crate::action::{DISK_IN_USE, MemberReader, NO_DISK_READING};
+use crate::action::MemberReader;
 
 /// The time in which a running member's program answers `read`.
 const READ: Duration = Duration::from_secs(5);
@@ -86,9 +87,13 @@ impl MemberReader for ExecAdapter {
             .await
             .is_ok()
         {
-            return Err(DISK_IN_USE.to_owned());
+            return Err(DiskProblem::InUse.to_string());
         }
         let reading = self.read("read_disk", deadline).await?;
-        if reading == Reading::default() { Err(NO_DISK_READING.to_owned()) } else { Ok(reading) }
+        if reading == Reading::default() {
+            Err(DiskProblem::Unsupported.to_string())
+        } else {
+            Ok(reading)
+        }
     }
 }
