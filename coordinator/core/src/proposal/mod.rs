@@ -216,6 +216,6 @@ impl Rejection {
             return Some(override_command("budget", id, 1));
         }
         let is_too_late = !charter.is_v2() && proposal.has_votes();
-        self.remedy().filter(|remedy| !(is_too_late && remedy.starts_with("quorate override ")))
+        self.remedy().filter(|_| !(is_too_late && self.suggests_override()))
     }
 }

@@ -95,7 +95,8 @@ pub(crate) fn fit_commands(
     let Some(ledger) = machine.state().ledger() else { return };
     let open = machine.state().open().get(proposal);
     for (reason, shown) in waiting.iter().zip(shown) {
-        let is_override = shown.command.starts_with("quorate override ");
+        // A refusal that rests on stale facts has lost its command already.
+        let is_override = reason.suggests_override() && !shown.command.is_empty();
         match open.map(|open| reason.remedy_for(ledger.charter(), open)) {
             Some(Some(command)) if matches!(reason, Rejection::BudgetExhausted { .. }) => {
                 shown.command = command;
@@ -244,7 +245,9 @@ pub(crate) fn assessment(
     waiting_for.retain(|reason| !reason.is_pending_preflight());
     let mut blocks = refusals(&waiting_for, now);
     if let Some(age) = stale_facts(machine, cluster, now) {
-        blocks.iter_mut().for_each(|block| mark_stale_facts(block, age));
+        for (reason, block) in waiting_for.iter().zip(&mut blocks) {
+            mark_stale_facts(block, reason, age);
+        }
     }
     fit_commands(machine, &id, &waiting_for, &mut blocks);
     pb::Assessment {
@@ -273,8 +276,8 @@ fn stale_facts(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<S
 
 /// Marks a refusal that rests on stale facts. Agents refresh facts only while a proposal is open,
 /// so operators should not override such a refusal.
-fn mark_stale_facts(block: &mut pb::Refusal, age: Span) {
-    if block.command.starts_with("quorate override ") {
+fn mark_stale_facts(block: &mut pb::Refusal, reason: &Rejection, age: Span) {
+    if reason.suggests_override() {
         block.command.clear();
         let age = age.words();
         block.message +=
@@ -411,6 +414,9 @@ pub(crate) fn charter(charter: &Charter, leaf_index: u64) -> pb::Charter {
 
 #[cfg(test)]
 mod tests {
+    use quorate_attest::id::{Digest, ProposalId};
+    use quorate_core::{Lift, RuleRefused};
+
     use super::*;
 
     #[test]
@@ -419,15 +425,25 @@ mod tests {
             let command = command.to_owned();
             pb::Refusal { message: "n4 answers".to_owned(), command, ..pb::Refusal::default() }
         };
+        let reason = |lifted_by| {
+            Rejection::from(RuleRefused {
+                rule: "partition-not-death".parse().unwrap(),
+                cluster: "shop".parse().unwrap(),
+                proposal: Some(ProposalId(Digest::of(b"proposal"))),
+                facts: Vec::new(),
+                next_allowed: None,
+                lifted_by,
+            })
+        };
         let mut block = refusal("quorate override sign --rule partition-not-death");
-        mark_stale_facts(&mut block, Span::from_secs(3_725));
+        mark_stale_facts(&mut block, &reason(Lift::Override(2)), Span::from_secs(3_725));
         assert_eq!(block.command, "");
         assert_eq!(
             block.message,
             "n4 answers; facts are 1h2m5s old; agents refresh them once a proposal is open"
         );
         let mut other = refusal("quorate decision ack shop/1");
-        mark_stale_facts(&mut other, Span::from_secs(3_725));
+        mark_stale_facts(&mut other, &reason(Lift::Acknowledgement), Span::from_secs(3_725));
         assert_eq!(other, refusal("quorate decision ack shop/1"), "no rule is overridden here");
     }
 }

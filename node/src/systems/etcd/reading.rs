@@ -16,7 +16,6 @@ use super::store::Summary;
 use super::{EtcdAdapter, POSITION, wal};
 use crate::action::{MemberReader, Preflight};
 
-const UNREADABLE: &str = "cannot read the write-ahead log";
 /// The alarms under which etcd refuses writes, each with its cure. The graver one is first.
 const ALARMS: [(&str, &str); 2] = [
     (
@@ -69,10 +68,23 @@ impl MemberReader for EtcdAdapter {
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
+        Ok(self.disk_reading().await?.reading)
+    }
+}
+
+/// The result of reading the store and the write-ahead log.
+#[derive(Default)]
+struct DiskReading {
+    reading: Reading,
+    is_log_unreadable: bool,
+}
+
+impl EtcdAdapter {
+    async fn disk_reading(&self) -> Result<DiskReading, String> {
         let Some(stored) = self.stored_data().await? else {
             let mut empty = Reading::at(Some(0));
             empty.role = Some(Role::Follower);
-            return Ok(empty);
+            return Ok(DiskReading { reading: empty, is_log_unreadable: false });
         };
         let folder = self.wal_dir().await;
         let (path, applied) = (folder.clone(), stored.applied);
@@ -81,6 +93,7 @@ impl MemberReader for EtcdAdapter {
         let cluster = wal::cluster_id(&folder).unwrap_or(0);
         let mut reading = self.data_at(cluster, stored.revision);
         reading.role = Some(Role::Follower);
+        let is_log_unreadable = log.is_err();
         match log {
             Ok(log) => {
                 // A permission or an alarm can make etcd refuse a committed write.
@@ -97,17 +110,15 @@ impl MemberReader for EtcdAdapter {
             }
             Err(error) => {
                 reading.problem = Some(format!(
-                    "{UNREADABLE} in {}: {error}; if it is damaged, choose another survivor, or \
-                     else check etcd's wal-dir and the agent's permissions",
+                    "cannot read the write-ahead log in {}: {error}; if it is damaged, choose \
+                     another survivor, or else check etcd's wal-dir and the agent's permissions",
                     folder.display()
                 ));
             }
         }
-        Ok(reading)
+        Ok(DiskReading { reading, is_log_unreadable })
     }
-}
 
-impl EtcdAdapter {
     /// Returns the history, forks and position of this member's data.
     pub(super) fn data_at(&self, cluster: u64, revision: i64) -> Reading {
         let mut reading = Reading::at(u64::try_from(revision).ok());
@@ -173,11 +184,11 @@ impl EtcdAdapter {
 
     /// Adds the data that a start alone keeps to the survivor's preflight.
     pub(super) async fn add_kept(&self, preflight: &mut Preflight, deadline: Duration) {
-        let mut kept = self.read_disk(deadline).await.unwrap_or_default();
+        let DiskReading { reading: mut kept, is_log_unreadable } =
+            self.disk_reading().await.unwrap_or_default();
         // A cluster that works always has writes on their way.
         if let Some(problem) = kept.problem.take()
-            && (problem.starts_with(UNREADABLE)
-                || self.own.has_leader(POSITION.min(deadline)).await != Ok(true))
+            && (is_log_unreadable || self.own.has_leader(POSITION.min(deadline)).await != Ok(true))
         {
             preflight.warnings.push(format!("{}: {problem}", self.member));
         }

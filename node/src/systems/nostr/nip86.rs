@@ -75,6 +75,7 @@ pub(crate) fn build(
         lift_by_allowing: config.lift_by_allowing,
         control: control.transpose()?,
         evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
+        detects_floods: config.flood.is_some(),
     });
     flood::detect(context, config.flood, Arc::new(bans))
 }
@@ -88,6 +89,7 @@ struct Nip86 {
     lift_by_allowing: bool,
     control: Option<Control>,
     evidence: Option<Evidence>,
+    detects_floods: bool,
 }
 
 impl Nip86 {
@@ -161,7 +163,7 @@ impl BanList for Nip86 {
         if self.control.is_none() {
             gaps.push("no control publication is configured: a ban that blocks other keys is not detected".into());
         }
-        if self.evidence.is_none() {
+        if self.evidence.is_none() && !self.detects_floods {
             gaps.push(NO_EVIDENCE.into());
         }
         ("NIP-86 relay".into(), gaps)

@@ -75,6 +75,7 @@ pub(crate) fn build(
         patience: Duration::from_millis(config.patience_ms),
         control: control.transpose()?,
         evidence: config.evidence.map(|evidence| Evidence::new(context, evidence)).transpose()?,
+        detects_floods: config.flood.is_some(),
         session: Mutex::default(),
     });
     flood::detect(context, config.flood, Arc::new(bans))
@@ -94,6 +95,7 @@ struct Nostream {
     patience: Duration,
     control: Option<Control>,
     evidence: Option<Evidence>,
+    detects_floods: bool,
     session: Mutex<Session>,
 }
 
@@ -205,7 +207,7 @@ impl BanList for Nostream {
         if self.control.is_none() {
             gaps.push("no control publication is configured: a ban that blocks other keys is not detected".into());
         }
-        if self.evidence.is_none() {
+        if self.evidence.is_none() && !self.detects_floods {
             gaps.push(NO_EVIDENCE.into());
         }
         ("nostream".into(), gaps)

@@ -103,7 +103,7 @@ impl Rejection {
     #[must_use]
     pub fn remedy(&self) -> Option<String> {
         let command = match self {
-            Self::Rule(refused) => return refused.remedy(),
+            Self::Rule(refused) => return refused.remedy().map(Remedy::into_text),
             Self::BreakerOpen { cluster, target, .. } => reset_command(target.as_str(), cluster),
             Self::Cooldown { key, by, .. } => ack_command(match key {
                 BudgetKey::Class { cluster: Some(cluster), .. }
@@ -157,6 +157,28 @@ impl Rejection {
         };
         Some(command.into())
     }
+
+    /// Returns whether [`Self::remedy`] is the command that overrides a rule.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn suggests_override(&self) -> bool {
+        matches!(self, Self::Rule(refused) if matches!(refused.remedy(), Some(Remedy::Override(_))))
+    }
+}
+
+/// The next step after a rule's refusal.
+enum Remedy {
+    /// The command that overrides the rule.
+    Override(String),
+    /// Any other command or advice.
+    Other(String),
+}
+
+impl Remedy {
+    fn into_text(self) -> String {
+        let (Self::Override(text) | Self::Other(text)) = self;
+        text
+    }
 }
 
 fn reset_command(target: &str, cluster: &ClusterId) -> shell::Command {
@@ -206,47 +228,47 @@ impl RuleRefused {
         self.facts.iter().map(readable).collect()
     }
 
-    fn remedy(&self) -> Option<String> {
+    fn remedy(&self) -> Option<Remedy> {
         if self.rule.as_str() == CLOSING_RULE {
             let close = shell::quorate("incident close").argument(self.fact("incident")?);
             let close = close.option("--cluster", &self.cluster).option("--reason", "WHY");
             let open = self.fact("open")?.split(',');
-            return Some(open.fold(close, |close, check| close.option("--sign-off", check)).into());
+            return Some(Remedy::Other(
+                open.fold(close, |close, check| close.option("--sign-off", check)).into(),
+            ));
         }
         if let Some(hosts) = self.fact("hosts").filter(|_| self.rule.as_str() == "former-hosts") {
             let option = |host| format!("--param 'former={host} attest:powered-off'");
             let options = hosts.split(',').map(option).collect::<Vec<_>>().join(" ");
-            return Some(format!(
+            return Some(Remedy::Other(format!(
                 "make sure that these replaced hosts are off, and propose it again with {options}"
-            ));
+            )));
         }
         let proposal = self.proposal?;
-        match self.rule.as_str() {
+        let text = match self.rule.as_str() {
             "cluster-start" => {
-                return Some(
-                    shell::quorate("system start").option("--cluster", &self.cluster).into(),
-                );
+                shell::quorate("system start").option("--cluster", &self.cluster).into()
             }
-            "peer-minimum" => return self.more_peers(proposal),
-            "stop-proven" => return Some(self.stop_or_attest()),
+            "peer-minimum" => self.more_peers(proposal)?,
+            "stop-proven" => self.stop_or_attest(),
             "executor-silent" => {
                 let who = self.fact("who").unwrap_or("the executor");
-                return Some(format!(
+                format!(
                     "quorate agent run, on the host of {who}; if that host is lost, propose the \
                      action again with another --executor, or replace the host with `{}`",
                     rejoin_command(who)
-                ));
+                )
             }
             "partition-not-death" if self.fact("seen_up_by").is_some() => {
                 let who = self.fact("who").unwrap_or("the member");
-                return Some(format!("quorate agent hold --reason WHY, on the old host of {who}"));
+                format!("quorate agent hold --reason WHY, on the old host of {who}")
             }
             "partition-not-death" if self.fact("left_out_by").is_some() => {
                 let agent = self.fact("left_out_by").unwrap_or("the agent");
-                return Some(format!(
+                format!(
                     "replace the program of {agent} with this release and restart it; if it runs \
                      this release already, raise the rules with `quorate charter next --upgrade`"
-                ));
+                )
             }
             "left-alone" => {
                 let target = self.fact("target").unwrap_or("TARGET");
@@ -254,47 +276,45 @@ impl RuleRefused {
                     let create = shell::quorate("proposal create").argument(kind).argument(target);
                     create.option("--cluster", &self.cluster).option("--reason", "WHY").into()
                 };
-                return Some(match self.fact("after") {
+                match self.fact("after") {
                     Some("ban-peer") => propose("unban-peer"),
                     Some("isolate-member") => propose("unisolate-member"),
                     Some("halt") => "quorate proposal create resume, on what was halted".to_owned(),
                     Some("hold") => format!("quorate agent release, on the host of {target}"),
                     _ => reset_command(target, &self.cluster).into(),
-                });
+                }
             }
-            "settlement" => return Some("quorate recover settle".to_owned()),
-            "planned" => return Some(shell::quorate("vote approve").argument(proposal).into()),
+            "settlement" => "quorate recover settle".to_owned(),
+            "planned" => shell::quorate("vote approve").argument(proposal).into(),
             "starting" => {
                 let restart = shell::quorate("restart").argument(self.fact("who")?);
                 let restart = restart.option("--cluster", &self.cluster).option("--reason", "WHY");
-                return Some(format!("wait until its start_ms has passed, or run `{restart}`"));
+                format!("wait until its start_ms has passed, or run `{restart}`")
             }
             "operators-first" => {
-                return Some(
-                    shell::quorate("proposal show").argument(self.fact("proposal")?).into(),
-                );
+                shell::quorate("proposal show").argument(self.fact("proposal")?).into()
             }
             PREFLIGHT_RULE => {
                 let (state, loss) = (self.fact("state"), self.fact("loss"));
-                return Some(preflight_remedy(proposal, state, loss));
+                preflight_remedy(proposal, state, loss)
             }
             "held" => {
                 let who = self.fact("who").unwrap_or("its member");
-                return Some(format!("quorate agent release, on the host of {who}"));
+                format!("quorate agent release, on the host of {who}")
             }
             // These block only proposals that no operator has approved.
             "storm" | "hold" if self.lifted_by != Lift::Nothing => {
-                return Some(shell::quorate("vote approve").argument(proposal).into());
+                shell::quorate("vote approve").argument(proposal).into()
             }
-            _ => {}
-        }
-        match self.lifted_by {
-            Lift::Override(operators) => {
-                Some(override_command(self.rule.as_str(), proposal, operators))
-            }
-            Lift::Acknowledgement => Some(ack_command(proposal).into()),
-            Lift::Nothing => None,
-        }
+            rule => match self.lifted_by {
+                Lift::Override(operators) => {
+                    return Some(Remedy::Override(override_command(rule, proposal, operators)));
+                }
+                Lift::Acknowledgement => ack_command(proposal).into(),
+                Lift::Nothing => return None,
+            },
+        };
+        Some(Remedy::Other(text))
     }
 
     fn fact(&self, wanted: &str) -> Option<&str> {

@@ -16,7 +16,7 @@ use quorate_attest::remediation::Kind;
 use serde::Deserialize;
 
 use self::meter::{Limit, Meter};
-use super::{NO_EVIDENCE, is_pubkey, pubkey_of, relay};
+use super::{is_pubkey, pubkey_of, relay};
 use crate::action::role::{Bans, Detector, Roles};
 use crate::action::{
     Action, Adapter, ConditionResult, Description, Execution, Finding, Observation, Order,
@@ -147,7 +147,6 @@ impl Adapter for FloodAdapter {
     fn describe(&self) -> Description {
         let mut description = self.inner.describe();
         description.judges = vec![Kind::BanPeer];
-        description.gaps.retain(|gap| gap != NO_EVIDENCE);
         description.gaps.push("a flood under many keys or with false dates is not detected".into());
         description
     }
