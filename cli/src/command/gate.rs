@@ -12,7 +12,7 @@ use quorate_attest::shell;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
 use quorate_node::gate::{
-    Allowed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, join_only,
+    Allowed, Closed, Gate, Means, Refusal, Start, alone_launch, check_not_alone, join_only,
 };
 use quorate_node::host::launch::Launch;
 use quorate_node::systems;
@@ -122,14 +122,16 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     let end = Instant::now() + PATIENCE;
     await_hosts(&gate, args.wait_for_permit.unwrap_or(PATIENCE), &config, env)?;
     let decided = match (decide(&gate, means, args, end), args.wait_for_permit) {
-        (Err(Refusal::NoFreshHead { .. }), Some(limit)) => {
+        (Err(Closed::Liftable { .. }), Some(limit)) => {
             permit::wait(&mut gate, means, limit, (&config, env))
         }
         (decided, _) => decided,
     };
     let mut allowed = decided.map_err(|refusal| match (&refusal, &alone) {
-        (Refusal::Alone(_), Some(Err(cause))) => refused_alone("argument", chain(cause), &config),
-        _ => failure(&refusal, &config),
+        (Closed::Refused(Refusal::Alone(_)), Some(Err(cause))) => {
+            refused_alone("argument", chain(cause), &config)
+        }
+        _ => failure(refusal, &config),
     })?;
     // The host may have been suspended during the wait.
     hosts::require_open(&gate.check_hosts(), &config)?;
@@ -153,7 +155,7 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
             if program.is_none() {
                 launch
             } else {
-                join_only(&config, launch).map_err(|refusal| failure(&refusal, &config))?
+                join_only(&config, launch).map_err(|refusal| failure(refusal.into(), &config))?
             }
         }
     };
@@ -198,7 +200,7 @@ fn refused_by_file(refused: StartRefused, config: &Config) -> Failure {
     match refused {
         StartRefused::Alone(setting) => unpermitted(&setting, config),
         StartRefused::WouldBootstrap(why) => {
-            failure(&Refusal::WouldBootstrap { member, why }, config).help(rejoin(config))
+            failure(Refusal::WouldBootstrap { member, why }.into(), config).help(rejoin(config))
         }
         StartRefused::Unfinished(why) => {
             closed("unfinished", &why).with("cluster", &config.cluster).with("member", member)
@@ -229,17 +231,14 @@ fn await_hosts(gate: &Gate, limit: Duration, config: &Config, env: &Env) -> Resu
 
 /// Decides on the start. After a boot it waits for the agent, which starts together with the
 /// member.
-fn decide(
-    gate: &Gate,
-    means: Means<'_>,
-    args: &GateArgs,
-    end: Instant,
-) -> Result<Allowed, Refusal> {
+fn decide(gate: &Gate, means: Means<'_>, args: &GateArgs, end: Instant) -> Result<Allowed, Closed> {
     loop {
-        match gate.decide(means) {
-            Err(Refusal::Unheard { .. }) if Instant::now() < end => std::thread::sleep(POLL),
+        match gate.decide_with_cause(means) {
+            Err(Closed::Refused(Refusal::Unheard { .. })) if Instant::now() < end => {
+                std::thread::sleep(POLL)
+            }
             // The other hosts may be booting too.
-            Err(Refusal::NoFreshHead { is_heard: false, .. })
+            Err(Closed::Liftable { is_heard: false, .. })
                 if Instant::now() < end && args.wait_for_permit.is_none() =>
             {
                 std::thread::sleep(POLL * 4);
@@ -314,8 +313,13 @@ fn isolated(config: &Config, decision: DecisionNumber) -> Failure {
 const SETTLE: &str = "operators run `quorate recover settle`";
 
 /// Converts a refusal to a failure with its reason, metadata and next step.
-pub(super) fn failure(refusal: &Refusal, config: &Config) -> Failure {
-    let failure = of_identity(refusal, config).unwrap_or_else(|| of_variant(refusal, config));
+pub(super) fn failure(cause: Closed, config: &Config) -> Failure {
+    let explained = of_identity(&cause, config);
+    let refusal = Refusal::from(cause);
+    let failure = match explained {
+        Some((why, help)) => closed(why, &chain(&refusal)).help(help),
+        None => of_variant(&refusal, config),
+    };
     failure.with("cluster", &config.cluster).with("member", &config.member)
 }
 
@@ -323,27 +327,26 @@ fn closed(why: &str, words: &str) -> Failure {
     Failure::local(LocalReason::GateClosed, words).with("why", why)
 }
 
-/// Explains a refusal whose cause is the host's key or an open settlement.
-fn of_identity(refusal: &Refusal, config: &Config) -> Option<Failure> {
-    let (cause, permit) = if let Refusal::NoFreshHead { cause, .. } = refusal {
+/// Returns the `why` and the next step if the cause is the host's key or an open settlement.
+fn of_identity(refusal: &Closed, config: &Config) -> Option<(&'static str, String)> {
+    let (cause, permit) = if let Closed::Liftable { cause, .. } = refusal {
         (&**cause, format!(". Or, for one start: {}", permit::next_step(config)))
     } else {
         (refusal, String::new())
     };
-    let (why, help) = if refusal.is_replaced() {
+    if matches!(cause, Closed::Replaced { .. }) {
         let help = "leave the member stopped here. To use this host again, give it a new key with \
                     `quorate join request`; after a change of key on this host, restart its agent";
-        ("replaced", help.to_owned())
-    } else if cause.is_unlisted() && !permit.is_empty() {
+        Some(("replaced", help.to_owned()))
+    } else if matches!(cause, Closed::Unlisted { .. }) {
         let help = "give the host a new key with `quorate join request`, or after a restore run \
                     `quorate recover settle`";
-        ("unlisted", format!("{help}{permit}"))
-    } else if cause.is_unsettled() {
-        ("unsettled", format!("{SETTLE}{permit}"))
+        Some(("unlisted", format!("{help}{permit}")))
+    } else if matches!(cause, Closed::Unsettled { .. }) {
+        Some(("unsettled", format!("{SETTLE}{permit}")))
     } else {
-        return None;
-    };
-    Some(closed(why, &chain(refusal)).help(help))
+        None
+    }
 }
 
 fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
@@ -392,7 +395,7 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
         Refusal::Unheard { .. } => closed("boot", &words)
             .help("correct this host's clock and let its agent reach the coordinators"),
         Refusal::NoFreshHead { cause, .. } => {
-            let mut failure = self::failure(cause, config).help(permit::next_step(config));
+            let mut failure = of_variant(cause, config).help(permit::next_step(config));
             failure.message = words;
             failure
         }

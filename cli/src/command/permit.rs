@@ -14,7 +14,7 @@ use quorate_attest::offline_start::StartRequest;
 use quorate_attest::wording::{self, PERMIT_REQUEST_END};
 use quorate_node::adapters::ProcessConfig;
 use quorate_node::config::Config;
-use quorate_node::gate::{Allowed, Gate, Means, Refusal};
+use quorate_node::gate::{Allowed, Closed, Gate, Means, Refusal};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::permit;
@@ -173,7 +173,7 @@ pub(super) fn wait(
     means: Means<'_>,
     limit: Duration,
     (config, env): (&Config, &Env),
-) -> Result<Allowed, Refusal> {
+) -> Result<Allowed, Closed> {
     let began = Instant::now();
     let request = gate.request_permit()?;
     let path = absolute_path(config);
@@ -189,9 +189,9 @@ pub(super) fn wait(
     ));
     let mut said = String::new();
     loop {
-        match gate.decide(means) {
-            Err(refusal @ Refusal::NoFreshHead { .. }) if began.elapsed() < limit => {
-                let words = refusal.to_string();
+        match gate.decide_with_cause(means) {
+            Err(closed @ Closed::Liftable { .. }) if began.elapsed() < limit => {
+                let words = Refusal::from(closed).to_string();
                 if words != said {
                     env.printer.say(format!("gate: {words}"));
                     said = words;

@@ -18,12 +18,13 @@ use quorate_attest::start::StartKind;
 use quorate_proto::hosts::WaitStatus;
 
 use super::ask::Agent;
+use super::closed::Closed;
 use super::judge::{Who, judge_alone, judge_start};
 use super::offline::{Authorization, LiftableRefusal, Offline, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{GateState, Known, NotKnown};
 use super::wire::Answer;
-use super::{by_key, unsettled, used};
+use super::{unsettled, used};
 use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
@@ -180,12 +181,18 @@ impl Gate {
     /// # Errors
     /// [`Refusal`]: nothing is to be started.
     pub fn decide(&self, means: Means<'_>) -> Result<Allowed, Refusal> {
+        self.decide_with_cause(means).map_err(Refusal::from)
+    }
+
+    /// Like [`Self::decide`], but each cause has a variant of its own.
+    #[doc(hidden)]
+    pub fn decide_with_cause(&self, means: Means<'_>) -> Result<Allowed, Closed> {
         // Before anything is looked at, so that a hold that is not seen here waits for this start.
         let starting = match held::starting(&self.data_dir) {
             Ok(starting) => Some(starting),
             // No agent was ever enrolled here, so none holds.
             Err(missing) if missing.kind() == io::ErrorKind::NotFound => None,
-            Err(source) => return Err(Refusal::Place { source }),
+            Err(source) => return Err(Refusal::Place { source }.into()),
         };
         let asked = Agent::ask(&self.data_dir, &self.who);
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
@@ -195,22 +202,23 @@ impl Gate {
         let (view, warning, outdated) = judged.map_err(|why| self.explained(why))?;
         let standing = self.standing(view.history())?;
         if standing == KeyStanding::Replaced {
-            return Err(by_key::replaced(&self.who));
+            return Err(Closed::Replaced { member: self.who.member.clone() });
         }
         self.not_held(&asked)?;
         let mut warnings: Vec<String> = warning.iter().map(ToString::to_string).collect();
         warnings.extend(place.marker_damage());
         let start = match asked {
             Ok((_, Answer::Ordinary)) => Start::Ordinary,
-            Ok((_, Answer::Reserved { token })) => return Err(self.reserved(&token)),
+            Ok((_, Answer::Reserved { token })) => return Err(self.reserved(&token).into()),
             Ok((agent, Answer::Alone { certificate, .. })) => {
                 // Nothing replaces the fresh head of a start alone.
                 if let Some(outdated) = outdated {
                     return Err(outdated.cause);
                 }
-                Start::Alone(self.alone(agent, certificate.as_bytes(), &view, means)?)
+                let token = self.alone(agent, certificate.as_bytes(), &view, means);
+                Start::Alone(token.map_err(Refusal::Alone)?)
             }
-            Ok((_, Answer::Failed { why })) => return Err(Refusal::AgentFailed { why }),
+            Ok((_, Answer::Failed { why })) => return Err(Refusal::AgentFailed { why }.into()),
             Ok((
                 _,
                 Answer::Held { .. }
@@ -241,7 +249,7 @@ impl Gate {
         match place.mark(readmission) {
             Ok(()) => {}
             // Unmarked, the re-admitted directory would be taken for the old one at the next start.
-            Err(source) if readmission.is_some() => return Err(Refusal::Place { source }),
+            Err(source) if readmission.is_some() => return Err(Refusal::Place { source }.into()),
             Err(source) => warnings.push(format!("cannot mark the data directory: {source}")),
         }
         let marked = Place::look(&self.place).ok();
@@ -291,7 +299,8 @@ impl Gate {
         let Some(known) = known.filter(is_v2) else { return Err(cause) };
         match self.judge(Ok(&known), place, LogTime::MAX) {
             Err(Refusal::Stale { .. }) => {
-                Ok((known.view, None, Some(LiftableRefusal { cause, is_heard: known.is_heard })))
+                let outdated = LiftableRefusal { cause: cause.into(), is_heard: known.is_heard };
+                Ok((known.view, None, Some(outdated)))
             }
             Err(other) => Err(other),
             Ok(_) => Err(cause),
@@ -303,7 +312,7 @@ impl Gate {
         &self,
         outdated: LiftableRefusal,
         view: &View,
-    ) -> Result<(Authorization, LiftableRefusal), Refusal> {
+    ) -> Result<(Authorization, LiftableRefusal), Closed> {
         let Some(history) = view.history() else { return Err(outdated.cause) };
         match self.offline.authorization(&self.who, history)? {
             Ok(authorization) => Ok((authorization, outdated)),
@@ -317,7 +326,7 @@ impl Gate {
         grounds: Option<(Authorization, LiftableRefusal)>,
         view: &View,
         place: &Place,
-    ) -> Result<Option<(Authorization, LiftableRefusal)>, Refusal> {
+    ) -> Result<Option<(Authorization, LiftableRefusal)>, Closed> {
         let cause = unsettled::judge(&self.who, view, place, self.offline.peers.as_deref())?;
         let (Some(cause), Some(history)) = (cause, view.history()) else { return Ok(grounds) };
         self.by_permit(cause, history)
@@ -329,12 +338,12 @@ impl Gate {
         grounds: Option<(Authorization, LiftableRefusal)>,
         view: &View,
         standing: KeyStanding,
-    ) -> Result<Option<(Authorization, LiftableRefusal)>, Refusal> {
+    ) -> Result<Option<(Authorization, LiftableRefusal)>, Closed> {
         let has_permits =
             |log: &&History| log.charter().is_v2() && log.charter().fails_closed(&self.who.cluster);
         match view.history().filter(has_permits) {
             Some(history) if !standing.is_current() => {
-                self.by_permit(by_key::unlisted(&self.who), history)
+                self.by_permit(Closed::Unlisted { member: self.who.member.clone() }, history)
             }
             Some(_) | None => Ok(grounds),
         }
@@ -348,9 +357,9 @@ impl Gate {
 
     fn by_permit(
         &self,
-        cause: Refusal,
+        cause: Closed,
         history: &History,
-    ) -> Result<Option<(Authorization, LiftableRefusal)>, Refusal> {
+    ) -> Result<Option<(Authorization, LiftableRefusal)>, Closed> {
         let open = LiftableRefusal { cause, is_heard: true };
         match self.offline.permit(history) {
             Ok(Some(permit)) => Ok(Some((permit, open))),
@@ -359,11 +368,11 @@ impl Gate {
         }
     }
 
-    fn explained(&self, refused: Refusal) -> Refusal {
+    fn explained(&self, refused: Refusal) -> Closed {
         let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
         // The way back of a dead or isolated member does not lead through its former host.
         if self.standing(view.history()).is_ok_and(|it| it == KeyStanding::Replaced) {
-            return by_key::replaced(&self.who);
+            return Closed::Replaced { member: self.who.member.clone() };
         }
         unsettled::explain(&self.who, &view, refused)
     }

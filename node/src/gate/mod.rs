@@ -13,7 +13,7 @@
 //! [`judge_start`] and [`judge_alone`].
 
 mod ask;
-mod by_key;
+mod closed;
 mod decide;
 mod hold_requests;
 mod hosts;
@@ -29,6 +29,8 @@ pub(crate) mod used;
 mod wire;
 
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
+#[doc(hidden)]
+pub use self::closed::Closed;
 pub use self::decide::{Allowed, Gate, Means, Start};
 pub use self::hold_requests::{Holding, Progress};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};

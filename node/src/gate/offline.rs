@@ -12,6 +12,7 @@ use quorate_attest::mutant;
 use quorate_attest::offline_start::{PeerStatement, STATEMENT_LIFETIME, StartRequest};
 use quorate_attest::signed::Signed;
 
+use super::closed::Closed;
 use super::judge::Who;
 use super::refusal::Refusal;
 use crate::config::Config;
@@ -20,14 +21,14 @@ use crate::offline::{PeerAgents, PermitFiles, StatementReply, StatementRequest, 
 /// The refusal that statements or a permit can lift.
 #[derive(Debug)]
 pub(super) struct LiftableRefusal {
-    pub(super) cause: Refusal,
+    pub(super) cause: Closed,
     /// Whether the agent has heard the coordinators since this host booted.
     pub(super) is_heard: bool,
 }
 
 impl LiftableRefusal {
-    pub(super) fn refusal(self, missing: Vec<String>) -> Refusal {
-        Refusal::NoFreshHead { cause: Box::new(self.cause), missing, is_heard: self.is_heard }
+    pub(super) fn refusal(self, missing: Vec<String>) -> Closed {
+        Closed::Liftable { cause: Box::new(self.cause), missing, is_heard: self.is_heard }
     }
 }
 

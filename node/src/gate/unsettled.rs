@@ -10,31 +10,21 @@ use quorate_attest::memory::Topic;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 
+use super::closed::Closed;
 use super::judge::Who;
 use super::refusal::Refusal;
 use crate::host::Place;
 use crate::log::trust::{Difference, View};
 use crate::offline::PeerAgents;
 
-/// The start of the words of a refusal by an open settlement.
-const OPEN: &str = "the log was restored, and operators have not settled what it lost";
-
-impl Refusal {
-    /// Returns whether an open settlement is the cause.
-    #[must_use]
-    pub fn is_unsettled(&self) -> bool {
-        matches!(self, Self::DeadByPeer { why, .. } if why.starts_with(OPEN))
-    }
-}
-
-fn refusal(who: &Who, peer: &MemberId, difference: &Difference) -> Refusal {
-    let why = format!("{OPEN}, such as {difference}");
-    Refusal::DeadByPeer { member: who.member.clone(), peer: peer.clone(), why }
+fn refusal(who: &Who, peer: &MemberId, difference: &Difference) -> Closed {
+    let (member, peer) = (who.member.clone(), peer.clone());
+    Closed::Unsettled { member, peer, difference: difference.to_string() }
 }
 
 /// Replaces a refusal that rests on a tombstone or isolation which the agent saw lifted. Its advice
 /// would be to empty a good disk.
-pub(super) fn explain(who: &Who, view: &View, refused: Refusal) -> Refusal {
+pub(super) fn explain(who: &Who, view: &View, refused: Refusal) -> Closed {
     let by_log = matches!(
         refused,
         Refusal::DeclaredDead { .. }
@@ -43,7 +33,8 @@ pub(super) fn explain(who: &Who, view: &View, refused: Refusal) -> Refusal {
             | Refusal::NotMember { .. }
     );
     let own = view.differences().iter().find(|it| it.subject.is_of(&who.cluster, &who.member));
-    own.filter(|_| by_log).map_or(refused, |difference| refusal(who, &who.member, difference))
+    own.filter(|_| by_log)
+        .map_or(refused.into(), |difference| refusal(who, &who.member, difference))
 }
 
 /// Judges an ordinary start. Returns the refusal that only a permit lifts, if there is one.
@@ -55,7 +46,7 @@ pub(super) fn judge(
     view: &View,
     place: &Place,
     peers: Option<&dyn PeerAgents>,
-) -> Result<Option<Refusal>, Refusal> {
+) -> Result<Option<Closed>, Closed> {
     let Some(history) = view.history() else { return Ok(None) };
     let ordered = ordered(who, history);
     if ordered == Some(Kind::DeclareDead) || mutant::is("unsettled-gate-opens") {

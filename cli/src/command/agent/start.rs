@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use clap::Args;
 use quorate_node::clock::Clock;
 use quorate_node::config::{Config, MemberService};
-use quorate_node::gate::{Gate, Means, Refusal};
+use quorate_node::gate::{Closed, Gate, Means, Refusal};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_proto::hosts::WaitStatus;
@@ -167,18 +167,22 @@ async fn await_gate(config: &Config, args: &StartArgs) -> Result<bool, Failure> 
             continue;
         }
         hosts::require_open(&status, config)?;
-        let Err(refusal) = gate.decide(Means::Ordinary).map(drop) else { return Ok(false) };
-        let is_outdated = matches!(refusal, Refusal::NoFreshHead { .. });
+        let Err(refusal) = gate.decide_with_cause(Means::Ordinary).map(drop) else {
+            return Ok(false);
+        };
+        let is_outdated = matches!(refusal, Closed::Liftable { .. });
         if is_outdated && args.wait_for_permit.is_some() {
             return Ok(true);
         }
         let is_catching_up = is_outdated
             || matches!(
                 refusal,
-                Refusal::NothingKnown { .. } | Refusal::Unheard { .. } | Refusal::Stale { .. }
+                Closed::Refused(
+                    Refusal::NothingKnown { .. } | Refusal::Unheard { .. } | Refusal::Stale { .. }
+                )
             );
         if !is_catching_up || Instant::now() >= end {
-            return Err(gate::failure(&refusal, config));
+            return Err(gate::failure(refusal, config));
         }
         // Each round asks all peers for a statement.
         tokio::time::sleep(if is_outdated { POLL * 5 } else { POLL }).await;
