@@ -77,11 +77,11 @@ pub(crate) struct Criterion {
     pub(crate) lasting: Span,
 }
 
-/// The settings of measurements that concern the whole playbook.
-///
-/// [`Playbook`] is public and exhaustive, so its first signal carries them.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct MeasuredChecks {
+/// The whole content of a playbook's file: the released [`Playbook`], which cannot grow, and the
+/// settings that only an agent's measurements need.
+#[derive(Debug)]
+pub(crate) struct PlaybookFile {
+    pub(crate) playbook: Playbook,
     /// `detect.target`.
     target: Option<Word>,
     /// The tables `[[check]]`.
@@ -138,36 +138,39 @@ impl Playbook {
             Matching::All => measured.all(|is| is),
         }
     }
+}
+
+impl PlaybookFile {
+    /// Wraps a playbook that names no target and gives its checks no criteria.
+    pub(super) fn plain(playbook: Playbook) -> Self {
+        Self { playbook, target: None, checks: Vec::new() }
+    }
 
     /// Returns the targets for which its signals are measured.
     pub(crate) fn measured_targets<'m>(
         &self,
         members: impl Iterator<Item = &'m MemberId>,
     ) -> Vec<Word> {
-        match self.measuring().and_then(|it| it.target.clone()) {
+        match self.target.clone() {
             Some(target) => vec![target],
-            None if self.target == TargetKind::Member => {
+            None if self.playbook.target == TargetKind::Member => {
                 members.filter_map(|member| format!("member:{member}").parse().ok()).collect()
             }
-            None => self.target.as_str().parse().into_iter().collect(),
+            None => self.playbook.target.as_str().parse().into_iter().collect(),
         }
     }
 
     /// Returns the criterion that the file gives a closing check.
     pub(crate) fn criterion_of(&self, check: Check) -> Option<Criterion> {
-        let found = self.measuring()?.checks.iter().find(|(name, _)| *name == check);
+        let found = self.checks.iter().find(|(name, _)| *name == check);
         found.map(|(_, criterion)| criterion.clone())
     }
 
     /// Returns the selectors of all its signals and checks.
     pub(crate) fn selectors(&self) -> impl Iterator<Item = &Selector> {
-        let checks = self.measuring().into_iter().flat_map(|it| &it.checks);
-        let signals = self.detect.signals.iter().filter_map(|signal| signal.selector.as_ref());
-        signals.chain(checks.map(|(_, criterion)| &criterion.selector))
-    }
-
-    fn measuring(&self) -> Option<&MeasuredChecks> {
-        self.detect.signals.first().map(|signal| &signal.measuring)
+        let signals = self.playbook.detect.signals.iter();
+        let checks = self.checks.iter().map(|(_, criterion)| &criterion.selector);
+        signals.filter_map(|signal| signal.selector.as_ref()).chain(checks)
     }
 }
 
@@ -221,8 +224,8 @@ impl SourceText<'_> {
     pub(super) fn measuring(
         &self,
         file: &schema::File,
-        mut playbook: Playbook,
-    ) -> ReadResult<Playbook> {
+        playbook: Playbook,
+    ) -> ReadResult<PlaybookFile> {
         let target = file.detect.target.as_ref().map(|text| {
             let target: Word = self.parse("detect.target", text)?;
             if playbook.target.fits(&target) {
@@ -247,10 +250,7 @@ impl SourceText<'_> {
             }
             checks.push((name, self.criterion(&table, check)?));
         }
-        if let Some(first) = playbook.detect.signals.first_mut() {
-            first.measuring = MeasuredChecks { target, checks };
-        }
-        Ok(playbook)
+        Ok(PlaybookFile { playbook, target, checks })
     }
 
     fn check_signal(
@@ -346,6 +346,17 @@ mod tests {
             ("> 1", value("many"), None),
         ] {
             assert_eq!(condition(is).unwrap().holds(&measure), wanted, "{is}: {measure}");
+        }
+    }
+
+    #[test]
+    fn a_file_keeps_its_checks_in_each_form() {
+        let saved = SHIPPED.replace('\n', "\r\n");
+        let (read, text) = PlaybookFile::from_bytes(saved.into_bytes()).unwrap().unwrap();
+        for file in [read, PlaybookFile::normalised(&text).unwrap()] {
+            let criterion = file.criterion_of(Check::of("limits-in-force").unwrap()).unwrap();
+            assert_eq!(criterion.test, Test::Is(condition("< 50").unwrap()));
+            assert!(file.selectors().any(|selector| *selector == criterion.selector));
         }
     }
 

@@ -8,7 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::{Class, Kind};
 
-use super::measured::{MeasuredChecks, Selector};
+use super::measured::Selector;
 use super::refused::Place;
 
 /// A fixed list of words: each reads back as itself, and anything else is refused with the list.
@@ -251,7 +251,6 @@ pub struct Signal {
     pub observers: u32,
     pub(super) observers_at: Place,
     pub(super) selector: Option<Selector>,
-    pub(super) measuring: MeasuredChecks,
 }
 
 /// The trigger of a playbook.
