@@ -20,8 +20,7 @@ use crate::session::Context;
 
 /// A note-signing key and its path.
 ///
-/// If the key is in `ssh-agent`, a signature can fail after the signer was opened. Signing then
-/// unwinds, so run the operation inside [`catch_refusal`].
+/// If the key is in `ssh-agent`, a signature can fail after the signer was opened.
 pub struct Signer {
     signer: NoteSigner,
     path: PathBuf,
@@ -76,25 +75,34 @@ impl Signer {
         &self.path
     }
 
-    /// Returns the underlying signer, for a guard.
+    /// Returns the underlying signer, for a guard. Sign with it only inside [`catch_refusal`].
     pub fn inner(&self) -> &NoteSigner {
         &self.signer
     }
 
     /// Signs a statement other than a vote.
+    ///
+    /// # Errors
+    /// The key is in `ssh-agent`, which refuses or does not answer.
+    pub fn try_sign<S: Statement>(&self, statement: S) -> Result<Signed<S>, Failure> {
+        Ok(self.signer.try_signed(statement)?)
+    }
+
+    /// Like [`Signer::try_sign`], but a failure unwinds to [`catch_refusal`].
+    #[deprecated(note = "use `try_sign`, which returns a refusal of ssh-agent")]
     pub fn sign<S: Statement>(&self, statement: S) -> Signed<S> {
-        self.signer.signed(statement)
+        self.try_sign(statement).unwrap_or_else(|failure| resume_unwind(Box::new(failure)))
     }
 
     /// Adds this signature to a statement that another operator began and printed.
     ///
     /// # Errors
-    /// The file cannot be read, or holds no such statement.
+    /// The file cannot be read, or holds no such statement; or as [`Signer::try_sign`].
     pub fn add_to<S: Statement + Clone>(&self, path: &Path) -> Result<Signed<S>, Failure> {
         let begun = Signed::<S>::parse(&files::read_note(path)?).map_err(|error| {
             Failure::unverified(format!("{}: {}", path.display(), chain(&error)))
         })?;
-        let own = self.sign(begun.statement.clone());
+        let own = self.try_sign(begun.statement.clone())?;
         let mut lines = begun.lines;
         lines.extend(own.lines);
         Ok(Signed::new(begun.statement, lines))
@@ -103,8 +111,8 @@ impl Signer {
 
 /// Runs `operation`, and returns a refusal of `ssh-agent` as its failure.
 ///
-/// The signing methods were released without an error result. A refusal therefore unwinds to this
-/// call, so that no statement is written or sent without its signature.
+/// Only [`Signer::sign`] and signatures through [`Signer::inner`] need it. They cannot return a
+/// refusal, so it unwinds to this call, and no statement is written or sent without its signature.
 ///
 /// # Errors
 /// The operation's own failure, or the refusal.

@@ -207,7 +207,7 @@ pub(super) async fn send_act(
     };
     act.check().map_err(|error| Failure::usage(error.to_string()))?;
     let request = SubmitActRequest {
-        note: signer.sign(act).to_bytes(),
+        note: signer.try_sign(act)?.to_bytes(),
         validate_only: mutation.dry_run,
         request_id: mutation.request_id(),
     };

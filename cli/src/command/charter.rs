@@ -338,7 +338,7 @@ pub(super) fn explain(old: &Charter, new: &Charter, env: &Env) {
 pub(super) fn signed_by(charter: Charter, keys: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
     let mut lines = Vec::new();
     for key in keys {
-        lines.extend(Signer::open(key)?.sign(charter.clone()).lines);
+        lines.extend(Signer::open(key)?.try_sign(charter.clone())?.lines);
     }
     Ok(Signed::new(charter, lines))
 }
@@ -376,7 +376,7 @@ async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
     ));
     warn(&read.statement, env);
     let mut lines = read.lines;
-    let own = signer.sign(read.statement);
+    let own = signer.try_sign(read.statement)?;
     lines.extend(own.lines);
     env.printer.raw(&Signed::new(own.statement, lines).to_bytes())?;
     Ok(Exit::Ok)

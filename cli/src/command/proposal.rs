@@ -268,12 +268,12 @@ async fn end(args: &EndArgs, env: &Env) -> CommandResult {
     if reason.as_str().len() > Sentence::BYTES_MAX {
         reason = signing::sentence("--reason", &args.reason, &session.charter().await?)?;
     }
-    let veto: Signed<Veto> = signer.sign(Veto {
+    let veto: Signed<Veto> = signer.try_sign(Veto {
         origin: proposal.origin.clone(),
         epoch: proposal.epoch,
         proposal: proposal.id(),
         reason,
-    });
+    })?;
     let request = VetoProposalRequest {
         note: veto.to_bytes(),
         validate_only: args.mutation.dry_run,

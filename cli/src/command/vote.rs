@@ -120,7 +120,7 @@ pub(super) fn signed(
         failure.help("ask its proposer to create a new one with `quorate proposal create`")
     })?;
     let guard = env.guard(signer)?;
-    guard.sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
+    let answer = guard.try_sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
         match signed_before(&error) {
             Some(before) => Failure::local(
                 LocalReason::WouldEquivocate,
@@ -132,7 +132,8 @@ pub(super) fn signed(
             ),
             None => error.into(),
         }
-    })
+    })?;
+    Ok(answer?)
 }
 
 fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {

@@ -11,6 +11,7 @@ use quorate_attest::agent_statement::Report;
 use quorate_attest::charter::{Charter, Version};
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, KeyName, MemberId, Nonce};
+use quorate_attest::key::{ExternalKey, NoteSigner, SignRefused, StatementText};
 use quorate_attest::leaf::{Decision, Leaf};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::merkle::MemoryHashes;
@@ -530,4 +531,37 @@ fn a_guard_refuses_a_permit_until_the_gate_knows_how_the_approved_declaration_en
     // The votes in the same file are guarded as before.
     let other_verdict = site.guard().sign_vote(&ana, Vote::on(&decided, Verdict::Reject));
     assert!(matches!(other_verdict, Err(GuardError::SignedOtherwise { .. })));
+}
+
+/// A fake of a key whose holder declines every prompt.
+struct RefusingKey;
+
+impl ExternalKey for RefusingKey {
+    fn sign(&self, _: StatementText<'_>) -> [u8; 64] {
+        panic!("the refusal must be returned")
+    }
+
+    fn try_sign(&self, _: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
+        Err(SignRefused::new("declined".to_owned(), "confirm the prompt".to_owned()))
+    }
+}
+
+#[test]
+fn a_declaration_blocks_permits_only_once_the_key_has_signed_it() {
+    let mut site = Site::new(Version::V2);
+    let ana = note_signer("operator", "ana");
+    let (name, public) = (ana.vkey().name().clone(), ana.vkey().public().clone());
+    let refusing = NoteSigner::external(name, public, Box::new(RefusingKey));
+    let request = site.gate("n2", &[]).request_permit().expect("a request");
+    let (declaration, guard) = (site.declaration(), site.guard());
+    let vote = |key, verdict| guard.try_sign_vote_on(key, &declaration, verdict);
+    let permit = |key| guard.try_sign_permit(key, &request, None);
+
+    assert!(matches!(vote(&refusing, Verdict::Approve), Ok(Err(_))));
+    assert!(matches!(permit(&refusing), Ok(Err(_))));
+    assert!(matches!(permit(&ana), Ok(Ok(_))));
+    // The verdict was recorded before the key was asked.
+    assert!(matches!(vote(&ana, Verdict::Reject), Err(GuardError::SignedOtherwise { .. })));
+    assert!(matches!(vote(&ana, Verdict::Approve), Ok(Ok(_))));
+    assert!(matches!(permit(&ana), Err(GuardError::DeclaredDead { .. })));
 }

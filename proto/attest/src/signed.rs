@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use thiserror::Error;
 
-use crate::key::{KeyId, KeyType, NoteSigner, VerifierKey};
+use crate::key::{KeyId, KeyType, NoteSigner, SignRefused, VerifierKey};
 use crate::mutant;
 use crate::note::{self, KeyRing, Note, NoteError, SignatureLine};
 use crate::text::{Statement, TextError, TextWriter};
@@ -211,5 +211,12 @@ impl NoteSigner {
     pub fn signed<S: Statement>(&self, statement: S) -> Signed<S> {
         let line = self.sign(&statement);
         Signed::new(statement, vec![line])
+    }
+
+    /// Like [`Self::signed`], but returns the refusal of an external key.
+    #[doc(hidden)]
+    pub fn try_signed<S: Statement>(&self, statement: S) -> Result<Signed<S>, SignRefused> {
+        let line = self.line(self.try_signature(&statement.text())?);
+        Ok(Signed::new(statement, vec![line]))
     }
 }

@@ -160,11 +160,12 @@ fn generate(
     let mut lines = Vec::new();
     for (role, keys) in request.keys() {
         let path = directory.join(role.as_str()).join(key_name(role));
-        lines.push(if role == Role::Operator {
-            Signer::open(&path)?.inner().sign(&request)
+        if role == Role::Operator {
+            lines.extend(Signer::open(&path)?.try_sign(request.clone())?.lines);
         } else {
-            NoteSigner::new(keys.signing.name().clone(), key_file::load(&path)?).sign(&request)
-        });
+            let signer = NoteSigner::new(keys.signing.name().clone(), key_file::load(&path)?);
+            lines.push(signer.sign(&request));
+        }
     }
     Ok(Signed::new(request, lines))
 }

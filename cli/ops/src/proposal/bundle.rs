@@ -387,8 +387,7 @@ impl Bundle {
     /// twice changes nothing.
     pub fn approve(&mut self, signer: &Signer, guard: &Guard) -> Result<(), Failure> {
         self.ballot.approve(signer, guard)?;
-        self.overrides.sign(signer);
-        Ok(())
+        self.overrides.sign(signer)
     }
 
     /// Returns the number of approvals.

@@ -14,6 +14,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::{Signatures, Signed};
 
 use super::ballot::join;
+use crate::failure::Failure;
 use crate::signing::Signer;
 
 /// The time between two expiries. A submitted override lasts almost this long, or longer.
@@ -70,11 +71,12 @@ impl Overrides {
         })
     }
 
-    pub(super) fn sign(&mut self, signer: &Signer) {
+    pub(super) fn sign(&mut self, signer: &Signer) -> Result<(), Failure> {
         for own in &mut self.0 {
-            let signed = signer.sign(own.statement.clone());
+            let signed = signer.try_sign(own.statement.clone())?;
             join(own, &signed);
         }
+        Ok(())
     }
 
     /// Adds the signatures of another copy.

@@ -288,9 +288,9 @@ impl Plan {
         self.check_signer(signer)?;
         self.check_number(guard, release)?;
         let signed =
-            guard.sign_incarnation_after(signer.inner(), self.incarnation().clone(), release);
-        let signed = signed.map_err(conflict)?;
-        self.add(&signed, &signer.sign(self.charter().clone()));
+            guard.try_sign_incarnation_after(signer.inner(), self.incarnation().clone(), release);
+        let signed = signed.map_err(conflict)??;
+        self.add(&signed, &signer.try_sign(self.charter().clone())?);
         // A key that the settlement replaces only counts for the kept charter.
         if self.charter().operator.iter().all(|it| it.key != *signer.inner().vkey()) {
             return Ok(());

@@ -2,10 +2,11 @@
 
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::net::UnixStream;
+use std::panic::resume_unwind;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_attest::key::{ExternalKey, StatementText, VerifierKey};
+use quorate_attest::key::{ExternalKey, SignRefused, StatementText, VerifierKey};
 
 use crate::failure::{Failure, LocalReason};
 use crate::files::ssh_key;
@@ -30,10 +31,12 @@ pub(super) struct AgentKey {
 
 impl AgentKey {
     /// Checks that the agent holds `key`, so that a command fails before it prompts or records.
-    pub(super) fn open(key: &VerifierKey) -> Result<Self, Failure> {
+    pub(super) fn open(key: &VerifierKey) -> Result<Self, SignRefused> {
         let socket =
             std::env::var_os(SOCKET).filter(|value| !value.is_empty()).ok_or_else(|| {
-                failed(key, &format!("{SOCKET} is not set")).help(
+                failed(
+                    key,
+                    &format!("{SOCKET} is not set"),
                     "start an agent with `eval \"$(ssh-agent)\"`, and add the key with `ssh-add`",
                 )
             })?;
@@ -45,12 +48,15 @@ impl AgentKey {
         if is_held {
             return Ok(agent);
         }
-        Err(failed(key, "the agent does not hold this key, or is locked")
-            .help("add the key with `ssh-add FILE`, or unlock the agent with `ssh-add -X`"))
+        Err(failed(
+            key,
+            "the agent does not hold this key, or is locked",
+            "add the key with `ssh-add FILE`, or unlock the agent with `ssh-add -X`",
+        ))
     }
 
     /// Returns the agent's signature, after verifying it.
-    fn signature(&self, text: &[u8]) -> Result<[u8; 64], Failure> {
+    fn signature(&self, text: &[u8]) -> Result<[u8; 64], SignRefused> {
         let (blob, no_flags) = (ssh_key::blob(self.key.public()), [0; 4]);
         let request = [&[SIGN_REQUEST][..], &framed(&blob), &framed(text), &no_flags].concat();
         if request.len() > MESSAGE_BYTES_MAX {
@@ -58,26 +64,34 @@ impl AgentKey {
                 "the statement has {} bytes, and the agent takes at most {MESSAGE_BYTES_MAX}",
                 text.len()
             );
-            return Err(failed(&self.key, &why).help("have operators with key files sign it"));
+            return Err(failed(&self.key, &why, "have operators with key files sign it"));
         }
         let answer = self.call(&request)?;
         if answer.first() != Some(&SIGN_RESPONSE) {
-            return Err(failed(&self.key, "the agent refused").help(
+            return Err(failed(
+                &self.key,
+                "the agent refused",
                 "run the command again and confirm the agent's prompt; `ssh-add -l` lists its keys",
             ));
         }
         // The signature's 64 bytes end the answer (RFC 8709, section 6).
         let signature = answer.last_chunk().filter(|it| self.key.public().has_signed(text, it));
         signature.copied().ok_or_else(|| {
-            failed(&self.key, "the agent's signature does not verify")
-                .help("use an agent that makes plain Ed25519 signatures, such as OpenSSH's")
+            failed(
+                &self.key,
+                "the agent's signature does not verify",
+                "use an agent that makes plain Ed25519 signatures, such as OpenSSH's",
+            )
         })
     }
 
-    fn call(&self, request: &[u8]) -> Result<Vec<u8>, Failure> {
+    fn call(&self, request: &[u8]) -> Result<Vec<u8>, SignRefused> {
         self.exchange(request).map_err(|error| {
-            failed(&self.key, &format!("no answer from {}: {error}", self.socket.display()))
-                .help(format!("check {SOCKET} with `ssh-add -l`"))
+            failed(
+                &self.key,
+                &format!("no answer from {}: {error}", self.socket.display()),
+                &format!("check {SOCKET} with `ssh-add -l`"),
+            )
         })
     }
 
@@ -101,8 +115,12 @@ impl AgentKey {
 impl ExternalKey for AgentKey {
     /// Unwinds with the [`Failure`] if the agent does not sign. See [`super::catch_refusal`].
     fn sign(&self, text: StatementText<'_>) -> [u8; 64] {
+        self.try_sign(text)
+            .unwrap_or_else(|refused| resume_unwind(Box::new(Failure::from(refused))))
+    }
+
+    fn try_sign(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
         self.signature(text.as_bytes())
-            .unwrap_or_else(|failure| std::panic::resume_unwind(Box::new(failure)))
     }
 }
 
@@ -111,7 +129,45 @@ fn framed(bytes: &[u8]) -> Vec<u8> {
     [&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_be_bytes()[..], bytes].concat()
 }
 
-fn failed(key: &VerifierKey, why: &str) -> Failure {
+fn failed(key: &VerifierKey, why: &str, help: &str) -> SignRefused {
     let message = format!("cannot sign as {} with ssh-agent: {why}", key.name());
-    Failure::local(LocalReason::SshAgentFailed, message)
+    SignRefused::new(message, help.to_owned())
+}
+
+impl From<SignRefused> for Failure {
+    fn from(refused: SignRefused) -> Self {
+        Self::local(LocalReason::SshAgentFailed, refused.message).help(refused.help)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::host_permit::HostPermit;
+    use quorate_attest::id::Nonce;
+    use quorate_attest::key::NoteSigner;
+    use quorate_world::{World, note_signer};
+
+    use super::*;
+    use crate::signing::{Signer, catch_refusal};
+
+    #[test]
+    #[allow(deprecated, reason = "the released method must keep unwinding")]
+    fn a_refusal_is_returned_and_only_the_released_methods_unwind() {
+        let folder = tempfile::tempdir().unwrap();
+        let vkey = note_signer("operator", "ana").vkey().clone();
+        let key = Box::new(AgentKey { socket: folder.path().join("missing"), key: vkey.clone() });
+        let signer = NoteSigner::external(vkey.name().clone(), vkey.public().clone(), key);
+        let signer = Signer { signer, path: folder.path().join("key.pem"), is_in_agent: true };
+        let origin = World::new().origin();
+        let permit = || HostPermit::new(origin.clone(), Nonce::from_bytes([1; 16]), false);
+        for signed in [
+            signer.try_sign(permit()),
+            catch_refusal(|| Ok(signer.sign(permit()))),
+            catch_refusal(|| Ok(signer.inner().signed(permit()))),
+        ] {
+            let failure = signed.unwrap_err();
+            assert_eq!(failure.reason, "SSH_AGENT_FAILED");
+            assert_eq!(failure.help.as_deref(), Some("check SSH_AUTH_SOCK with `ssh-add -l`"));
+        }
+    }
 }

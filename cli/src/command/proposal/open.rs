@@ -284,6 +284,10 @@ pub(in crate::command) async fn approve(
     }
     match voted {
         Ok(tally) => response.assessment.iter_mut().for_each(|it| it.tally.clone_from(&tally)),
+        // Only its own next step helps with ssh-agent.
+        Err(failure) if failure.reason == LocalReason::SshAgentFailed.word() => {
+            return Err(failure);
+        }
         // The observers' votes were enough.
         Err(_)
             if response

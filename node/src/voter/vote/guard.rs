@@ -24,7 +24,7 @@ use quorate_attest::failpoint::Failpoint;
 use quorate_attest::history::History;
 use quorate_attest::id::{Digest, MemberId, Origin, ProposalId};
 use quorate_attest::incarnation::{Release, Suspension};
-use quorate_attest::key::{NoteSigner, VerifierKey};
+use quorate_attest::key::{NoteSigner, SignRefused, VerifierKey};
 use quorate_attest::mutant;
 use quorate_attest::number::Incarnation;
 use quorate_attest::offline_start::StartRequest;
@@ -77,6 +77,9 @@ pub enum GuardError {
         proposal: ProposalId,
     },
 }
+
+/// The key's answer to a statement that the guard has allowed.
+type KeyAnswer<S> = Result<Signed<S>, SignRefused>;
 
 /// The guard of one key.
 #[derive(Debug, Clone)]
@@ -132,9 +135,13 @@ impl Guard {
     /// # Errors
     /// [`GuardError`]; nothing was signed.
     pub fn sign_vote(&self, signer: &NoteSigner, vote: Vote) -> Result<Signed<Vote>, GuardError> {
-        let question = format!("vote {} {} {}", vote.origin, vote.epoch, vote.proposal);
-        self.permit(&question, &vote.text())?;
+        self.record_vote(&vote)?;
         Ok(signer.signed(vote))
+    }
+
+    fn record_vote(&self, vote: &Vote) -> Result<(), GuardError> {
+        let question = format!("vote {} {} {}", vote.origin, vote.epoch, vote.proposal);
+        self.permit(&question, &vote.text())
     }
 
     /// Signs an operator's vote on `proposal`. An approved declaration is recorded first, for
@@ -149,11 +156,34 @@ impl Guard {
         verdict: Verdict,
     ) -> Result<Signed<Vote>, GuardError> {
         let vote = self.sign_vote(signer, Vote::on(proposal, verdict))?;
+        self.record_declaration(proposal, verdict)?;
+        Ok(vote)
+    }
+
+    /// Like [`Self::sign_vote_on`], for a key that can refuse. The inner error is the key's.
+    #[doc(hidden)]
+    pub fn try_sign_vote_on(
+        &self,
+        signer: &NoteSigner,
+        proposal: &Proposal,
+        verdict: Verdict,
+    ) -> Result<KeyAnswer<Vote>, GuardError> {
+        let vote = Vote::on(proposal, verdict);
+        self.record_vote(&vote)?;
+        let answer = signer.try_signed(vote);
+        // A declaration that the key never approved must not block its permits.
+        if answer.is_ok() {
+            self.record_declaration(proposal, verdict)?;
+        }
+        Ok(answer)
+    }
+
+    fn record_declaration(&self, proposal: &Proposal, verdict: Verdict) -> Result<(), GuardError> {
         if verdict == Verdict::Approve && Declaration::declares(proposal) {
             let (origin, epoch, id) = (&proposal.origin, proposal.epoch, proposal.id());
             self.permit(&format!("{DECLARATION} {origin} {epoch} {id}"), &proposal.text())?;
         }
-        Ok(vote)
+        Ok(())
     }
 
     /// Signs an emergency permit, unless this key approved a declaration that lists the member and
@@ -172,6 +202,27 @@ impl Guard {
         request: &StartRequest,
         other_log: Option<&History>,
     ) -> Result<Signed<Override>, GuardError> {
+        self.check_permit(request, other_log)?;
+        Ok(signer.signed(request.permit()))
+    }
+
+    /// Like [`Self::sign_permit`], for a key that can refuse. The inner error is the key's.
+    #[doc(hidden)]
+    pub fn try_sign_permit(
+        &self,
+        signer: &NoteSigner,
+        request: &StartRequest,
+        other_log: Option<&History>,
+    ) -> Result<KeyAnswer<Override>, GuardError> {
+        self.check_permit(request, other_log)?;
+        Ok(signer.try_signed(request.permit()))
+    }
+
+    fn check_permit(
+        &self,
+        request: &StartRequest,
+        other_log: Option<&History>,
+    ) -> Result<(), GuardError> {
         let files = self.locked()?;
         let entries = files.iter().flat_map(|one| one.entries.iter().map(move |it| (one, it)));
         for (one, (line, entry)) in entries {
@@ -190,7 +241,7 @@ impl Guard {
                 return Err(GuardError::DeclaredDead { member, proposal: proposal.id() });
             }
         }
-        Ok(signer.signed(request.permit()))
+        Ok(())
     }
 
     /// Signs an incarnation, unless another successor of the old origin was signed (*sign-once*).
@@ -215,16 +266,36 @@ impl Guard {
         incarnation: IncarnationStatement,
         release: &Release,
     ) -> Result<Signed<IncarnationStatement>, GuardError> {
+        self.record_incarnation(&incarnation, release)?;
+        Ok(signer.signed(incarnation))
+    }
+
+    /// Like [`Self::sign_incarnation_after`], for a key that can refuse. The inner error is the key's.
+    #[doc(hidden)]
+    pub fn try_sign_incarnation_after(
+        &self,
+        signer: &NoteSigner,
+        incarnation: IncarnationStatement,
+        release: &Release,
+    ) -> Result<KeyAnswer<IncarnationStatement>, GuardError> {
+        self.record_incarnation(&incarnation, release)?;
+        Ok(signer.try_signed(incarnation))
+    }
+
+    fn record_incarnation(
+        &self,
+        incarnation: &IncarnationStatement,
+        release: &Release,
+    ) -> Result<(), GuardError> {
         let is_released = |last| release.covers(last) || mutant::is("guard-signs-two-incarnations");
         let signed = self.incarnations()?;
         let attempt = match signed.iter().find(|(_, it)| it.old_origin == incarnation.old_origin) {
-            Some((attempt, last)) if *last != incarnation && is_released(last) => attempt + 1,
+            Some((attempt, last)) if last != incarnation && is_released(last) => attempt + 1,
             // Under the last question, `permit` refuses any other text.
             Some((attempt, _)) => *attempt,
             None => 1,
         };
-        self.permit(&question_of_origin(&incarnation.old_origin, attempt), &incarnation.text())?;
-        Ok(signer.signed(incarnation))
+        self.permit(&question_of_origin(&incarnation.old_origin, attempt), &incarnation.text())
     }
 
     /// Checks that this key signed no incarnation that replaces `origin` and may be running.

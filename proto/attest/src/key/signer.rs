@@ -2,6 +2,8 @@
 
 use std::panic::{RefUnwindSafe, UnwindSafe};
 
+use thiserror::Error;
+
 use super::{KeyType, PublicKey, SecretKey, VerifierKey};
 use crate::id::{KeyName, Origin};
 
@@ -18,11 +20,36 @@ impl StatementText<'_> {
     }
 }
 
+/// The reason why an [`ExternalKey`] gave no signature.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
+#[error("{message}")]
+#[non_exhaustive]
+pub struct SignRefused {
+    /// The operation and the cause.
+    pub message: String,
+    /// The next step.
+    pub help: String,
+}
+
+impl SignRefused {
+    /// Creates a refusal with its next step.
+    pub const fn new(message: String, help: String) -> Self {
+        Self { message, help }
+    }
+}
+
 /// An Ed25519 private key that another program holds, such as `ssh-agent`.
 pub trait ExternalKey: Send + Sync + UnwindSafe + RefUnwindSafe {
     /// Returns the signature over `text`. An implementation that cannot get a valid signature must
     /// not return; it unwinds instead.
     fn sign(&self, text: StatementText<'_>) -> [u8; 64];
+
+    /// Like [`Self::sign`], but a key that can refuse returns its refusal.
+    #[doc(hidden)]
+    fn try_sign(&self, text: StatementText<'_>) -> Result<[u8; 64], SignRefused> {
+        Ok(self.sign(text))
+    }
 }
 
 /// A signer of statements for a validator or agent (type 0x01).
@@ -56,6 +83,11 @@ impl NoteSigner {
     /// Returns the signature over the text of a statement.
     pub(crate) fn signature(&self, text: &str) -> [u8; 64] {
         self.key.sign(StatementText(text))
+    }
+
+    /// Returns the signature over the text of a statement, or the key's refusal.
+    pub(crate) fn try_signature(&self, text: &str) -> Result<[u8; 64], SignRefused> {
+        self.key.try_sign(StatementText(text))
     }
 
     /// Returns the key that verifies its lines.

@@ -83,10 +83,15 @@ impl FromStr for SignatureLine {
 impl NoteSigner {
     /// Signs the text of a statement, which the caller formatted itself.
     pub(crate) fn sign_text(&self, text: &str) -> SignatureLine {
+        self.line(self.signature(text))
+    }
+
+    /// Returns the line for a signature by this key.
+    pub(crate) fn line(&self, signature: [u8; 64]) -> SignatureLine {
         SignatureLine {
             name: self.vkey().name().as_str().to_owned(),
             key_id: self.vkey().id(),
-            payload: self.signature(text).to_vec(),
+            payload: signature.to_vec(),
         }
     }
 }
