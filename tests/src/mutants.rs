@@ -484,6 +484,8 @@ pub const ALL: &[Mutant] = &[
         "decisions that changed nothing use up the attempts for a real failure"),
     mutant("bar-outlasts-recovery", "progress", "bars",
         "a vetoed repair stays barred for a later failure of a member that had recovered"),
+    simulated("advice-omits-silent-members", "progress",
+        "the planner advises a declaration that leaves out the members whose agents are silent"),
     mutant("ended-proposal-forgotten", "veto-final", "proposal-lifecycle",
         "a vetoed proposal can be opened and approved again"),
 ];
@@ -493,6 +495,7 @@ const LIFECYCLE: &[(&str, &str)] = &[
     ("incarnation-plus-one", "token-monotone"),
     ("host-goes-by-name", "no-forgetting"),
     ("settlement-not-applied", "progress"),
+    ("advice-omits-silent-members", "progress"),
 ];
 
 /// Returns the mutants of `sim --lifecycle --mutants`.

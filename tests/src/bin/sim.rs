@@ -225,6 +225,8 @@ fn hunt(options: &Options) -> ExitCode {
     eprintln!("seeds from {first} on, at most {seeds} for each of {} mutants", all.len());
     let place = |mutant: &Mutant| match mutant.scene {
         Some(scene) => format!("--scene {scene}"),
+        // The default simulation recovers no cluster.
+        None if mutant.breaks == "progress" && !options.recovery => "--lifecycle".to_owned(),
         None => options.course().to_string(),
     };
     let next = AtomicUsize::new(0);

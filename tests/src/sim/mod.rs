@@ -6,7 +6,8 @@
 //! * Set-up: [`genesis`] (keys and charter), [`shipped`] (defaults), [`environment`] (runtime environment) and
 //!   [`stage`] (shared state).
 //! * Hosts: [`coordinator`], [`agent`] with its [`voter`], the [`guarded`] system and its [`gates`].
-//! * Clients: [`party`], [`operator`], [`draft`], [`declaring_operators`] (declarations) and [`duty`] (stuck decisions).
+//! * Clients: [`party`], [`operator`], [`draft`], [`declaring_operators`] (declarations) and [`duty`], who follow the
+//!   planner's `advice`.
 //! * Faults: [`faults`], [`byzantine`] (Byzantine coordinators), [`replayer`] (replays), [`old_disks`] and
 //!   [`recovery`] (lost hosts).
 //! * Checks: [`watcher`] during a run, and [`audit`] at its end.
@@ -16,6 +17,7 @@
 //! Single packets are never dropped, because simulated TCP does not retransmit; connections are cut instead. Each
 //! process runs one seed, because some crates keep per-thread generators that cannot be seeded again.
 
+mod advice;
 pub mod agent;
 pub mod audit;
 pub mod byzantine;

@@ -1,35 +1,29 @@
 //! **progress**: once faults stop, two of three operators recover a dead cluster within the runbook's
-//! time, with the defaults that `init` writes and the product's voter.
+//! time, with the defaults that `init` writes, the product's voter and the planner's steps.
 
 use std::rc::Rc;
 use std::time::Duration;
 
-use quorate_attest::log_time::Span;
-use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
-use quorate_proto::identity::Role;
-use quorate_proto::pb::v1::{DecisionRef, DecisionState, GetDecisionRequest, ProposalState};
+use quorate_ops::session::Session;
+use quorate_proto::pb::v1::{Decision, DecisionState, ListDecisionsRequest};
+use quorate_proto::planner::plan;
 use turmoil::Sim;
 
-use super::audit::found;
-use super::draft::Draft;
+use super::duty::Duty;
 use super::genesis::{CLUSTER, MEMBERS, OPERATORS};
-use super::party::Party;
-use super::stage::{Phase, Stage, log_time};
+use super::stage::{Phase, Stage};
 use crate::seed::Seed;
 
 /// The runbook's recovery time, from the end of the faults to a cluster of full size.
 pub const WITHIN: Duration = Duration::from_secs(600);
 /// The operators who are at hand.
-pub const AT_HAND: usize = 2;
+const AT_HAND: [&str; 2] = [OPERATORS[1], OPERATORS[0]];
 
-const SURVIVOR: &str = MEMBERS[0];
-
-/// Loses every host but the survivor's during the storm, and returns them when operators ask.
+/// Loses every host but the first during the storm, and returns them when operators ask.
 pub struct Losses {
     due: Vec<(Duration, &'static str)>,
-    is_back: bool,
+    off: Vec<&'static str>,
 }
 
 impl Losses {
@@ -38,104 +32,54 @@ impl Losses {
     pub fn new(begin: Duration, storm: Duration, chance: &mut Seed) -> Self {
         let half = u64::try_from(storm.as_millis() / 2).unwrap_or(u64::MAX).max(1);
         let mut moment = || begin + Duration::from_millis(half + chance.below(half));
-        Self { due: MEMBERS[1..].iter().map(|label| (moment(), *label)).collect(), is_back: false }
+        Self { due: MEMBERS[1..].iter().map(|label| (moment(), *label)).collect(), off: Vec::new() }
     }
 
-    /// Crashes the hosts that are due. Restarts their agents once no host counts as lost.
+    /// Crashes the hosts that are due. Restarts each one once it no longer counts as lost.
     pub fn step(&mut self, stage: &Stage, sim: &mut Sim<'_>) {
         for (_, label) in self.due.extract_if(.., |(at, _)| *at <= stage.now()) {
             stage.note("fault", format_args!("host-lost {label}"));
             stage.lost.borrow_mut().insert(label);
+            self.off.push(label);
             stage.down.borrow_mut().entry(label.to_owned()).or_insert(stage.now());
             if sim.is_host_running(label) {
                 sim.crash(label);
             }
         }
-        if self.due.is_empty() && !self.is_back && stage.lost.borrow().is_empty() {
-            self.is_back = true;
-            MEMBERS[1..].iter().for_each(|label| sim.bounce(*label));
+        for label in self.off.extract_if(.., |label| !stage.lost.borrow().contains(*label)) {
+            sim.bounce(label);
         }
     }
 }
 
-/// Declares the lost members dead, then rejoins each of them, with two operators and no override.
-pub async fn work(stage: Rc<Stage>, mut chance: Seed) -> turmoil::Result {
-    let person =
-        |label: &&str| Party::new(&stage, Role::Operator, label, Seed::fixed(chance.number()));
-    let people: Vec<Party> = OPERATORS[..AT_HAND].iter().rev().map(person).collect();
-
-    let dead = |member| [format!("dead {member} attest:power-off"), format!("identity {member} -")];
-    let mut params: Vec<String> = MEMBERS[1..].iter().flat_map(dead).collect();
-    params.push(format!("survivor {SURVIVOR}"));
-    achieve(&people, Kind::DeclareDead, "cluster:east", SURVIVOR, &params).await;
-    stage.note("operators", "the survivor runs");
-
-    stage.lost.borrow_mut().clear();
-    let rejoin = async |member: &&str| {
-        let params = [
-            "method join",
-            "directory /data",
-            &format!("host {member}"),
-            &format!("member {member}"),
-        ]
-        .map(str::to_owned);
-        achieve(&people, Kind::Readmit, &format!("member:{member}"), member, &params).await;
-        stage.down.borrow_mut().remove(*member);
-    };
-    futures::future::join_all(MEMBERS[1..].iter().map(rejoin)).await;
+/// Follows the plan, with two operators and no override, until every member runs.
+///
+/// The signed outcomes say when that is, not the planner: a lost host can return only after an effective
+/// declaration, and its member runs only after an effective rejoin.
+pub async fn work(stage: Rc<Stage>, chance: Seed) -> turmoil::Result {
+    let mut duty = Duty::new(&stage, &AT_HAND, chance);
+    while !stage.down.borrow().is_empty() {
+        let Some(state) = duty.look().await else { continue };
+        // After the state, so that no member is rejoined again while the probes still miss it.
+        let Some(decisions) = newest_decisions(&duty.session).await else { continue };
+        for decision in decisions.iter().filter(|it| it.state() == DecisionState::Effective) {
+            if decision.kind == Kind::DeclareDead.as_str() && !duty.can_start_hosts {
+                stage.note("operators", "the survivor runs");
+                duty.can_start_hosts = true;
+            } else if decision.kind == Kind::Readmit.as_str() {
+                stage.down.borrow_mut().remove(decision.target.trim_start_matches("member:"));
+            }
+        }
+        let steps = plan(&state).map_or_else(|| state.free_slot(), |plan| plan.steps);
+        duty.follow(&state, &steps).await;
+    }
     stage.note("operators", "the cluster has its full size");
     stage.enter(Phase::Over);
     Ok(())
 }
 
-/// Proposes and approves an action until it is effective.
-async fn achieve(people: &[Party], kind: Kind, target: &str, executor: &str, params: &[String]) {
-    let proposer = &people[0];
-    let params: Vec<&str> = params.iter().map(String::as_str).collect();
-    loop {
-        proposer.rest(2_000, 6_000).await;
-        let draft =
-            Draft { by: &proposer.label, kind, target, executors: &[executor], params: &params };
-        let expires = log_time().saturating_add(Span::from_secs(WITHIN.as_secs()));
-        let stage = &proposer.stage;
-        let proposal = draft.write(&stage.genesis, stage.charter(), expires, proposer.nonce());
-        if proposer.open(proposal.clone()).await && is_effective(people, &proposal).await {
-            return;
-        }
-    }
-}
-
-/// Approves a proposal and waits for its end.
-async fn is_effective(people: &[Party], proposal: &Proposal) -> bool {
-    let proposer = &people[0];
-    let mut missing: Vec<&Party> = people.iter().collect();
-    loop {
-        proposer.rest(1_000, 2_000).await;
-        let Some(found) = found(proposer, &proposal.id()).await else { return false };
-        if matches!(found.state(), ProposalState::Open | ProposalState::Approved) {
-            if let Some(person) = missing.last()
-                && person.vote(proposal, Verdict::Approve).await
-            {
-                missing.pop();
-            }
-            let waits = found.waiting_for.iter();
-            let waits: Vec<&str> = waits.map(|wait| wait.message.as_str()).collect();
-            proposer
-                .stage
-                .note(&proposer.label, format_args!("{} waits: {waits:?}", proposal.kind));
-        } else if found.state() != ProposalState::Decided {
-            return false;
-        } else if let Some(state) = end_of(proposer, found.decision_number).await {
-            return state == DecisionState::Effective;
-        }
-    }
-}
-
-/// Returns the state of a decision that has ended.
-pub(super) async fn end_of(party: &Party, number: u64) -> Option<DecisionState> {
-    let decision = Some(DecisionRef { cluster: CLUSTER.to_owned(), number });
-    let request = GetDecisionRequest { decision, ..Default::default() };
-    let state = party.client.get_decision(request).await.ok()?.decision?.state();
-    let runs = [DecisionState::Decided, DecisionState::Certified, DecisionState::Executing];
-    (!runs.contains(&state)).then_some(state)
+async fn newest_decisions(session: &Session) -> Option<Vec<Decision>> {
+    let request =
+        ListDecisionsRequest { cluster: CLUSTER.to_owned(), page_size: 8, ..Default::default() };
+    Some(session.client.list_decisions(request).await.ok()?.decisions)
 }

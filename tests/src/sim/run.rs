@@ -160,19 +160,25 @@ impl Run {
         }
     }
 
-    /// Steps until `done`, or says that it did not come about.
-    fn until(&mut self, what: &str, within: Duration, mut done: impl FnMut(&Stage) -> bool) {
+    /// Steps until `done`, or reports a violation of `guarantee`.
+    fn until(
+        &mut self,
+        guarantee: &str,
+        what: &str,
+        within: Duration,
+        mut done: impl FnMut(&Stage) -> bool,
+    ) {
         let end = self.stage.now() + within;
         while !done(&self.stage) {
             if self.stage.now() >= end {
-                return self.stage.violated("liveness", format_args!("{what}: not in {within:?}"));
+                return self.stage.violated(guarantee, format_args!("{what}: not in {within:?}"));
             }
             self.step();
         }
     }
 
     fn start(&mut self) {
-        self.until("everybody runs and somebody leads", START_WITHIN, |stage| {
+        self.until("liveness", "everybody runs and somebody leads", START_WITHIN, |stage| {
             let live = stage.live.borrow();
             stage.coordinators().iter().all(|id| live.contains_key(id))
                 && live.values().any(|live| live.handle.leads())
@@ -209,20 +215,22 @@ impl Run {
         // refuse it. The operators then abandon it.
         let can_split = self.stage.genesis.charter.statement.faults > 0;
         let stage = Rc::clone(&self.stage);
-        let (goal, within) = if stage.is_recovery() {
+        let (guarantee, goal, within) = if stage.is_recovery() {
             self.sim.client("recovery", recovery::work(stage, chance.clone()));
-            ("progress: the cluster has its full size", recovery::WITHIN)
+            ("progress", "the cluster has its full size", recovery::WITHIN)
         } else {
             self.sim.client("auditor", audit::progress(stage, chance.clone()));
-            ("a new decision is certified", AUDIT_WITHIN)
+            ("liveness", "a new decision is certified", AUDIT_WITHIN)
         };
-        if can_split || self.stage.is_recovery() || !self.old_disks.counts().is_empty() {
+        if !self.stage.is_recovery() && (can_split || !self.old_disks.counts().is_empty()) {
             self.sim.client("duty", duty::work(Rc::clone(&self.stage), chance.clone()));
         }
-        self.until(goal, within, |stage| stage.phase() == Phase::Over);
+        self.until(guarantee, goal, within, |stage| stage.phase() == Phase::Over);
         self.healed = self.stage.now() - begun;
         self.sim.client("reviser", audit::level(Rc::clone(&self.stage), chance));
-        self.until("all states are equal", AUDIT_WITHIN, |stage| stage.phase() == Phase::Audited);
+        self.until("liveness", "all states are equal", AUDIT_WITHIN, |stage| {
+            stage.phase() == Phase::Audited
+        });
     }
 
     fn verdict(&self) -> Verdict {

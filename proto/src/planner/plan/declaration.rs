@@ -1,5 +1,7 @@
 //! The steps towards a declaration, with the best evidence that each other member has stopped.
 
+use quorate_attest::mutant;
+
 use crate::planner::member::Member;
 use crate::planner::reason::{Caution, Reason};
 use crate::planner::state::ClusterState;
@@ -53,6 +55,8 @@ impl ClusterState {
             },
         };
         let others = self.members.iter().filter(|other| other.id != survivor.id);
+        let others =
+            others.filter(|other| other.has_agent() || !mutant::is("advice-omits-silent-members"));
         let others = others.map(leave_out).collect();
         let declare = Declare { survivor: survivor.id.clone(), others };
         let proven = declare.stopped_by(StopEvidence::Proof);

@@ -17,17 +17,18 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::gate::GateState;
-use quorate_ops::session::{Options, Session};
+use quorate_ops::session::Session;
 use quorate_proto::client::CallError;
 use quorate_proto::identity::Role;
 use quorate_proto::pb::v1::{self as pb, DecisionState, ProposalState};
+use quorate_proto::planner::{Operation, plan};
 
 use super::Step;
-use super::world::{COORDINATORS, Host, MEMBERS, World};
+use super::world::{Host, MEMBERS, World};
+use crate::sim::advice;
 use crate::sim::draft::Draft;
-use crate::sim::genesis::{OPERATORS, cluster, seed_of};
+use crate::sim::genesis::{CLUSTER, OPERATORS, cluster, seed_of};
 use crate::sim::party::Party;
-use crate::sim::recovery::end_of;
 use crate::sim::stage::log_time;
 use crate::statements;
 
@@ -50,16 +51,13 @@ pub(super) struct Operators {
     taken: RefCell<Vec<Rc<Host>>>,
 }
 
-/// Returns a session on the simulated network.
-pub(super) fn session(party: &Party) -> Session {
-    let config = party.stage.genesis.agent_folder("operators").join("config.toml");
-    std::fs::write(&config, "").expect("a file");
-    let mut options = Options::new(WITHIN);
-    // The address is never dialled, because the client is replaced.
-    (options.endpoints, options.client_config) = (vec!["1=127.0.0.1:1".to_owned()], Some(config));
-    let mut session = Session::open(&options).expect("a session");
-    session.client = party.client_of(COORDINATORS);
-    session
+/// Returns the state of a decision that has ended.
+async fn end_of(party: &Party, number: u64) -> Option<DecisionState> {
+    let decision = Some(pb::DecisionRef { cluster: CLUSTER.to_owned(), number });
+    let request = pb::GetDecisionRequest { decision, ..Default::default() };
+    let state = party.client.get_decision(request).await.ok()?.decision?.state();
+    let runs = [DecisionState::Decided, DecisionState::Certified, DecisionState::Executing];
+    (!runs.contains(&state)).then_some(state)
 }
 
 /// Repeats `attempt` until it succeeds, or fails with its last error.
@@ -87,7 +85,7 @@ impl Operators {
         let party = Party::new(&world.stage, Role::Operator, SIGNERS[0], world.fork());
         Self {
             world: Rc::clone(world),
-            session: session(&party),
+            session: advice::session(&party),
             party,
             charter: RefCell::new(world.stage.genesis.charter.statement.clone()),
             third_key: Cell::new(seed_of(OPERATORS[2])),
@@ -134,6 +132,34 @@ impl Operators {
     async fn certified(&self) -> Step<u64> {
         let found = self.session.client.get_checkpoint(pb::GetCheckpointRequest::default()).await;
         Ok(found.map_err(text)?.head.ok_or("no head is certified")?.size)
+    }
+
+    /// Waits until the planner advises an operation that `accept` takes. The agent on `host` will execute it.
+    pub(super) async fn advised<T>(
+        &self,
+        host: &Rc<Host>,
+        accept: impl Fn(&Operation) -> Option<T>,
+    ) -> Step<T> {
+        self.prepare(host).await?;
+        until(&format!("the planner has a step for {}", host.name), async || {
+            let charter = self.charter.borrow().clone();
+            let state = advice::state(&self.session, &charter).await?;
+            let steps = plan(&state).map(|plan| plan.steps).unwrap_or_default();
+            let advised = advice::describe(&steps);
+            self.world.stage.note("planner", &advised);
+            let accepted = steps.iter().find_map(|step| accept(&step.operation));
+            accepted.ok_or_else(|| format!("it advises {advised}"))
+        })
+        .await
+    }
+
+    /// Makes the agent on `host` ready to execute, and returns its log.
+    async fn prepare(&self, host: &Rc<Host>) -> Step<History> {
+        self.take(host).await;
+        if host.needs_enrolment.get() {
+            self.enrol(host).await?;
+        }
+        self.follow(host).await
     }
 
     /// Gives the agent on `host` a new journal, as `quorate agent enrol --new-journal --replace` does.
@@ -194,11 +220,7 @@ impl Operators {
         host: &Rc<Host>,
         mut params: Vec<String>,
     ) -> Step<bool> {
-        self.take(host).await;
-        if host.needs_enrolment.get() {
-            self.enrol(host).await?;
-        }
-        let history = self.follow(host).await?;
+        let history = self.prepare(host).await?;
         let executors = [host.member];
         let stays_off = params.iter().any(|param| param.ends_with(STAYS_OFF));
         let how = if stays_off { STAYS_OFF } else { "power-off" };

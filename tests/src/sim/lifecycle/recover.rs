@@ -18,8 +18,9 @@ use quorate_ops::signing::Signer;
 use quorate_proto::key_file;
 
 use super::Step;
-use super::operators::{Operators, SIGNERS, require, session, until};
+use super::operators::{Operators, SIGNERS, require, until};
 use super::world::{COORDINATORS, Host, MEMBERS, World};
+use crate::sim::advice::session;
 use crate::sim::genesis::{OPERATORS, cluster, secret, seed_of};
 use crate::sim::party::Party;
 

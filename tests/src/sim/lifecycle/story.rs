@@ -1,6 +1,7 @@
 //! The story of a seed: a few procedures, each of which has to end with a whole cluster (*progress*).
 //!
-//! Between any two steps, the coordinators may be recovered or restored.
+//! Between any two steps, the coordinators may be recovered or restored. The story decides which hosts are off,
+//! and makes its failovers on purpose. Declarations and rejoins are the planner's.
 
 use std::rc::Rc;
 
@@ -8,11 +9,13 @@ use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::remediation::Kind;
 use quorate_node::gate::Place;
 use quorate_ops::amendment;
+use quorate_proto::planner::Operation;
 
 use super::Step;
 use super::operators::{Operators, require, until};
 use super::recover::text;
 use super::world::{Host, MEMBERS, SurvivorOutcome};
+use crate::sim::advice;
 use crate::sim::genesis::{CLUSTER, OPERATORS};
 
 const PROCEDURES_MAX: u64 = 3;
@@ -129,15 +132,13 @@ impl Operators {
         }
         world.event("rejoin", &host.name);
         self.await_member(&self.any_primary(member).await).await?;
+        let rejoin = Operation::Rejoin(member.parse().expect("a member"));
+        Box::pin(self.advised(&host, |operation| (*operation == rejoin).then_some(()))).await?;
         self.keep_off(&host).await;
         host.exchange_disk(None);
-        let params = [
-            format!("directory {}", host.data_folder().display()),
-            format!("host {}", host.name),
-            format!("member {member}"),
-            "method join".to_owned(),
-        ];
-        self.achieve(Kind::Readmit, member, &host, &params.each_ref().map(String::as_str)).await
+        let params = advice::rejoin(member, &host.name, &host.data_folder().to_string_lossy());
+        let params = Vec::from_iter(params.iter().map(String::as_str));
+        self.achieve(Kind::Readmit, member, &host, &params).await
     }
 
     /// Returns the host of the valid primary, which is not `member`.
@@ -264,11 +265,12 @@ impl Operators {
         Ok(())
     }
 
+    /// Powers off every host but that of `survivor`, and executes the declaration that is then advised.
     async fn declare(&self, survivor: &Rc<Host>, is_second: bool) -> Step {
         let (world, fate) = (&self.world, self.world.fate.get());
         let kind = if is_second { "second-choice" } else { "declaration" };
         world.event(kind, format_args!("{}: {fate:?}", survivor.name));
-        let mut params = vec![format!("survivor {}", survivor.member)];
+        let mut params = Vec::new();
         // Both are true: `keep_off` lasts until the action has ended.
         let how = if survivor.member == MEMBERS[1] { "power-off" } else { STAYS_OFF };
         params.extend(is_second.then(|| "accept-loss unknown".to_owned()));
@@ -278,9 +280,15 @@ impl Operators {
             let identity = Place::look(&host.place()).expect("a directory").identity();
             let identity = identity.filter(|_| world.one_in(2));
             let identity = identity.map_or("-".to_owned(), |it| it.to_string());
-            params.push(format!("dead {member} attest:{how}"));
             params.push(format!("identity {member} {identity}"));
         }
+        let accept = |operation: &Operation| {
+            let Operation::Declare(declare) = operation else { return None };
+            // For a few seconds, the agent of a host that is off still counts as live.
+            advice::declaration(declare, how)
+                .filter(|_| declare.survivor.as_str() == survivor.member)
+        };
+        params.extend(Box::pin(self.advised(survivor, accept)).await?);
         let target = format!("cluster:{CLUSTER}");
         let is_effective = self.act(Kind::DeclareDead, &target, survivor, params).await?;
         require(
