@@ -14,7 +14,7 @@ const WITH_QUORUM: [&Sequence; 2] = [
     ],
     &[
         ("cold start", "shared, off n1 n2 n3, on, recover"),
-        ("two hosts lost", "doctor, off n2 n3, serve"),
+        ("two hosts lost", "doctor, off n2 n3, declare-dead"),
         ("failing survivor", "damage n1, on n2, serve"),
     ],
 ];

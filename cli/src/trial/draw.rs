@@ -47,8 +47,12 @@ pub(super) fn history(seed: u64, traits: Traits) -> Result<History, String> {
         }
     }
     dice.shuffle(&mut past);
-    let disaster = dice.pick(&disasters(traits, is_shared));
+    let mut disaster = dice.pick(&disasters(traits, is_shared));
     let ending = dice.pick(&["", "", "", "return, serve", "return, serve", "recover"]);
+    // When all hosts have lost power, the verdict may name a start instead of a declaration.
+    if !traits.fails_over && !disaster.contains("off n1 n2 n3") && dice.happens(60) {
+        disaster = disaster.replacen("serve", "declare-dead", 1);
+    }
     let layout = if is_shared { "shared" } else { "dedicated" };
     format!("{layout}, {}, doctor, {disaster}, {ending}", past.join(", ")).parse()
 }
@@ -143,6 +147,7 @@ mod tests {
                 assert!(steps[0].is_layout() && steps.last().unwrap().is_recovery());
                 assert!(steps.iter().any(|step| step.verb == Verb::Doctor));
                 assert!(has_backups || steps.iter().all(|step| step.verb != Verb::BackupData));
+                assert!(!fails_over || steps.iter().all(|step| step.verb != Verb::DeclareDead));
             }
         }
     }
@@ -151,7 +156,7 @@ mod tests {
     fn a_hundred_histories_have_each_kind_of_step_ten_times() {
         let all: Vec<History> = (0..100).map(|seed| history(seed, QUORUM).unwrap()).collect();
         let kinds = "shared, hang n1, lag n1, damage n1, lose n1, rotate n1, backup, backup-data n1, \
-                     erase-coordinators, return";
+                     erase-coordinators, return, declare-dead";
         for kind in kinds.parse::<History>().unwrap().0 {
             let count = all.iter().filter(|it| it.0.iter().any(|it| it.verb == kind.verb)).count();
             assert!(count >= 10, "{kind}: {count}");

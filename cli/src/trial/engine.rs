@@ -66,9 +66,18 @@ impl<'a> Engine<'a> for Trial<'a> {
     }
 
     fn admit(subject: &Subject, history: &History) -> Result<(), String> {
-        let backs_up = history.0.iter().any(|step| step.verb == Verb::BackupData);
-        let obstacle = Event::DataBackup.obstacle(Traits::of(subject)).filter(|_| backs_up);
-        obstacle.map_or(Ok(()), |why| Err(format!("leave out backup-data, because {why}")))
+        let needs = [
+            (Verb::BackupData, "backup-data", Event::DataBackup),
+            (Verb::DeclareDead, "declare-dead", Event::GuidedRecovery),
+        ];
+        for (verb, word, event) in needs {
+            if history.0.iter().any(|step| step.verb == verb)
+                && let Some(why) = event.obstacle(Traits::of(subject))
+            {
+                return Err(format!("leave out {word}, because {why}"));
+            }
+        }
+        Ok(())
     }
 
     fn event_kinds(subject: &Subject) -> Vec<EventKind> {
@@ -168,8 +177,22 @@ impl Trial<'_> {
             }
             Verb::Compare => self.compare_positions(),
             Verb::Serve => self.recover(Goal::Serving),
+            Verb::DeclareDead => self.declare_dead(step),
             Verb::Recover => self.recover(Goal::Whole),
         }
+    }
+
+    /// Recovers the service through `quorate declare-dead`, and says so if that had no part in it.
+    fn declare_dead(&mut self, step: &Step) -> Checked {
+        let earlier = self.testbed.events.take(&Event::GuidedRecovery);
+        self.testbed.is_guided = true;
+        let recovered = self.recover(Goal::Serving);
+        self.testbed.is_guided = false;
+        if recovered.is_ok() && !self.testbed.events.contains(&Event::GuidedRecovery) {
+            self.skip(step, "the cluster was recovered without that command");
+        }
+        self.testbed.events.extend(earlier);
+        recovered
     }
 
     /// Records that `step`, or a part of it, was not done.

@@ -44,11 +44,13 @@ pub(super) enum Event {
     StaysOff,
     /// A declaration attested only that hosts are off.
     PoweredOff,
+    /// The operators signed a recovery through `quorate declare-dead`.
+    GuidedRecovery,
 }
 
 impl Event {
     /// Every kind, with its name in the output.
-    pub(super) const ALL: [(Self, &'static str); 17] = [
+    pub(super) const ALL: [(Self, &'static str); 18] = [
         (Self::SharedCoordinators, "shared-coordinators"),
         (Self::DedicatedCoordinators, "dedicated-coordinators"),
         (Self::ReplacedHost, "replaced-host"),
@@ -66,6 +68,7 @@ impl Event {
         (Self::OldHostBack, "old-host-back"),
         (Self::StaysOff, "attested-stays-off"),
         (Self::PoweredOff, "attested-powered-off"),
+        (Self::GuidedRecovery, "guided-recovery"),
     ];
 
     /// Returns why a system cannot have this event, if it cannot.
@@ -74,7 +77,9 @@ impl Event {
             Some("the system needs no failover from Quorate")
         } else if matches!(self, Self::DataBackup | Self::DataRestore) && !traits.has_backups {
             Some("the test gives the system's agents no backup store")
-        } else if matches!(self, Self::StaysOff | Self::PoweredOff) && traits.fails_over {
+        } else if matches!(self, Self::StaysOff | Self::PoweredOff | Self::GuidedRecovery)
+            && traits.fails_over
+        {
             Some("the system recovers without a declaration")
         } else if self == Self::DataRestore && !traits.restores_data() {
             Some("the system is restored member by member")

@@ -16,6 +16,7 @@ mod log;
 mod operator;
 mod page;
 mod printed;
+mod refusal;
 mod report;
 mod shrink;
 mod step;

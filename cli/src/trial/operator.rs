@@ -3,24 +3,25 @@
 
 mod advice;
 mod coordinators;
+mod guided;
 mod hosts;
 mod planned;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
-use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{AgentState, DecisionState, ListDecisionsResponse, MemberState};
 
 use super::checker::Served;
 use super::event::Event;
 use super::page::Page;
 use super::printed::{self, SURVIVOR_DESTROYED};
+use super::refusal::Refusal;
 use super::testbed::{COMMAND_MAX, Fate, POLL, Testbed};
 use super::violation::{Checked, Part, Requirement, Violation};
+use crate::exit::Exit;
 use crate::lab::{DEPLOYMENT, Host, MEMBERS, OPERATORS, Output, Write, WriteResult};
 use crate::output::time::{ms_of, now_ms, span};
-use crate::view::settlement::NONE_HEARD;
 
 /// The time for which a refused command is repeated.
 const REFUSED_MAX: Duration = Duration::from_secs(60);
@@ -84,7 +85,10 @@ impl<'a, 'b> Operator<'a, 'b> {
         loop {
             let status = self.testbed.status();
             let has_acted = match &status {
-                Err(refusal) => self.recover_coordinators(refusal)?,
+                Err(refusal) => {
+                    let failure = Refusal::read(refusal).unwrap_or_default();
+                    self.recover_coordinators(refusal, failure.first_command())?
+                }
                 Ok(page) if !self.has_noticed(page) => self.follow_alarms(page)?,
                 Ok(page)
                     if goal == Goal::Whole && page.is_whole() && self.name_fenced_hosts()? =>
@@ -191,12 +195,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             if !is_new || !has_failed {
                 continue;
             }
-            let part = match decision.kind.parse() {
-                Ok(Kind::DeclareDead) => Some(Part::Alone),
-                Ok(Kind::Readmit) => Some(Part::Join),
-                Ok(Kind::Restart) => Some(Part::Start),
-                Ok(_) | Err(_) => None,
-            };
+            let part = Part::of(&decision.kind);
             let (kind, target, cause) = (&decision.kind, &decision.target, &decision.cause);
             self.setback = Some((format!("{kind} {target} failed: {cause}"), part));
             let executor = decision.executions.first().map(|it| crate::view::last(&it.agent));
@@ -248,7 +247,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         // A plan is shown before its confirmation is asked for, so nobody has signed it yet.
         if printed::is(printed, "recover plan")
             && !output.is_success()
-            && output.stderr.contains(NONE_HEARD)
+            && printed::has_heard_no_agent(&output.stderr)
             && let Some(agents) = self.agent_options()
         {
             command = format!("{} {agents}", command.replace("--out ", "--out second-"));
@@ -285,7 +284,8 @@ impl<'a, 'b> Operator<'a, 'b> {
         let text = output.text();
         // A command that hangs or panics prints no error.
         let has_crashed = matches!(output.code, None | Some(101 | 126..));
-        let is_refused = text.contains("error: ") && !text.contains("WAIT_TIMED_OUT");
+        let is_refused =
+            printed::has_error(&text) && output.code != Some(Exit::WaitTimedOut.code().into());
         // `--wait` also ends with an outcome that is not effective, or with its time limit.
         if output.is_success() || !(has_crashed || is_refused) {
             self.waits.remove(printed);
@@ -296,12 +296,17 @@ impl<'a, 'b> Operator<'a, 'b> {
         } else {
             format!("was refused: {}", printed::gist(&text))
         };
+        self.note_refusal(printed, &how, part).map(|()| None)
+    }
+
+    /// Notes `how` a printed command has failed, and pauses. Gives up if it has failed for too long.
+    fn note_refusal(&mut self, printed: &str, how: &str, part: Option<Part>) -> Checked {
         self.setback = Some((format!("`{printed}` {how}"), part));
         if self.has_waited(printed, REFUSED_MAX) {
             return Err(self.stuck(String::new()));
         }
         std::thread::sleep(POLL * 2);
-        Ok(None)
+        Ok(())
     }
 
     /// Repeats a printed command until it is accepted, and returns its output.

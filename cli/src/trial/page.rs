@@ -1,9 +1,10 @@
 //! The parts of `quorate status -o json` that the operator reads.
 
 use quorate_proto::pb::v1::{
-    ActiveBan, AgentAlarm, Alarm, ClusterReading, ClusterStatus, MemberReading, MemberState,
-    MemberStatus,
+    ActiveBan, AgentAlarm, Alarm, ClusterReading, ClusterStatus, Decision, MemberReading,
+    MemberState, MemberStatus,
 };
+use quorate_proto::planner::When;
 use serde::Deserialize;
 
 /// The status page of a deployment with one cluster.
@@ -32,14 +33,60 @@ struct Recovery {
 #[derive(Debug, Clone, Default, Deserialize)]
 #[serde(default)]
 pub(super) struct Advice {
+    pub operation: Operation,
     pub member: Option<String>,
+    when: String,
+    cautions: Vec<String>,
     pub why: String,
     pub command: String,
 }
 
-/// An isolation, and the command that ends it.
+impl Advice {
+    pub(super) fn applies(&self, when: When) -> bool {
+        self.when == when.word()
+    }
+
+    /// Returns whether the operator may attest that the hosts stay off.
+    pub(super) fn offers_staying_off(&self) -> bool {
+        self.cautions.iter().any(|caution| caution == "may-attest-stays-off")
+    }
+}
+
+/// The act of a step.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Operation {
+    StartMember,
+    Hold,
+    Restart,
+    RunAgent,
+    Enrol,
+    Join,
+    Declare,
+    Start,
+    Rejoin,
+    Readmit,
+    Failover,
+    Isolate,
+    Unisolate,
+    Copy,
+    Vote,
+    Inspect,
+    Follow,
+    LookAgain,
+    Reissue,
+    Abandon,
+    Collect,
+    /// Any other command, which is run as it is.
+    #[default]
+    #[serde(other)]
+    Other,
+}
+
+/// An isolation or a halt, and the command that ends it.
 #[derive(Debug, Deserialize)]
 pub(super) struct Restriction {
+    state: String,
     pub target: String,
     pub command: String,
 }
@@ -75,6 +122,16 @@ impl Page {
         self.clusters.first().map_or("", |cluster| &cluster.token)
     }
 
+    /// Returns the command that the verdict names, with which the page begins.
+    pub(super) fn first_command(&self) -> Option<&str> {
+        Some(&self.readings.first()?.verdict.as_ref()?.command)
+    }
+
+    /// Returns the decision that is under way.
+    pub(super) fn decision(&self) -> Option<&Decision> {
+        self.clusters.first()?.action.as_ref()?.decision.as_ref()
+    }
+
     /// Returns whether an action is under way.
     pub(super) fn is_busy(&self) -> bool {
         self.clusters.iter().any(|cluster| cluster.action.is_some())
@@ -106,7 +163,8 @@ impl Page {
         let lifts = self.restrictions.iter().map(|it| Advice {
             member: it.target.strip_prefix("member:").map(str::to_owned),
             command: it.command.clone(),
-            why: String::new(),
+            operation: if it.state == "isolated" { Operation::Unisolate } else { Operation::Other },
+            ..Advice::default()
         });
         self.recovery.iter().flat_map(|it| it.next.iter().cloned()).chain(lifts).collect()
     }

@@ -1,4 +1,10 @@
-//! Finds the commands and flags that Quorate's output suggests.
+//! Finds the commands and flags that Quorate's output suggests, as a person would.
+//!
+//! Only this module reads Quorate's sentences. The operator takes every other value from JSON.
+
+use super::refusal::Refusal;
+use crate::lab::NETWORK;
+use crate::view::settlement::NONE_HEARD;
 
 /// The flags that a refusal may ask for, each with the number of its words.
 const FLAGS: [(&str, usize); 6] = [
@@ -41,16 +47,23 @@ pub(super) fn find<'a>(text: &'a str, verb: &str) -> Option<&'a str> {
 }
 
 /// Returns the word after `flag` in `command`.
-pub(super) fn value<'a>(command: &'a str, flag: &str) -> Option<&'a str> {
+fn value<'a>(command: &'a str, flag: &str) -> Option<&'a str> {
     command.split(' ').skip_while(|word| *word != flag).nth(1)
 }
 
 /// Lists the flags that the refusal in `text` asks for.
 pub(super) fn requested_flags(text: &str) -> Vec<String> {
+    if let Some(Refusal { message, help, .. }) = Refusal::read(text) {
+        return flags_in(&format!("{message}\n{help}"));
+    }
     let Some((_, refusal)) = text.rsplit_once("error: ") else { return Vec::new() };
     if let Some(at) = refusal.find("; add --confirm") {
         return Vec::from_iter(refusal[at + "; add ".len()..].lines().next().map(str::to_owned));
     }
+    flags_in(refusal)
+}
+
+fn flags_in(refusal: &str) -> Vec<String> {
     let flag = |(start, words): (&str, usize)| {
         let rest = refusal[refusal.find(start)?..].split_whitespace();
         let flag = Vec::from_iter(rest.take(words)).join(" ");
@@ -67,6 +80,84 @@ pub(super) fn attestations(command: &str) -> impl Iterator<Item = (&str, &str)> 
 /// Returns the member whose former host `flag` attests to be off.
 pub(super) fn former_member(flag: &str) -> Option<&str> {
     Some(flag.strip_prefix(FORMER)?.split_once('/')?.0)
+}
+
+/// A command that a waiting proposal suggests, and that an operator can run without doing harm.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Remedy<'a> {
+    /// The override of a rule that only rations actions.
+    Override,
+    /// A hold or a release on the host of this member.
+    OnHost(&'a str),
+    /// A command for an operator's machine.
+    Plain,
+}
+
+/// Returns the first command in `line`, if it is a remedy.
+pub(super) fn remedy(line: &str) -> Option<(&str, Remedy<'_>)> {
+    let command = commands(line).next()?;
+    let plain = ["decision ack", "budget reset", "vote approve", "proposal withdraw"];
+    let remedy = if is(command, "override sign") {
+        matches!(value(command, "--rule")?, "budget" | "gap" | "retry-cap")
+            .then_some(Remedy::Override)?
+    } else if is(command, "agent hold") || is(command, "agent release") {
+        Remedy::OnHost(line.split_once(", on the host of ")?.1.trim().trim_start_matches("member:"))
+    } else {
+        plain.into_iter().any(|verb| is(command, verb)).then_some(Remedy::Plain)?
+    };
+    Some((command, remedy))
+}
+
+/// Returns the command in the output of `join approve` that attests that the former host is off.
+pub(super) fn former_host_attestation(text: &str) -> Option<&str> {
+    commands(text).find(|command| command.ends_with("=attest:off"))
+}
+
+/// Returns the command in the output of `recover settle` that signs, with the two `--key` options.
+pub(super) fn settlement_signing(text: &str, [first, second]: [&str; 2]) -> Option<String> {
+    let sign = commands(text).find(|command| command.contains("FIRST_KEY"))?;
+    Some(sign.replace("--key FIRST_KEY", first).replace("--key SECOND_KEY", second))
+}
+
+/// Returns whether a `join request` asks for a coordinator.
+pub(super) fn requests_coordinator(command: &str) -> bool {
+    value(command, "--coordinator").is_some()
+}
+
+/// Returns the id of the coordinator in the output of `join accept`.
+pub(super) fn coordinator_id(text: &str) -> Option<u64> {
+    let name = format!("{NETWORK}/coordinator/");
+    text.split_whitespace().find_map(|word| word.strip_prefix(&name)?.parse().ok())
+}
+
+/// Returns whether the signers of a recovery plan promise to erase the old hosts.
+pub(super) fn asks_for_wipe(plan: &str) -> bool {
+    plan.contains("and wipe them") || plan.contains("then erased")
+}
+
+/// Returns whether `recover plan` has reached no agent.
+pub(super) fn has_heard_no_agent(text: &str) -> bool {
+    text.contains(NONE_HEARD)
+}
+
+/// Returns whether `recover verify` has nothing left to submit.
+pub(super) fn is_submitted(text: &str) -> bool {
+    text.contains("is submitted") || !has_error(text)
+}
+
+/// Returns whether `status` warns that a part of its page is missing.
+pub(super) fn is_page_incomplete(stderr: &str) -> bool {
+    stderr.contains("run `quorate status` again")
+}
+
+/// Returns the last line of progress in the output of a `--wait` that has timed out.
+pub(super) fn unfinished_progress(text: &str) -> Option<String> {
+    text.lines().rfind(|line| line.starts_with("decision ")).filter(|_| has_error(text)).map(gist)
+}
+
+/// Returns whether a command has printed an error.
+pub(super) fn has_error(text: &str) -> bool {
+    text.contains("error: ")
 }
 
 /// Returns the refusal in `text`, or else all of it, on one line.
@@ -110,9 +201,26 @@ mod tests {
                 vec!["--replace agent/n2"],
             ),
             ("error: no; give --accept-loss 4+unknown.", vec!["--accept-loss 4+unknown"]),
+            (
+                r#"{"error":{"message":"no","help":"give --accept-loss 4"}}"#,
+                vec!["--accept-loss 4"],
+            ),
             ("warning: add --replace agent/n2", vec![]),
         ] {
             assert_eq!(requested_flags(text), flags, "{text}");
+        }
+    }
+
+    #[test]
+    fn no_remedy_overrides_a_safety_rule() {
+        for (line, expected) in [
+            ("quorate override sign --rule budget --proposal 9f", Some(Remedy::Override)),
+            ("quorate override sign --rule min-healthy --proposal 9f", None),
+            ("quorate agent release, on the host of member:n2", Some(Remedy::OnHost("n2"))),
+            ("quorate agent hold --reason WHY, on the old host of n2", None),
+            ("wait, or run `quorate decision ack 4`", Some(Remedy::Plain)),
+        ] {
+            assert_eq!(remedy(line).map(|(_, remedy)| remedy), expected, "{line}");
         }
     }
 

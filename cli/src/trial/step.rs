@@ -46,10 +46,11 @@ pub(super) enum Verb {
     Doctor,
     Compare,
     Serve,
+    DeclareDead,
     Recover,
 }
 
-const VERBS: [(Verb, &str, usize, usize); 22] = [
+const VERBS: [(Verb, &str, usize, usize); 23] = [
     (Verb::Shared, "shared", 0, 0),
     (Verb::Dedicated, "dedicated", 0, 0),
     (Verb::Hang, "hang", 1, 1),
@@ -71,6 +72,7 @@ const VERBS: [(Verb, &str, usize, usize); 22] = [
     (Verb::Doctor, "doctor", 0, 0),
     (Verb::Compare, "compare", 0, 0),
     (Verb::Serve, "serve", 0, 0),
+    (Verb::DeclareDead, "declare-dead", 0, 0),
     (Verb::Recover, "recover", 0, 0),
 ];
 
@@ -87,7 +89,7 @@ impl Vocabulary for Verb {
     }
 
     fn is_recovery(self) -> bool {
-        matches!(self, Self::Serve | Self::Recover)
+        matches!(self, Self::Serve | Self::DeclareDead | Self::Recover)
     }
 }
 

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 use super::checker::Keys;
 use super::event::Event;
 use super::page::Page;
+use super::printed;
 use super::step::Who;
 use super::violation::Checked;
 use crate::lab::{Daemon, Host, Lab, Layout, MEMBERS, Subject, WriteResult};
@@ -60,6 +61,8 @@ pub(super) struct Testbed<'a> {
     pub data_backup: Option<Keys>,
     /// A time before which the coordinators have heard of every write.
     pub reported: Option<u64>,
+    /// Whether the operator uses `quorate declare-dead` where `status` names it.
+    pub is_guided: bool,
     pub events: BTreeSet<Event>,
 }
 
@@ -87,6 +90,7 @@ impl<'a> Testbed<'a> {
             backup: None,
             data_backup: None,
             reported: None,
+            is_guided: false,
             events: [event].into(),
         })
     }
@@ -167,8 +171,7 @@ impl<'a> Testbed<'a> {
         let is_hopeless = self.are_stores_erased || 2 * on <= self.coordinators.len();
         let command = if is_hopeless { "quorate status --timeout 2s" } else { "quorate status" };
         let output = self.lab.run(Host::WORKSTATION, &format!("{command} -o json"), COMMAND_MAX);
-        // A warning means that a part of the page is missing.
-        if !output.is_success() || output.stderr.contains("run `quorate status` again") {
+        if !output.is_success() || printed::is_page_incomplete(&output.stderr) {
             return Err(output.stderr);
         }
         serde_json::from_str(&output.stdout).map_err(|why| format!("unreadable status: {why}"))

@@ -1,5 +1,6 @@
 //! The ways in which a history fails.
 
+use quorate_attest::remediation::Kind;
 use quorate_ops::failure::Failure;
 use serde::Serialize;
 
@@ -50,6 +51,18 @@ pub(super) enum Part {
     Start,
     Alone,
     Join,
+}
+
+impl Part {
+    /// Returns the part that an action of `kind` relies on.
+    pub(super) fn of(kind: &str) -> Option<Self> {
+        match kind.parse() {
+            Ok(Kind::DeclareDead) => Some(Self::Alone),
+            Ok(Kind::Readmit) => Some(Self::Join),
+            Ok(Kind::Restart) => Some(Self::Start),
+            Ok(_) | Err(_) => None,
+        }
+    }
 }
 
 /// A requirement that does not hold.

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 use quorate_proto::pb::v1::AgentAlarm;
 
 use super::super::page::Page;
+use super::super::printed;
 use super::super::testbed::{COMMAND_MAX, POLL};
 use super::super::violation::{Checked, Requirement, Violation};
 use super::Trial;
@@ -43,8 +44,8 @@ impl Trial {
         let at = now_ms();
         if self.asked.is_none_or(|asked| asked.elapsed() > STATUS_PAUSE) {
             let output = self.lab.run(Host::WORKSTATION, "quorate status -o json", COMMAND_MAX);
-            // A warning means that a part of the page is missing, and a refusal has no members.
-            let is_complete = !output.stderr.contains("run `quorate status` again");
+            // A refusal has no members.
+            let is_complete = !printed::is_page_incomplete(&output.stderr);
             let page = serde_json::from_str::<Page>(&output.stdout).ok();
             self.page = page.filter(|page| is_complete && page.members().next().is_some());
             self.asked = Some(Instant::now());

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use quorate_proto::pb::v1::GetProposalResponse;
+use quorate_proto::planner::When;
 use quorate_proto::shell;
 
 use super::super::checker::Keys;
 use super::super::event::Event;
-use super::super::page::{Advice, Page};
-use super::super::printed::{self, is};
+use super::super::page::{Advice, Operation, Page};
+use super::super::printed::{self, Remedy};
 use super::super::testbed::{COMMAND_MAX, Disk, Fate};
 use super::super::violation::{Checked, Part};
+use super::guided::Route;
 use super::{Goal, Operator, POWERED_OFF, STAYS_OFF, attests_staying_off, by_another};
 use crate::lab::Host;
 use crate::view::settlement::AGENT_OPTION;
@@ -18,26 +21,10 @@ use crate::view::settlement::AGENT_OPTION;
 const START_MAX: Duration = Duration::from_secs(45);
 /// The time that a running member gets to answer, or the agents to restart it.
 const AUTOMATION_MAX: Duration = Duration::from_secs(20);
-/// The word by which `status` asks for patience with members that do not participate.
-const ELECTION: &str = "election";
-/// The time that they then get to form a quorum.
+/// The time that members which do not participate get to form a quorum.
 const ELECTION_MAX: Duration = Duration::from_secs(60);
 /// How long a person watches a start that waits at its gate.
 const GATE_MAX: Duration = Duration::from_secs(10);
-/// The proposals that bring a member back.
-const RETURNS: [&str; 3] = ["rejoin", "readmit", "unisolate-member"];
-/// The rules that only ration actions. An operator overrides no other.
-const RATE_LIMITS: [&str; 3] = ["budget", "gap", "retry-cap"];
-
-/// Returns the part of the system that the action in `text` relies on.
-fn part_of(text: &str) -> Option<Part> {
-    let parts = [
-        (" declare-dead cluster:", Part::Alone),
-        (" readmit member:", Part::Join),
-        (" restart member:", Part::Start),
-    ];
-    parts.into_iter().find(|(act, _)| text.contains(act)).map(|(_, part)| part)
-}
 
 impl Operator<'_, '_> {
     /// Runs the first step on `page` whose conditions hold, and returns whether there was one.
@@ -56,95 +43,107 @@ impl Operator<'_, '_> {
         }
         let advice = page.advice();
         let mut is_starting = false;
-        if advice.iter().any(|step| is(&step.command, "status") && step.why.contains(ELECTION)) {
-            is_starting = !self.has_waited(ELECTION, ELECTION_MAX);
+        if advice.iter().any(|step| step.applies(When::AfterElection)) {
+            is_starting = !self.has_waited("election", ELECTION_MAX);
         } else {
-            self.waits.remove(ELECTION);
+            self.waits.remove("election");
         }
         for step in &advice {
-            let (command, lab) = (step.command.as_str(), &self.testbed.lab);
-            let host = step.member.as_deref().and_then(|member| lab.host_of(member));
-            let on = host.filter(|host| lab.is_on(*host));
-            let grows = goal == Goal::Whole;
-            if is(command, "agent run") || is(command, "agent enrol") || is(command, "status") {
-                // Agents start with their hosts, and a new host gets a new key.
-            } else if is(command, "agent start-member") {
-                let Some(host) = on.filter(|host| self.testbed.is_intact(*host)) else { continue };
-                if !self.has_waited(&host.to_string(), START_MAX) {
-                    is_starting = true;
-                    self.start(host, command);
-                }
-            } else if is(command, "vote approve") {
-                let votes = advice.iter().filter(|it| is(&it.command, "vote approve"));
-                // The operators vote at the same time, so none waits for the outcome first.
-                for vote in votes.filter(|it| it.member == step.member) {
-                    self.attempt(Host::WORKSTATION, &vote.command.replace(" --wait", ""), None)?;
-                }
-                return Ok(true);
-            } else if is(command, "proposal show") {
-                // A restart is no use to a member without its data.
-                if !step.why.contains("its restart") {
-                    return self.unblock(command);
-                } else if on.is_some_and(|host| self.testbed.is_intact(host))
-                    && self.unblock(command)?
-                {
-                    return Ok(true);
-                }
-            } else if is(command, "restart") {
-                let hangs = on.is_some_and(|it| self.testbed.is_intact(it) && lab.member_runs(it));
-                if hangs && self.has_waited(&format!("restart of {on:?}"), AUTOMATION_MAX) {
-                    self.waits.clear();
-                    return Ok(self
-                        .attempt(Host::WORKSTATION, command, Some(Part::Start))?
-                        .is_some());
-                }
-            } else if is(command, "hosts") {
-                if self.permit_hosts(command)? {
-                    return Ok(true);
-                }
-            } else if is(command, "recover collect") {
-                return self.recover_coordinators(command);
-            } else if is(command, "join request") {
-                let Some(host) = host.filter(|it| grows && self.testbed.fate(*it) != Fate::Kept)
-                else {
-                    continue;
-                };
-                return self.replace_host(host, command).map(|()| true);
-            } else if is(command, "decision show") {
-                return self.watch(step);
-            } else if is(command, "action") {
-                return Ok(self.attempt(Host::WORKSTATION, command, None)?.is_some());
-            } else if is_starting {
-                // The steps below give data up, and are for when a start does not help.
-            } else if command.starts_with("sh ") {
-                let is_needed =
-                    |host: &Host| !self.testbed.is_intact(*host) && (grows || !page.is_calm());
-                let Some(host) = on.filter(is_needed) else { continue };
-                return self.copy_primary(host, command).map(|()| true);
-            } else if is(command, "proposal create failover")
-                || is(command, "proposal create isolate-member")
-            {
-                if self.has_waited(command, AUTOMATION_MAX) {
-                    self.waits.remove(command);
-                    return Ok(self.attempt(Host::WORKSTATION, command, None)?.is_some());
-                }
-            } else if is(command, "agent hold") {
-                let Some(host) = on else { continue };
-                return Ok(self.attempt(host, command, None)?.is_some());
-            } else if is(command, "proposal create declare-dead") || is(command, "system start") {
-                return self.declare(step);
-            } else if RETURNS
-                .into_iter()
-                .any(|kind| is(command, &format!("proposal create {kind}")))
-            {
-                let Some(host) = on.filter(|_| grows) else { continue };
-                return self.rejoin(host, step);
-            } else if host.is_none() || on.is_some() {
-                self.make_true(command)?;
-                return Ok(self.attempt(Host::WORKSTATION, command, None)?.is_some());
+            if let Some(has_acted) = self.take(page, step, goal, &mut is_starting)? {
+                return Ok(has_acted);
             }
         }
         Ok(false)
+    }
+
+    /// Runs `step` if its conditions hold. Returns whether that did anything, or `None` to go on with
+    /// the next step. `is_starting` says that members still get time to come back with their data.
+    fn take(
+        &mut self,
+        page: &Page,
+        step: &Advice,
+        goal: Goal,
+        is_starting: &mut bool,
+    ) -> Checked<Option<bool>> {
+        let (command, lab) = (step.command.as_str(), &self.testbed.lab);
+        let host = step.member.as_deref().and_then(|member| lab.host_of(member));
+        let on = host.filter(|host| lab.is_on(*host));
+        let intact = on.filter(|host| self.testbed.is_intact(*host));
+        let grows = goal == Goal::Whole;
+        let taken = match step.operation {
+            // Agents start with their hosts, and a new host gets a new key.
+            Operation::RunAgent | Operation::Enrol | Operation::LookAgain => None,
+            Operation::StartMember => {
+                if let Some(host) = intact.filter(|it| !self.has_waited(&it.to_string(), START_MAX))
+                {
+                    *is_starting = true;
+                    self.start(host, command);
+                }
+                None
+            }
+            Operation::Vote => Some(self.vote(page, step)),
+            // A restart is no use to a member without its data.
+            Operation::Inspect if step.applies(When::IfHung) => {
+                (intact.is_some() && self.unblock(command)?).then_some(Ok(true))
+            }
+            Operation::Inspect => Some(self.unblock(command)),
+            Operation::Restart => {
+                let hangs = intact.is_some_and(|host| lab.member_runs(host));
+                (hangs && self.has_waited(&format!("restart of {on:?}"), AUTOMATION_MAX)).then(
+                    || {
+                        self.waits.clear();
+                        Ok(self.attempt(Host::WORKSTATION, command, Some(Part::Start))?.is_some())
+                    },
+                )
+            }
+            Operation::Collect => Some(self.recover_coordinators(command, page.first_command())),
+            Operation::Join => {
+                let lost = host.filter(|host| grows && self.testbed.fate(*host) != Fate::Kept);
+                lost.map(|host| self.replace_host(host, command).map(|()| true))
+            }
+            Operation::Follow => Some(self.watch(page, command)),
+            Operation::Reissue | Operation::Abandon => {
+                Some(self.try_once(Host::WORKSTATION, command))
+            }
+            // The steps below give data up, and are for when a start does not help.
+            _ if *is_starting => None,
+            Operation::Copy => {
+                let empty = on.filter(|_| intact.is_none() && (grows || !page.is_calm()));
+                empty.map(|host| self.copy_primary(host, command).map(|()| true))
+            }
+            Operation::Failover | Operation::Isolate => {
+                self.has_waited(command, AUTOMATION_MAX).then(|| {
+                    self.waits.remove(command);
+                    self.try_once(Host::WORKSTATION, command)
+                })
+            }
+            Operation::Hold => on.map(|host| self.try_once(host, command)),
+            Operation::Declare | Operation::Start => Some(self.declare(page, step)),
+            Operation::Rejoin | Operation::Readmit | Operation::Unisolate => {
+                on.filter(|_| grows).map(|host| self.rejoin(host, step))
+            }
+            Operation::Other => (host.is_none() || on.is_some()).then(|| {
+                self.make_true(command)?;
+                self.try_once(Host::WORKSTATION, command)
+            }),
+        };
+        taken.transpose()
+    }
+
+    /// Runs `command` once, and returns whether it was accepted.
+    fn try_once(&mut self, host: Host, command: &str) -> Checked<bool> {
+        Ok(self.attempt(host, command, None)?.is_some())
+    }
+
+    /// Casts every vote that `page` asks for on the subject of `step`.
+    fn vote(&mut self, page: &Page, step: &Advice) -> Checked<bool> {
+        for vote in page.advice() {
+            if vote.operation == Operation::Vote && vote.member == step.member {
+                // The operators vote at the same time, so none waits for the outcome first.
+                self.attempt(Host::WORKSTATION, &vote.command.replace(" --wait", ""), None)?;
+            }
+        }
+        Ok(true)
     }
 
     /// Ends the wait of shared hosts, if an alarm names the command.
@@ -154,14 +153,11 @@ impl Operator<'_, '_> {
     }
 
     /// Follows a decision for a while, and notes where it stands if it has not ended.
-    fn watch(&mut self, step: &Advice) -> Checked<bool> {
-        let Some(text) = self.attempt(Host::WORKSTATION, &step.command, None)? else {
-            return Ok(false);
-        };
-        let progress = text.lines().rfind(|line| line.starts_with("decision "));
-        let progress = progress.filter(|_| text.contains("WAIT_TIMED_OUT")).map(printed::gist);
-        self.setback =
-            progress.map(|it| (format!("an action does not end: {it}"), part_of(&step.why)));
+    fn watch(&mut self, page: &Page, command: &str) -> Checked<bool> {
+        let Some(text) = self.attempt(Host::WORKSTATION, command, None)? else { return Ok(false) };
+        let part = page.decision().and_then(|decision| Part::of(&decision.kind));
+        let progress = printed::unfinished_progress(&text);
+        self.setback = progress.map(|it| (format!("an action does not end: {it}"), part));
         Ok(true)
     }
 
@@ -178,7 +174,7 @@ impl Operator<'_, '_> {
     }
 
     /// Opens a declaration or a start. If its survivor has no data, it restores a backup.
-    fn declare(&mut self, step: &Advice) -> Checked<bool> {
+    fn declare(&mut self, page: &Page, step: &Advice) -> Checked<bool> {
         let mut command = step.command.clone();
         let survivor = step.member.as_deref().and_then(|member| self.testbed.lab.host_of(member));
         let has_data = self
@@ -186,6 +182,16 @@ impl Operator<'_, '_> {
             .members()
             .iter()
             .any(|(_, host)| self.testbed.lab.is_on(*host) && self.testbed.is_intact(*host));
+        let stays_off = step.offers_staying_off() && attests_staying_off(step.member.as_deref());
+        if step.operation == Operation::Declare && has_data {
+            match self.route(page.first_command()) {
+                Route::Guided(named) => {
+                    return self.declare_dead(named, None, stays_off).map(|()| true);
+                }
+                Route::Undecided => return Ok(false),
+                Route::Manual => {}
+            }
+        }
         if let Some(host) = survivor.filter(|_| !has_data) {
             let listed = self.insist(host, self.next(&step.why, "data list")?)?;
             let dry_run = self.next(&listed, "proposal create")?;
@@ -196,7 +202,7 @@ impl Operator<'_, '_> {
             self.next(&shown, "proposal create")?.clone_into(&mut command);
             self.testbed.events.insert(Event::DataRestore);
         }
-        if step.why.contains(STAYS_OFF) && attests_staying_off(step.member.as_deref()) {
+        if stays_off {
             command = command.replace(POWERED_OFF, STAYS_OFF);
         }
         self.make_true(&command)?;
@@ -209,9 +215,9 @@ impl Operator<'_, '_> {
     /// Proposes that a member comes back, after moving its data aside if the advice says so.
     fn rejoin(&mut self, host: Host, step: &Advice) -> Checked<bool> {
         let is_stopped = !self.testbed.lab.member_runs(host);
-        if is_stopped && step.why.contains("aside") {
+        if is_stopped && step.applies(When::AfterDataMoved) {
             self.move_data_aside(host)?;
-        } else if is_stopped && is(&step.command, "proposal create rejoin") {
+        } else if is_stopped && step.operation == Operation::Rejoin {
             // Its agent moves the data, which no longer counts as a copy.
             self.testbed.disks.insert(host, Disk::Empty);
         }
@@ -244,34 +250,31 @@ impl Operator<'_, '_> {
 
     /// Shows what a proposal waits for, and runs the first remedy that is safe.
     fn unblock(&mut self, show: &str) -> Checked<bool> {
-        let shown = self.testbed.lab.run(Host::WORKSTATION, show, COMMAND_MAX).stdout;
-        let Some((_, waits)) = shown.split_once("\nwaiting for\n") else { return Ok(false) };
-        let waits = waits.split("\n\n").next().unwrap_or_default();
-        self.setback =
-            Some((format!("a proposal waits for {}", printed::gist(waits)), part_of(&shown)));
-        for line in waits.lines() {
-            let Some(command) = printed::commands(line).next() else { continue };
-            let is_rate_limit =
-                printed::value(command, "--rule").is_some_and(|it| RATE_LIMITS.contains(&it));
-            let remedies = ["decision ack", "budget reset", "vote approve", "proposal withdraw"];
-            if is(command, "override sign") && is_rate_limit {
-                let Some(signed) = self.attempt(Host::WORKSTATION, command, None)? else {
-                    continue;
-                };
+        let shown =
+            self.testbed.lab.run(Host::WORKSTATION, &format!("{show} -o json"), COMMAND_MAX);
+        let shown = serde_json::from_str::<GetProposalResponse>(&shown.stdout).ok();
+        let Some(proposal) =
+            shown.and_then(|it| it.proposal).filter(|it| !it.waiting_for.is_empty())
+        else {
+            return Ok(false);
+        };
+        let waits = proposal.waiting_for.iter();
+        let lines = Vec::from_iter(waits.flat_map(|wait| [wait.message.as_str(), &wait.command]));
+        let cause = format!("a proposal waits: {}", printed::gist(&lines.join(" ")));
+        self.setback = Some((cause, Part::of(&proposal.kind)));
+        for (command, remedy) in lines.into_iter().filter_map(printed::remedy) {
+            let lab = &self.testbed.lab;
+            let host = match remedy {
+                Remedy::OnHost(member) => lab.host_of(member).filter(|host| lab.is_on(*host)),
+                Remedy::Override | Remedy::Plain => Some(Host::WORKSTATION),
+            };
+            let Some(host) = host else { continue };
+            let output = self.attempt(host, command, None)?;
+            if let Some(signed) = output.filter(|_| remedy == Remedy::Override) {
                 if let Some(second) = printed::find(&signed, "override sign") {
                     self.attempt(Host::WORKSTATION, &by_another(second), None)?;
                 }
                 return Ok(true);
-            } else if is(command, "agent hold") || is(command, "agent release") {
-                let member = line.split_once(", on the host of ").map(|(_, member)| member.trim());
-                let host = member
-                    .and_then(|it| self.testbed.lab.host_of(it.trim_start_matches("member:")));
-                let Some(host) = host.filter(|host| self.testbed.lab.is_on(*host)) else {
-                    continue;
-                };
-                self.attempt(host, command, None)?;
-            } else if remedies.into_iter().any(|verb| is(command, verb)) {
-                self.attempt(Host::WORKSTATION, command, None)?;
             }
         }
         Ok(false)

@@ -4,12 +4,18 @@ use super::super::event::Event;
 use super::super::printed::{self, is};
 use super::super::testbed::{COMMAND_MAX, Fate};
 use super::super::violation::Checked;
+use super::guided::Route;
 use super::{Operator, attests_staying_off, by_another, key_of};
 use crate::lab::{Daemon, Host, Layout, OPERATORS};
 
 impl Operator<'_, '_> {
-    /// Follows the help of a refused `status`, if most coordinators are really gone.
-    pub(super) fn recover_coordinators(&mut self, help: &str) -> Checked<bool> {
+    /// Follows the help of a refused `status`, if most coordinators are really gone. `named` is the
+    /// command of the cluster's verdict.
+    pub(super) fn recover_coordinators(
+        &mut self,
+        help: &str,
+        named: Option<&str>,
+    ) -> Checked<bool> {
         let testbed = &*self.testbed;
         let all = Vec::from_iter(testbed.coordinators.keys().copied());
         let on = Vec::from_iter(all.iter().copied().filter(|host| testbed.lab.is_on(*host)));
@@ -21,35 +27,49 @@ impl Operator<'_, '_> {
         // The first answers after a loss may not show it yet.
         let Some((&host, first)) = host.zip(printed::find(help, verb)) else { return Ok(false) };
         let first = first.replace("BACKUP", backup.map_or("", |backup| &backup.file));
-        self.testbed.lab.must(host, "rm -f ./*.collection ./*.plan")?;
-        let collected = self.insist(host, &first)?;
+        let route = if backup.is_some() { Route::Manual } else { self.route(named) };
         let others = Vec::from_iter(all.into_iter().filter(|other| *other != host));
-        self.testbed.power_off(&others)?;
         let stays_off = attests_staying_off(self.testbed.lab.member(host));
+        self.testbed.lab.must(host, "rm -f ./*.collection ./*.plan")?;
+        match route {
+            Route::Guided(command) => {
+                self.testbed.power_off(&others)?;
+                return self.declare_dead(command, Some(host), stays_off).map(|()| true);
+            }
+            Route::Undecided => return Ok(false),
+            Route::Manual => {}
+        }
+        let collected = self.insist(host, &first)?;
+        self.testbed.power_off(&others)?;
         let (plan, flag) =
             (self.next(&collected, "recover plan")?, if stays_off { " --stays-off" } else { "" });
         let plan = self.insist(Host::WORKSTATION, &format!("{plan}{flag}"))?;
         self.note_attestation(&plan);
         let signed =
             self.insist(Host::WORKSTATION, &by_another(self.next(&plan, "recover sign")?))?;
-        if plan.contains("and wipe them") || plan.contains("then erased") {
+        if printed::asks_for_wipe(&plan) {
             others.iter().for_each(|other| self.testbed.set_fate(*other, Fate::Destroyed));
         }
         let applied = self.insist(host, self.next(&signed, "recover apply")?)?;
-        self.testbed.lab.start_daemon(host, Daemon::Coordinator)?;
-        self.testbed.coordinators.retain(|other, _| *other == host);
-        self.testbed.recovered_on = Some(host);
+        self.resume_coordinator(host)?;
         if std::mem::take(&mut self.testbed.are_stores_erased) {
             self.testbed.events.insert(Event::Restore);
         }
         let verify = self.next(&applied, "recover verify")?;
         loop {
             let text = self.insist(Host::WORKSTATION, verify)?;
-            let is_open = text.contains("is submitted") || !text.contains("error: ");
-            if is_open || self.began.0.elapsed() > self.limit {
+            if printed::is_submitted(&text) || self.began.0.elapsed() > self.limit {
                 return Ok(true);
             }
         }
+    }
+
+    /// Starts the coordinator on `host`, which an applied plan has made the only one.
+    pub(super) fn resume_coordinator(&mut self, host: Host) -> Checked {
+        self.testbed.lab.start_daemon(host, Daemon::Coordinator)?;
+        self.testbed.coordinators.retain(|other, _| *other == host);
+        self.testbed.recovered_on = Some(host);
+        Ok(())
     }
 
     /// Lets the shared hosts go on without one that is off.
@@ -84,15 +104,11 @@ impl Operator<'_, '_> {
     /// Lists what a restored log lacks, and signs it.
     pub(super) fn settle(&mut self, command: &str) -> Checked<bool> {
         let Some(listed) = self.attempt(Host::WORKSTATION, command, None)? else { return Ok(true) };
-        let Some(sign) = printed::commands(&listed).find(|it| it.contains("FIRST_KEY")) else {
+        let (first, second) = (key_of(OPERATORS[0]), key_of(OPERATORS[1]));
+        let Some(sign) = printed::settlement_signing(&listed, [&first, &second]) else {
             return Ok(false);
         };
-        let sign = sign.replace("--key FIRST_KEY", &key_of(OPERATORS[0]));
-        self.attempt(
-            Host::WORKSTATION,
-            &sign.replace("--key SECOND_KEY", &key_of(OPERATORS[1])),
-            None,
-        )?;
+        self.attempt(Host::WORKSTATION, &sign, None)?;
         Ok(true)
     }
 }

@@ -23,7 +23,7 @@ impl Operator<'_, '_> {
         let approved = self.join(host, &request.replace("DIR", INSTALLED))?;
         self.testbed.events.insert(Event::ReplacedHost);
         // A former host blocks automatic failovers until operators attest that it is off.
-        let attest = printed::commands(&approved).find(|it| it.ends_with("=attest:off"));
+        let attest = printed::former_host_attestation(&approved);
         if let Some(attest) = attest.filter(|_| self.testbed.subject.is_single_writer()) {
             self.testbed.set_fate(old, Fate::Destroyed);
             self.insist(Host::WORKSTATION, &format!("{attest} --key KEY --key KEY"))?;
@@ -91,7 +91,7 @@ impl Operator<'_, '_> {
             testbed.fate(**old) != Fate::Kept
                 && testbed.lab.member(**old) == testbed.lab.member(host)
         };
-        let has_coordinator = request.contains("--coordinator");
+        let has_coordinator = printed::requests_coordinator(request);
         let replaced = testbed.coordinators.iter().find(is_replaced).filter(|_| has_coordinator);
         let replaced = replaced.map(|(old, id)| (*old, *id));
         if let Some((old, id)) = replaced {
@@ -108,10 +108,7 @@ impl Operator<'_, '_> {
                 self.testbed.lab.start_daemon(host, daemon)?;
             }
         }
-        let name = format!("{NETWORK}/coordinator/");
-        let id =
-            accepted.split_whitespace().find_map(|word| word.strip_prefix(&name)?.parse().ok());
-        self.testbed.coordinators.extend(id.map(|id| (host, id)));
+        self.testbed.coordinators.extend(printed::coordinator_id(&accepted).map(|id| (host, id)));
         Ok(approved)
     }
 }

@@ -1,0 +1,172 @@
+//! Recovers through `quorate declare-dead`, as the manual tells a script to: each report names the next
+//! commands, their machines and the answers to their prompts.
+
+use std::collections::VecDeque;
+
+use quorate_attest::wording::FirstStep;
+use quorate_ops::failure::LocalReason;
+use serde::Deserialize;
+
+use super::super::event::Event;
+use super::super::printed;
+use super::super::refusal::Refusal;
+use super::super::testbed::{COMMAND_MAX, Fate};
+use super::super::violation::{Checked, Part};
+use super::{NOTICE_MAX, Operator};
+use crate::lab::{Host, Output};
+use crate::output::time::now_ms;
+
+/// A decision that takes longer, such as one that needs an override, is followed in `status`.
+const OPTIONS: &str = "--wait=30s -o json";
+const POWERED_OFF: &str = "--powered-off";
+const STAYS_OFF: &str = "--stays-off";
+
+#[derive(Deserialize)]
+struct Report {
+    stage: Stage,
+    summary: String,
+    next: Vec<Next>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Stage {
+    NoQuorum,
+    Collected,
+    SignPlan,
+    Apply,
+    Applied,
+    Advice,
+    Vote,
+    Failed,
+    /// Every later stage belongs to the regrowth of a cluster that serves.
+    #[serde(other)]
+    Serving,
+}
+
+#[derive(Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+enum Machine {
+    Survivor,
+    #[default]
+    #[serde(other)]
+    Operator,
+}
+
+/// One command of a report. Its files need no copying, because the lab's hosts share a directory.
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Next {
+    on: Machine,
+    command: String,
+    answers: Vec<String>,
+    optional: bool,
+}
+
+/// The way in which the operator deals with a lost quorum.
+pub(super) enum Route<'a> {
+    /// Run this `declare-dead` command.
+    Guided(&'a str),
+    /// Look again, because the verdict may not show the loss yet.
+    Undecided,
+    /// Run the separate commands.
+    Manual,
+}
+
+impl Operator<'_, '_> {
+    /// Chooses the route, given the command that the cluster's verdict names.
+    pub(super) fn route<'c>(&mut self, command: Option<&'c str>) -> Route<'c> {
+        match command.filter(|it| FirstStep::decode(it) == Some(FirstStep::DeclareDead)) {
+            _ if !self.testbed.is_guided => Route::Manual,
+            Some(command) => Route::Guided(command),
+            None if self.has_waited("verdict", NOTICE_MAX) => Route::Manual,
+            None => Route::Undecided,
+        }
+    }
+
+    /// Runs `command` and those that follow it, until the cluster serves or `status` has to say more.
+    /// `survivor` is the host of the only coordinator that is left, if the others are lost.
+    pub(super) fn declare_dead(
+        &mut self,
+        command: &str,
+        survivor: Option<Host>,
+        stays_off: bool,
+    ) -> Checked {
+        let first = Next { command: format!("{command} --no-wait"), ..Next::default() };
+        let (mut due, mut has_signed) = (VecDeque::from([first]), false);
+        while let Some(next) = due.pop_front().filter(|_| self.began.0.elapsed() < self.limit) {
+            let host = survivor.filter(|_| next.on == Machine::Survivor);
+            let output = if host.is_some() || has_signed {
+                self.answer(host.unwrap_or(Host::WORKSTATION), &next.command, &next.answers)?
+            } else {
+                self.read_and_answer(&next.command, stays_off)?
+            };
+            let Ok(report) = serde_json::from_str::<Report>(&output.stdout) else {
+                let reason = Refusal::read(&output.stderr).unwrap_or_default().reason;
+                let ends = [LocalReason::WaitTimedOut, LocalReason::ClusterServes];
+                if ends.iter().any(|end| end.word() == reason) {
+                    break;
+                }
+                let how = printed::gist(&output.summary());
+                self.note_refusal(&next.command, &how, Some(Part::Alone))?;
+                due.push_front(next);
+                continue;
+            };
+            self.waits.remove(&next.command);
+            match report.stage {
+                Stage::NoQuorum if survivor.is_none() => return Ok(()),
+                Stage::NoQuorum | Stage::Collected => {}
+                Stage::SignPlan | Stage::Apply | Stage::Vote => has_signed = true,
+                Stage::Applied => host.map_or(Ok(()), |host| self.resume_coordinator(host))?,
+                Stage::Advice | Stage::Failed => {
+                    self.setback = Some((report.summary, Some(Part::Alone)));
+                    return Ok(());
+                }
+                Stage::Serving => break,
+            }
+            due.extend(report.next.into_iter().filter(|step| !step.optional));
+        }
+        self.testbed.events.extend(has_signed.then_some(Event::GuidedRecovery));
+        Ok(())
+    }
+
+    /// Runs the first signer's command, who reads what is asked before answering, and may attest more.
+    fn read_and_answer(&mut self, command: &str, stays_off: bool) -> Checked<Output> {
+        let output = self.answer(Host::WORKSTATION, command, &[])?;
+        let asked = Refusal::read(&output.stderr).unwrap_or_default().metadata;
+        let Some(flags) = asked.get("flags") else { return Ok(output) };
+        if asked.get("cost").is_some_and(|cost| printed::asks_for_wipe(cost)) {
+            for host in Vec::from_iter(self.testbed.coordinators.keys().copied()) {
+                if !self.testbed.lab.is_on(host) {
+                    self.testbed.set_fate(host, Fate::Destroyed);
+                }
+            }
+        }
+        let flags = if stays_off { flags.replace(POWERED_OFF, STAYS_OFF) } else { flags.clone() };
+        self.answer(
+            Host::WORKSTATION,
+            command,
+            &Vec::from_iter(flags.split(' ').map(str::to_owned)),
+        )
+    }
+
+    /// Makes the attestations among `answers` true, and runs `command` with them.
+    fn answer(&mut self, host: Host, command: &str, answers: &[String]) -> Checked<Output> {
+        let mut attested = Vec::new();
+        for (flag, event) in [(POWERED_OFF, Event::PoweredOff), (STAYS_OFF, Event::StaysOff)] {
+            let Some(names) = answers.iter().skip_while(|it| *it != flag).nth(1) else { continue };
+            let lab = &self.testbed.lab;
+            let hosts = Vec::from_iter(names.split(',').filter_map(|name| lab.host_of(name)));
+            attested.extend((!hosts.is_empty()).then_some(event));
+            let on = Vec::from_iter(hosts.into_iter().filter(|host| lab.is_on(*host)));
+            on.into_iter().try_for_each(|host| self.testbed.power_off(&[host]))?;
+            self.attested = Some(now_ms());
+        }
+        let line = format!("{command} {OPTIONS} {}", answers.join(" "));
+        let output = self.run(host, line.trim_end(), COMMAND_MAX);
+        if output.is_success() {
+            self.testbed.events.extend(attested);
+        }
+        Ok(output)
+    }
+}
