@@ -217,27 +217,6 @@ fn no_crate_reaches_what_it_must_not_know() {
     }
 }
 
-#[test]
-fn openraft_and_its_sisters_are_pinned_to_one_version() {
-    let lock = std::fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock is committed");
-    let versions: BTreeSet<&str> = lock
-        .split("[[package]]")
-        .filter(|package| package.contains("name = \"openraft"))
-        .map(|package| package.split("version = \"").nth(1).expect("version").split('"').next())
-        .map(|version| version.expect("version"))
-        .collect();
-    assert_eq!(versions.len(), 1, "mixed alphas of openraft: {versions:?}");
-}
-
-/// A newer openraft may want a newer one: cargo would only say that the patch was not used.
-#[test]
-fn the_replacement_of_openrafts_histogram_is_used() {
-    let lock = std::fs::read_to_string(root().join("Cargo.lock")).expect("Cargo.lock is committed");
-    let all = lock.split("[[package]]");
-    let found: Vec<&str> = all.filter(|it| it.contains("name = \"base2histogram\"")).collect();
-    assert!(found.len() == 1 && !found[0].contains("source = "), "{found:?}");
-}
-
 /// All Rust sources of the project.
 fn sources(folder: &Path, found: &mut Vec<PathBuf>) {
     for entry in std::fs::read_dir(folder).expect("folder") {

@@ -1,7 +1,6 @@
 //! Connections: accepting them, reaching the other coordinators, and the envelope of peer messages.
 
 pub mod accept;
-pub(crate) mod confirmed;
 mod deadline;
 pub mod envelope;
 pub mod peer_clocks;

@@ -34,7 +34,7 @@ use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint, Uri};
 use tower::service_fn;
 
-use super::{confirmed::Confirmations, envelope::EnvelopeContext, tempo::Tempo};
+use super::{envelope::EnvelopeContext, tempo::Tempo};
 
 /// Dialing and the TLS handshake together have to end within this time, without the name lookup.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(2);
@@ -82,7 +82,6 @@ struct Inner {
     known: watch::Sender<BTreeMap<u64, Peer>>,
     tls: Arc<rustls::ClientConfig>,
     dial: Dial,
-    confirmed: Confirmations,
     tempo: Tempo,
 }
 
@@ -109,9 +108,9 @@ impl Peers {
         tls: Arc<rustls::ClientConfig>,
         dial: &Dial,
     ) -> Self {
-        let (known, confirmed) = (watch::Sender::default(), Confirmations::default());
+        let known = watch::Sender::default();
         let (dial, tempo) = (dial.clone(), Tempo::default());
-        let peers = Self { inner: Arc::new(Inner { desk, known, tls, dial, confirmed, tempo }) };
+        let peers = Self { inner: Arc::new(Inner { desk, known, tls, dial, tempo }) };
         for (id, address) in addresses {
             peers.add(*id, address);
         }
@@ -145,11 +144,6 @@ impl Peers {
     /// Returns the envelope context.
     pub fn desk(&self) -> &EnvelopeContext {
         &self.inner.desk
-    }
-
-    /// Returns the record of answered heartbeats.
-    pub(crate) fn confirmed(&self) -> &Confirmations {
-        &self.inner.confirmed
     }
 
     /// Returns the factor of Raft's timeouts.

@@ -8,20 +8,11 @@ use std::io;
 use std::ops::Range;
 use std::time::Duration;
 
-use openraft_rt::{AsyncRuntime, OptionalSend};
-use openraft_rt_tokio::TokioRuntime;
+use openraft::impls::TokioRuntime;
+use openraft::{AsyncRuntime, OptionalSend};
 use rand::rngs::SmallRng;
 use rand::{RngExt as _, SeedableRng as _};
 use tokio::runtime::{Handle, RuntimeFlavor};
-
-/// openraft limits each heartbeat and vote by its fixed configuration, which no slow host can meet.
-/// It requires those limits to be shorter than the lease, so only the runtime can move them beyond
-/// those of the coordinator's network layer, which are up to 32 times as long.
-///
-/// openraft also calls `timeout` for a transfer of leadership, and to wait for its core to stop
-/// after an answer was dropped. Leases, reads and waits for metrics do not. Check that list at each
-/// upgrade of openraft.
-const TIMEOUT_FACTOR: u32 = 64;
 
 thread_local! {
     static SEEDED: RefCell<Option<SmallRng>> = const { RefCell::new(None) };
@@ -89,7 +80,7 @@ impl AsyncRuntime for Runtime {
         duration: Duration,
         future: F,
     ) -> Self::Timeout<R, F> {
-        TokioRuntime::timeout(duration.saturating_mul(TIMEOUT_FACTOR), future)
+        TokioRuntime::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use futures::StreamExt;
-use openraft::raft::WriteResult;
+use openraft::raft::{WriteOption, WriteResult};
 use quorate_store::{Proposed, TypeConfig};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -45,7 +45,9 @@ async fn append(raft: Raft, mut queue: mpsc::Receiver<(Proposed, Answer)>) {
     let mut batch = Vec::new();
     while queue.recv_many(&mut batch, BATCH_MAX).await > 0 {
         let (commands, answers): (Vec<_>, Vec<_>) = batch.drain(..).unzip();
-        let Ok(mut results) = raft.client_write_many(commands).await else { return };
+        let Ok(mut results) = raft.client_write_many(commands, WriteOption::default()).await else {
+            return;
+        };
         let mut answering = Box::pin(async move {
             for answer in answers {
                 let Some(Ok(result)) = results.next().await else { return };

@@ -1,8 +1,7 @@
 //! Linearizable reads, on every replica.
 //!
 //! The leader confirms with a quorum that it leads and names the entry to wait for; this replica
-//! waits until it has applied that. Nothing relies on a lease: a restarted follower has forgotten
-//! what it promised.
+//! waits until it has applied that. Nothing relies on a lease, and so nothing on a clock.
 
 use std::{sync::atomic::Ordering, time::Duration};
 
@@ -60,7 +59,7 @@ impl Handle {
                 })?,
         };
         let left = deadline.saturating_duration_since(Instant::now());
-        let linearizer = Linearizer::<TypeConfig>::new(self.own(), index, None);
+        let linearizer = Linearizer::<TypeConfig>::new(self.own(), *index.log_id(), None, None);
         match linearizer.try_await_ready(self.raft(), Some(left)).await {
             Ok(Ok(_)) => Ok(()),
             Ok(Err(_)) => Err(ReadError::NoQuorum),
@@ -79,16 +78,10 @@ impl Handle {
         if self.stamp().is_none() || self.inner.is_quiet.load(Ordering::Relaxed) {
             return Err(ReadError::NoQuorum);
         }
-        let confirmed = self.peers().confirmed();
         let limit = pace::extend(CONFIRM_WITHIN);
-        let (begun, deadline) = (confirmed.now(), Instant::now() + limit);
         let option = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(limit);
         match self.raft().get_read_linearizer(option).await {
-            Ok(linearizer) => {
-                let (index, voters) = (*linearizer.read_log_id(), self.raft_view().voters);
-                let by = confirmed.by(&voters, self.own(), index.log_id().leader_id.term, begun);
-                timeout_at(deadline, by).await.map(|()| index).map_err(|_| ReadError::NoQuorum)
-            }
+            Ok(linearizer) => Ok(linearizer.read_log_id()),
             Err(RaftError::APIError(
                 LinearizableReadError::ForwardToLeader(_)
                 | LinearizableReadError::QuorumNotEnough(_),

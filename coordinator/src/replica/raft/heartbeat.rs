@@ -6,7 +6,7 @@
 use std::{pin::pin, time::Duration};
 
 use futures::{Stream, StreamExt as _};
-use openraft::raft::{AppendEntriesRequest, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 use quorate_proto::pb::raft::v1::Message;
 use quorate_store::{TypeConfig, codec::StreamAppendAnswer};
 use tokio::{sync::mpsc, time::timeout};
@@ -34,7 +34,7 @@ impl PeerLane {
         &mut self,
         request: &AppendEntriesRequest<TypeConfig>,
         repeat: Duration,
-    ) -> RpcResult<StreamAppendResult<TypeConfig>> {
+    ) -> RpcResult<AppendResult<TypeConfig>> {
         let message = self.seal(request);
         let mut line = match self.line.take() {
             Some(line) => {
@@ -54,7 +54,7 @@ impl PeerLane {
         if answer.is_ok() {
             self.line = Some(line);
         }
-        Ok(answer)
+        Ok(answer.map_err(Into::into))
     }
 
     async fn dial(&self, first: Message) -> RpcResult<Line> {

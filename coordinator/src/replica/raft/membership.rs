@@ -15,14 +15,14 @@ use std::{
 };
 
 use openraft::{
-    ChangeMembers, Membership, Precondition, RaftMetrics, ServerState,
+    Membership, Precondition, RaftMetrics, ServerState,
     async_runtime::WatchReceiver,
     errors::{ClientWriteError, InitializeError, RaftError},
     metrics::RaftServerMetrics,
     type_config::alias::CommittedLeaderIdOf,
 };
 use quorate_attest::charter::Charter;
-use quorate_store::{LogId, PeerNode, StoredMembership, TypeConfig};
+use quorate_store::{EntryPayload, LogId, PeerNode, StoredMembership, TypeConfig};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
 
@@ -163,22 +163,32 @@ async fn step(handle: &Handle, sight: &RaftView) -> Progress {
         return Progress::Done;
     };
     tracing::info!(change = ?change, "the charter's coordinators differ from Raft's membership");
-    let members = match change {
-        Change::Learn(id, node) => ChangeMembers::AddNodes(BTreeMap::from([(id, node)])),
-        Change::Voters(ids) => ChangeMembers::ReplaceAllVoters(ids),
-        Change::Forget(ids) => ChangeMembers::RemoveNodes(ids),
-    };
-    let unchanged = [
-        Precondition::CommittedLeaderId { committed_leader_id: leader },
-        Precondition::LastMembershipLogId { last_membership_log_id: *sight.membership.log_id() },
-    ];
-    match handle.raft().change_membership_if(members, false, unchanged).await {
-        Ok(_) | Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Progress::Done,
+    match append(handle.raft(), leader, &sight.membership, change).await {
+        Ok(()) | Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Progress::Done,
         Err(error) => {
             tracing::warn!(%error, "a membership step has to be repeated");
             Progress::Again
         }
     }
+}
+
+/// Commits the memberships of `change` one after the other, unless another leader intervenes.
+async fn append(
+    raft: &Raft,
+    leader: CommittedLeaderId,
+    now: &StoredMembership,
+    change: Change,
+) -> Result<(), RaftError<TypeConfig, ClientWriteError<TypeConfig>>> {
+    let mut last_membership_log_id = *now.log_id();
+    for next in change.memberships(now.membership()) {
+        let unchanged = [
+            Precondition::CommittedLeaderId { committed_leader_id: leader },
+            Precondition::LastMembershipLogId { last_membership_log_id },
+        ];
+        let written = raft.append_membership(next, EntryPayload::Blank, unchanged).await?;
+        last_membership_log_id = Some(written.log_id);
+    }
+    Ok(())
 }
 
 /// Returns the most current voter of the charter that answers. Followers accept a removed leader
@@ -199,6 +209,38 @@ enum Change {
     Learn(u64, PeerNode),
     Voters(BTreeSet<u64>),
     Forget(BTreeSet<u64>),
+}
+
+impl Change {
+    /// Returns the memberships that lead from `now` to the result. openraft checks that the quorums
+    /// of each intersect with those of the one before.
+    ///
+    /// openraft's `change_membership` would add a third set of voters to an interrupted joint
+    /// change, and no coordinator can decode such an entry.
+    fn memberships(self, now: &Membership<u64, PeerNode>) -> Vec<Membership<u64, PeerNode>> {
+        let newest = now.get_joint_config().last().cloned().unwrap_or_default();
+        let mut nodes: BTreeMap<_, _> = now.nodes().map(|(id, node)| (*id, node.clone())).collect();
+        let steps = match self {
+            Self::Learn(id, node) => {
+                nodes.insert(id, node);
+                vec![vec![newest]]
+            }
+            Self::Forget(ids) => {
+                nodes.retain(|id, _| !ids.contains(id));
+                vec![vec![newest]]
+            }
+            Self::Voters(ids) if now.get_joint_config().contains(&ids) => vec![vec![ids]],
+            Self::Voters(ids) => vec![vec![newest, ids.clone()], vec![ids]],
+        };
+        let voters: BTreeSet<u64> = now.voter_ids().collect();
+        let with_nodes = |sets: Vec<BTreeSet<u64>>| {
+            // A node that loses its vote does not stay as a learner.
+            nodes.retain(|id, _| !voters.contains(id) || sets.iter().any(|set| set.contains(id)));
+            // `next_change` names only voters that are nodes already.
+            Membership::new(sets, nodes.clone()).ok()
+        };
+        steps.into_iter().map_while(with_nodes).collect()
+    }
 }
 
 fn next_change(
@@ -258,6 +300,34 @@ mod tests {
         let forget = next_change(&now, &roster(&[1, 2, 3]), &caught_up);
         assert_eq!(forget, Some(Change::Forget(BTreeSet::from([4]))));
         assert!(!is_caught_up(None, 3), "it never answered");
+    }
+
+    #[test]
+    fn voters_change_through_a_joint_membership_and_learners_directly() {
+        let now = membership(&[&[1, 2, 3]], &[1, 2, 3, 4]);
+        assert_eq!(
+            Change::Voters([1, 2].into()).memberships(&now),
+            [membership(&[&[1, 2, 3], &[1, 2]], &[1, 2, 3, 4]), membership(&[&[1, 2]], &[1, 2, 4])]
+        );
+        let without = membership(&[&[1, 2, 3]], &[1, 2, 3]);
+        let learn = Change::Learn(4, now.get_node(&4).unwrap().clone());
+        assert_eq!(learn.memberships(&without), std::slice::from_ref(&now));
+        assert_eq!(Change::Forget([4].into()).memberships(&now), [without]);
+    }
+
+    #[test]
+    fn a_new_charter_during_a_joint_change_never_makes_three_sets_of_voters() {
+        let joint = membership(&[&[1, 2, 3], &[3, 4, 5]], &[1, 2, 3, 4, 5]);
+        assert_eq!(
+            Change::Voters([1, 4, 5].into()).memberships(&joint),
+            [
+                membership(&[&[3, 4, 5], &[1, 4, 5]], &[1, 3, 4, 5]),
+                membership(&[&[1, 4, 5]], &[1, 4, 5])
+            ]
+        );
+        for ids in [[1, 2, 3], [3, 4, 5]] {
+            assert_eq!(Change::Voters(ids.into()).memberships(&joint), [membership(&[&ids], &ids)]);
+        }
     }
 
     #[test]

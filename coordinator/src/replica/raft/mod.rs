@@ -13,7 +13,6 @@ pub(crate) mod roster;
 pub mod server;
 pub mod skew_check;
 mod snapshot;
-mod stale_stream;
 pub(crate) mod time_reset;
 pub mod timer;
 pub mod view;
@@ -44,6 +43,7 @@ pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>,
         // We run the timers, so these three values only set the leader's lease, and the times
         // from which `network` derives the limits of heartbeats and votes.
         enable_tick: false,
+        enable_elect: false,
         heartbeat_interval: raft.election_min_ms / 2,
         election_timeout_min: raft.election_min_ms - 1,
         election_timeout_max: raft.election_min_ms,
@@ -55,8 +55,8 @@ pub fn config(network: &str, raft: &RaftConfig) -> Result<Arc<openraft::Config>,
         replication_lag_threshold: raft.snapshot_entries * 2,
         install_snapshot_timeout: 10_000,
         allow_log_reversion: Some(false),
-        // The default is true. A leader sends entries before its own fsync, so one restored in the
-        // same term after losing them could reuse a term and index (*log-append-only*).
+        // By default a restarted leader campaigns at once and without a pre-vote, which could
+        // depose its successor.
         enable_leader_restore: Some(false),
         ..openraft::Config::default()
     }

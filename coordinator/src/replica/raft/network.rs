@@ -1,9 +1,8 @@
 //! Outgoing Raft messages: openraft's network traits over tonic.
 //!
-//! openraft awaits its back-off *inside the request stream*, so the first request is taken before
-//! dialing, or a dead peer would be dialed in a hot loop. It also waits without limit on an open
-//! stream, so every answer has a deadline here, which is longer while a host is slow. Every
-//! failure is `Unreachable`, the only error on which openraft backs off at once.
+//! openraft waits without limit for every call, so each answer has a deadline here, which is longer
+//! while a host is slow. Every failure is `Unreachable`, the only error on which openraft backs off
+//! at once.
 
 use std::{
     sync::{
@@ -21,8 +20,8 @@ use openraft::{
     errors::{NetworkError, RPCError, Unreachable},
     network::{Backoff, NetBackoff, NetStreamAppend, NetTransferLeader, NetVote, RPCOption},
     raft::{
-        AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
-        TransferLeaderResponse, VoteRequest, VoteResponse,
+        AppendEntriesRequest, AppendResult, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
 };
 use quorate_attest::failpoint::Failpoint;
@@ -32,19 +31,19 @@ use quorate_store::{
     codec::{Record, StreamAppendAnswer, TransferLeaderAnswer},
 };
 use tokio::{
-    sync::{oneshot, watch},
+    sync::watch,
     time::{Instant, timeout},
 };
 use tonic::{Code, Response, Status, transport::Channel};
 
-use super::{heartbeat::Line, piggyback, stale_stream::until_stale};
+use super::{heartbeat::Line, piggyback};
 use crate::transport::{
     envelope::EnvelopeRefused,
     peers::{Lane, Peers},
 };
 
 pub(super) type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
-type Answers = BoxStream<'static, RpcResult<StreamAppendResult<TypeConfig>>>;
+type Answers = BoxStream<'static, RpcResult<AppendResult<TypeConfig>>>;
 
 /// Makes a lane for each purpose and peer.
 #[derive(Clone)]
@@ -192,18 +191,17 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
         &'s mut self,
         mut input: S,
         option: RPCOption,
-    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<StreamAppendResult<TypeConfig>>>>>
+    ) -> BoxFuture<'s, RpcResult<BoxStream<'s, RpcResult<AppendResult<TypeConfig>>>>>
     where
         S: Stream<Item = AppendEntriesRequest<TypeConfig>> + OptionalSend + Unpin + 'static,
     {
         Box::pin(async move {
-            // BEFORE dialing: openraft's back-off waits in here.
+            // A peer is dialed only once there is something to send.
             let Some(first) = input.next().await else {
                 let none: Answers = Box::pin(stream::empty());
                 return Ok(none);
             };
             if self.lane == Lane::Heartbeat {
-                let sent = self.network.peers.confirmed().now();
                 // openraft's limit for a heartbeat is half of the election timeout.
                 let (begun, ttl) = (Instant::now(), option.hard_ttl());
                 let limit = self.limit(ttl);
@@ -218,9 +216,6 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
                          coordinators priority or raise raft.election_min_ms and election_max_ms"
                     );
                 }
-                if matches!(answer, Ok(_) | Err(StreamAppendError::Conflict(_))) {
-                    self.network.peers.confirmed().note(self.to, first.vote.leader_id().term, sent);
-                }
                 let answers: Answers = Box::pin(stream::iter([Ok(answer)]));
                 return Ok(answers);
             }
@@ -228,12 +223,9 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
             let sent = Arc::new(AtomicU64::new(0));
             let (desk, to) = (self.network.peers.desk().clone(), self.to);
             let count = sent.clone();
-            // tonic polls the requests in a task of its own, which can outlive this call. An abandoned stream
-            // would hold openraft's lock and take requests from the next one, so it ends with `open`.
-            let (open, closed) = oneshot::channel::<()>();
-            let input = Box::pin(until_stale(stream::iter([first]).chain(input)));
+            let input = stream::iter([first]).chain(input);
             let input = piggyback::commits(input, self.network.leaves.clone());
-            let requests = input.take_until(closed).map(move |request| {
+            let requests = input.map(move |request| {
                 count.fetch_add(1, Ordering::Relaxed);
                 if !request.entries.is_empty() {
                     Failpoint::EntriesToSend.reach();
@@ -251,7 +243,6 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
                 within: within_time,
                 peer: self.to,
                 network: self.network.clone(),
-                _open: open,
             };
             let answers: Answers = Box::pin(stream::unfold(Some(answers), AnswerStream::next));
             Ok(answers)
@@ -273,14 +264,12 @@ struct AnswerStream {
     within: Duration,
     peer: u64,
     network: Network,
-    /// Ends the request stream when dropped.
-    _open: oneshot::Sender<()>,
 }
 
 impl AnswerStream {
     async fn next(
         state: Option<Self>,
-    ) -> Option<(RpcResult<StreamAppendResult<TypeConfig>>, Option<Self>)> {
+    ) -> Option<(RpcResult<AppendResult<TypeConfig>>, Option<Self>)> {
         let mut state = state?;
         loop {
             let sent_before = state.sent.load(Ordering::Relaxed);
@@ -295,7 +284,9 @@ impl AnswerStream {
                             Some((Ok(Ok(matching)), Some(state)))
                         }
                         // A conflict or a higher vote ends the stream, as openraft expects.
-                        Ok(StreamAppendAnswer(Err(refused))) => Some((Ok(Err(refused)), None)),
+                        Ok(StreamAppendAnswer(Err(refused))) => {
+                            Some((Ok(Err(refused.into())), None))
+                        }
                         Err(error) => Some((Err(error), None)),
                     };
                 }

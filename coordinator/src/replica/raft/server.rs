@@ -20,7 +20,7 @@ use quorate_proto::{
     problem::Problem,
 };
 use quorate_store::{
-    SnapshotReceiver, TypeConfig,
+    SnapshotReceiver, TypeConfig, Vote,
     codec::{ReadLogId, Record, StreamAppendAnswer, TransferLeaderAnswer},
 };
 use tokio::{
@@ -50,8 +50,8 @@ pub struct RaftServer {
     receiver: SnapshotReceiver,
     /// False until peers have confirmed that this disk was not rolled back.
     gate: watch::Receiver<bool>,
-    /// The term and target of the leader's announced transfer. Without one, its lease applies.
-    transfer: watch::Sender<(u64, u64)>,
+    /// The leader's vote and the target of its announced transfer. Without one, its lease applies.
+    transfer: watch::Sender<Option<(Vote, u64)>>,
     verifiers: Verifiers,
 }
 
@@ -64,7 +64,7 @@ impl RaftServer {
         gate: watch::Receiver<bool>,
         verifiers: Verifiers,
     ) -> Self {
-        Self { handle, skew_check, receiver, gate, transfer: watch::Sender::new((0, 0)), verifiers }
+        Self { handle, skew_check, receiver, gate, transfer: watch::Sender::new(None), verifiers }
     }
 
     /// Returns the calling coordinator if it may campaign and lead.
@@ -115,20 +115,24 @@ impl RaftServer {
         &self.receiver
     }
 
-    /// Clears a vote request's transfer flag, which overrides leases, unless the current leader
-    /// announced the transfer.
+    /// Replaces a candidate's claim of a transfer by the vote of the leader that announced it, or
+    /// clears the claim. openraft overrides only that leader's lease.
     async fn check_transfer(&self, request: &mut VoteRequest<TypeConfig>, peer: u64) {
-        if !request.leadership_transfer {
+        if request.leadership_transfer_from.take().is_none() {
             return;
         }
         let term = request.vote.leader_id().term;
-        let announced = |(leader_term, target): &(u64, u64)| {
-            *leader_term > 0 && *leader_term < term && *target == peer
+        // A target campaigns in the next term. An older announcement must not end the wait.
+        let announced = |transfer: &Option<(Vote, u64)>| {
+            transfer.is_some_and(|(leader, target)| {
+                target == peer && term.checked_sub(1) == Some(leader.leader_id().term)
+            })
         };
         let mut transfer = self.transfer.subscribe();
         let limit = self.handle.peers().tempo().stretch(TRANSFER_OVERTAKES);
-        let waited = timeout(limit, transfer.wait_for(announced)).await;
-        request.leadership_transfer = matches!(waited, Ok(Ok(_)));
+        if let Ok(Ok(announcement)) = timeout(limit, transfer.wait_for(announced)).await {
+            request.leadership_transfer_from = announcement.map(|(leader, _)| leader);
+        }
     }
 }
 
@@ -194,7 +198,8 @@ impl raft_server::Raft for RaftServer {
         let requests = stream::unfold(incoming, MessageStream::next);
         let desk = self.handle.peers().desk().clone();
         let answers = self.handle.raft().stream_append(requests).map(move |answer| match answer {
-            Ok(answer) => Ok(desk.seal(peer, &StreamAppendAnswer(answer))),
+            // The wire has no room for a conflict's hint, so the leader searches without one.
+            Ok(answer) => Ok(desk.seal(peer, &StreamAppendAnswer(answer.map_err(Into::into)))),
             Err(stopped) => Err(fatal(&stopped)),
         });
         // The error comes after the answers to all earlier messages.
@@ -219,7 +224,7 @@ impl raft_server::Raft for RaftServer {
     async fn pre_vote(&self, request: Request<Message>) -> Result<Response<Message>, Status> {
         let peer = self.leading_peer(&request)?;
         let mut vote: VoteRequest<TypeConfig> = self.open(peer, request.get_ref())?;
-        vote.leadership_transfer = false;
+        vote.leadership_transfer_from = None;
         self.check_term(peer, vote.vote.leader_id().term)?;
         if self.handle.awaits_slow_leader(peer) {
             return Err(Status::unavailable("this coordinator still waits for its slow leader"));
@@ -245,7 +250,7 @@ impl raft_server::Raft for RaftServer {
             ));
         }
         self.check_term(peer, leader.leader_id().term)?;
-        self.transfer.send_replace((leader.leader_id().term, *transfer.to_node_id()));
+        self.transfer.send_replace(Some((*leader, *transfer.to_node_id())));
         let answer =
             self.handle.raft().handle_transfer_leader(transfer).await.map_err(|e| fatal(&e))?;
         Ok(self.answer(peer, &TransferLeaderAnswer(answer)))

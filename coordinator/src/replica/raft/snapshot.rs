@@ -20,7 +20,7 @@ use quorate_proto::{
     problem::Problem,
 };
 use quorate_store::{
-    LogId, Snapshot, SnapshotChunk, SnapshotData, SnapshotHeader, TypeConfig, Vote, codec,
+    Snapshot, SnapshotChunk, SnapshotData, SnapshotHeader, TypeConfig, Vote, codec,
 };
 use tokio::{
     sync::mpsc,
@@ -188,26 +188,10 @@ async fn install(
     // The charter may have changed and the log may have grown while the parts came.
     server.authorize_leader(peer)?;
     check(&server, &vote, data.header()).await?;
-    let last = data.header().meta.last_log_id;
     let installed = server.raft().install_full_snapshot(vote, data.into_snapshot()).await;
     let response = installed.map_err(|stopped| Status::unavailable(stopped.to_string()))?;
-    if response.vote == vote {
-        until_durable(&server, last).await?;
-    }
     let message = server.seal(peer, &response);
     Ok(SnapshotAnswer { answer: Some(snapshot_answer::Answer::Response(message)) })
-}
-
-/// Waits until everything up to `last` is on this disk, because the leader takes the answer to mean
-/// that. openraft answers at once if it knows these entries as committed, even before their fsync.
-async fn until_durable(server: &RaftServer, last: Option<LogId>) -> Result<(), Status> {
-    // What is applied is in a durable snapshot, or was handed to the log's writer.
-    let mut applied = server.raft().watch_apply_progress();
-    applied
-        .wait_until_ge(&last)
-        .await
-        .map_err(|_| Status::unavailable("this replica has stopped"))?;
-    server.receiver().flush_log().await.map_err(invalid)
 }
 
 /// Refuses what openraft would panic on: a snapshot newer than its leader, or one that contradicts

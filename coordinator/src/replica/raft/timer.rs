@@ -1,16 +1,19 @@
 //! Raft's heartbeat and election timers (Ongaro and Ousterhout 2014, section 5.2).
 //!
-//! openraft's own tick is off, because it wakes five times per heartbeat and starts the election
-//! timeout only after the leader's lease (ADR 6). Safety does not depend on these timers: openraft
-//! still checks every lease, pre-vote and vote. The election timeout is stretched while a host is
-//! slow (`transport::tempo`).
+//! openraft's own timers are off, because they have fixed lengths and start the election timeout
+//! only after the leader's lease (ADR 6). Safety does not depend on these timers: openraft still
+//! checks every lease, pre-vote and vote. The election timeout is stretched while a host is slow
+//! (`transport::tempo`).
 
 use std::{
     convert::Infallible,
     time::{Duration, SystemTime},
 };
 
-use openraft::{Instant as _, ServerState, async_runtime::WatchReceiver, errors::Fatal};
+use openraft::{
+    Instant as _, ServerState, async_runtime::WatchReceiver, errors::Fatal,
+    metrics::RaftServerMetrics,
+};
 use quorate_store::{TypeConfig, runtime};
 use tokio::time::{Instant, sleep, sleep_until};
 use tokio_util::sync::CancellationToken;
@@ -27,13 +30,21 @@ pub async fn keep(handle: Handle, config: RaftConfig, stop: CancellationToken) {
         let leads = now.state == ServerState::Leader;
         timer.has_stood &= now.current_leader.is_none();
         let kept = async { if leads { timer.lead().await } else { timer.follow().await } };
+        let has_changed = |later: &Metrics| restarts_timers(&now, later);
         tokio::select! {
             () = stop.cancelled() => return,
-            // A new role or a granted vote restarts both timers.
-            changed = changes.changed() => if changed.is_err() { return },
+            changed = changes.wait_until(has_changed) => if changed.is_err() { return },
             _ended = kept => return,
         }
     }
+}
+
+type Metrics = RaftServerMetrics<TypeConfig>;
+
+/// Returns whether the role, the vote or the membership has changed. The metrics also change with
+/// each message of the leader, which [`silence`] allows for by itself.
+fn restarts_timers(before: &Metrics, now: &Metrics) -> bool {
+    *before != Metrics { last_leader_contact: before.last_leader_contact, ..now.clone() }
 }
 
 struct Timer {

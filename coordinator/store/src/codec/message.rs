@@ -113,7 +113,7 @@ impl Record for VoteRequest<TypeConfig> {
     fn write(&self, to: &mut Writer) {
         self.vote.write(to);
         to.option(self.last_log_id.as_ref(), write_log_id);
-        to.u8(u8::from(self.leadership_transfer));
+        to.u8(u8::from(self.leadership_transfer_from.is_some()));
     }
 
     fn read(from: &mut Reader<'_>) -> Result<Self, CodecError> {
@@ -125,8 +125,10 @@ impl Record for VoteRequest<TypeConfig> {
             });
         }
         let last_log_id = read_log_id_option(from, "last log id")?;
-        let leadership_transfer = from.flag("leadership transfer")?;
-        Ok(Self { vote, last_log_id, leadership_transfer })
+        // The wire has only a flag. The candidate's own vote stands for it, and overrides no lease
+        // because it is not committed. The receiver replaces it by the announcing leader's vote.
+        let leadership_transfer_from = from.flag("leadership transfer")?.then_some(vote);
+        Ok(Self { vote, last_log_id, leadership_transfer_from })
     }
 }
 

@@ -15,7 +15,7 @@ use crate::types::{
 pub const MEMBERSHIP_NODES_MAX: usize = 64;
 /// The largest node name in bytes.
 pub const NODE_NAME_BYTES_MAX: usize = 255;
-/// A joint membership has two sets of voters; openraft never makes more.
+/// A joint membership has two sets of voters; a coordinator never proposes more.
 const JOINT_SETS_MAX: usize = 2;
 
 const BLANK: u8 = 0;

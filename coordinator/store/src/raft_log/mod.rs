@@ -146,7 +146,7 @@ impl RaftLogReader<TypeConfig> for LogReader {
 
     /// Returns at most [`APPEND_BYTES_BUDGET`] bytes but at least one entry, since an oversized
     /// message would be retried for ever. Returns none if the first entry is gone: a deposed leader
-    /// that installed a snapshot asks once more, and an error would stop this replica.
+    /// whose log was truncated may ask once more, and an error would stop this replica.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<Entry>> {
         let mut entries: Vec<Entry> = Vec::new();
         let mut bytes = 0_usize;

@@ -1,6 +1,5 @@
-//! openraft's crates must have one version, so a mixed lock file is refused.
+//! The lock file must not hold a version of redb that lacks a fix which the store relies on.
 const LOCK: &str = include_str!("../../../../Cargo.lock");
-const PINNED: &str = "0.10.0-alpha.37";
 
 /// Name and version of every locked package.
 fn locked() -> Vec<(&'static str, &'static str)> {
@@ -10,17 +9,6 @@ fn locked() -> Vec<(&'static str, &'static str)> {
     };
     let packages = LOCK.split("[[package]]").skip(1);
     packages.map(|package| (field(package, "name = "), field(package, "version = "))).collect()
-}
-
-#[test]
-fn openraft_is_locked_to_one_release() {
-    let mut family = locked();
-    family.retain(|(name, _)| name.starts_with("openraft"));
-    let names: Vec<&str> = family.iter().map(|(name, _)| *name).collect();
-    assert_eq!(names, ["openraft", "openraft-macros", "openraft-rt", "openraft-rt-tokio"]);
-    for (name, version) in family {
-        assert_eq!(version, PINNED, "{name}");
-    }
 }
 
 #[test]

@@ -129,12 +129,14 @@ fn messages_keep_their_bytes() {
     let request = VoteRequest::<TypeConfig> {
         vote: vote(8, 2, false),
         last_log_id: Some(id(7, 6)),
-        leadership_transfer: true,
+        leadership_transfer_from: Some(vote(8, 2, false)),
     };
     frozen(
         &request,
         "0107 0000000000000008 0000000000000002 00 01 0000000000000007 0000000000000006 01",
     );
+    let sent = VoteRequest { leadership_transfer_from: Some(vote(7, 3, true)), ..request };
+    assert_eq!(codec::encode(&sent), codec::encode(&request), "the leader's vote is not sent");
     frozen(
         &VoteResponse::<TypeConfig>::new(vote(8, 2, false), None, true),
         "0108 0000000000000008 0000000000000002 00 01 00",
