@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::charter::Version;
 use quorate_attest::id::Digest;
 use quorate_tests::deployment::{Deployment, Options};
+use quorate_tests::log::WholeLog;
 use quorate_tests::process::Process;
 use quorate_tests::{binary, manual, wait};
 use redb::{
@@ -14,8 +15,9 @@ use redb::{
     TableHandle as _, Value,
 };
 
-use super::rolling::{restart_as, until_done};
-use super::{WITHIN, released, released_rules, start_released};
+use super::load::{Load, assert_none_lost};
+use super::rolling::{restart_as, settle, until_done};
+use super::{WITHIN, has_newer_rules, released, released_options, released_rules};
 
 /// A change to one store file.
 type Change<'a> = &'a dyn Fn(&Path);
@@ -162,12 +164,36 @@ async fn a_newer_journal_or_gate_state_is_refused_and_no_byte_changes() {
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "needs the released program in QUORATE_RELEASED_BINARY"]
-async fn the_released_program_refuses_upgraded_data_and_changes_no_row() {
-    let mut deployment = start_released().await;
+async fn the_released_program_refuses_upgraded_data_exactly_if_the_rules_are_newer() {
+    let mut deployment = released_options().started().await;
+    restart_all_as(&mut deployment, &binary::quorate()).await;
+    if has_newer_rules() {
+        assert_upgraded_data_is_refused_and_no_row_changes(deployment).await;
+    } else {
+        assert_released_program_carries_on(deployment).await;
+    }
+}
+
+async fn restart_all_as(deployment: &mut Deployment, program: &Path) {
     let agents = deployment.agents.values_mut().map(|agent| &mut agent.process);
     for process in deployment.coordinators.values_mut().map(|it| &mut it.process).chain(agents) {
-        restart_as(process, binary::quorate()).await;
+        restart_as(process, program.to_owned()).await;
     }
+}
+
+async fn assert_released_program_carries_on(mut deployment: Deployment) {
+    let load = Load::start(&deployment);
+    load.keeps_deciding(&deployment, "after the upgrade").await;
+    restart_all_as(&mut deployment, &released()).await;
+    load.keeps_deciding(&deployment, "after going back").await;
+    let acknowledged = load.finish().await;
+    settle(&deployment).await;
+    assert_none_lost(&acknowledged, &WholeLog::read(&deployment.operator("o1")).await);
+    let opens = || gate(&released(), &deployment).status.success();
+    wait::until_true("the released gate opens", WITHIN, opens).await;
+}
+
+async fn assert_upgraded_data_is_refused_and_no_row_changes(mut deployment: Deployment) {
     until_done(&deployment, "quorate charter").await;
     let data = deployment.agents["n1"].folder.join("data");
     let is_v3 = |state: Vec<u8>| state.starts_with(b"quorate-gate-state/v3\n");

@@ -1,14 +1,15 @@
-//! Rolling upgrades from the released program, and refused downgrades.
+//! Rolling upgrades from the released program, mixed clusters, and refused downgrades.
 
 mod downgrade;
 mod load;
+mod mixed;
 mod rolling;
 
 use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::charter::Version;
-use quorate_tests::deployment::{Adapter, Deployment, Options, Pace};
+use quorate_tests::deployment::{Adapter, Options, Pace};
 
 /// Long enough for a loaded machine.
 const WITHIN: Duration = Duration::from_secs(120);
@@ -24,15 +25,19 @@ fn released_rules() -> Version {
     number.and_then(Version::from_number).expect("a rules version in QUORATE_RELEASED_RULES")
 }
 
-/// Starts a deployment that the released program has written and runs.
-async fn start_released() -> Deployment {
-    let options = Options {
+/// Returns whether the upgrade from that program ends with an amendment to newer rules.
+fn has_newer_rules() -> bool {
+    released_rules() < Version::LATEST
+}
+
+/// Describes a deployment that the released program writes and runs.
+fn released_options() -> Options {
+    Options {
         adapter: Adapter::Counted,
         pace: Pace::AsInit,
         rules: released_rules(),
         program: Some(released()),
         init_program: Some(released()),
         ..Options::of(3)
-    };
-    options.started().await
+    }
 }

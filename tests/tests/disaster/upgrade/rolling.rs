@@ -12,7 +12,7 @@ use quorate_tests::process::Process;
 use quorate_tests::{binary, effects, manual, wait};
 
 use super::load::{Load, assert_none_lost};
-use super::{WITHIN, released, released_rules, start_released};
+use super::{WITHIN, has_newer_rules, released, released_options, released_rules};
 
 /// Runs the page's commands that contain `words` in the deployment's folder, with the new program.
 fn follow_page(deployment: &Deployment, words: &str) -> Output {
@@ -40,7 +40,11 @@ pub(super) async fn until_done(deployment: &Deployment, words: &str) {
     assert!(done.await.is_some(), "{last}\n{}", deployment.logs());
 }
 
+/// Asserts that the daemon `named` holds back the newer rules, if there are any.
 fn assert_amendment_refused(deployment: &Deployment, named: &str) {
+    if !has_newer_rules() {
+        return;
+    }
     let output = follow_page(deployment, "quorate charter");
     let said = String::from_utf8_lossy(&output.stderr);
     let error = said.split_once("error: ").map_or("", |(_, it)| it);
@@ -59,7 +63,12 @@ pub(super) async fn restart_as(process: &mut Process, program: PathBuf) {
     process.start();
 }
 
-async fn replace_coordinator(deployment: &mut Deployment, load: &Load, id: u64, program: PathBuf) {
+pub(super) async fn replace_coordinator(
+    deployment: &mut Deployment,
+    load: &Load,
+    id: u64,
+    program: PathBuf,
+) {
     let process = &mut deployment.coordinators.get_mut(&id).expect("a coordinator").process;
     restart_as(process, program).await;
     let size = deployment.statuses().await.values().map(|status| status.log_size).max();
@@ -74,7 +83,7 @@ async fn replace_agent(deployment: &mut Deployment, load: &Load, member: &str, p
     load.keeps_deciding(deployment, &format!("after the restart of agent {member}")).await;
 }
 
-async fn lead(deployment: &Deployment, load: &Load, id: u64) {
+pub(super) async fn lead(deployment: &Deployment, load: &Load, id: u64) {
     let client = deployment.operator("o1").client;
     wait::until("the new leader", WITHIN, async || {
         let request = TransferLeaderRequest { to: id, ..TransferLeaderRequest::default() };
@@ -87,7 +96,7 @@ async fn lead(deployment: &Deployment, load: &Load, id: u64) {
 }
 
 /// Waits until all coordinators hold the same certified state.
-async fn settle(deployment: &Deployment) {
+pub(super) async fn settle(deployment: &Deployment) {
     let client = deployment.operator("o1").client;
     let settled = wait::until_or(WITHIN, async || {
         let mut states = BTreeSet::new();
@@ -104,7 +113,7 @@ async fn settle(deployment: &Deployment) {
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "a minute; needs the released program in QUORATE_RELEASED_BINARY"]
 async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
-    let mut deployment = start_released().await;
+    let mut deployment = released_options().started().await;
     let load = Load::start(&deployment);
     load.keeps_deciding(&deployment, "before the upgrade").await;
     until_done(&deployment, "backup create").await;
@@ -126,7 +135,9 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
         assert_amendment_refused(&deployment, &format!("agent/{member}"));
         replace_agent(&mut deployment, &load, member, binary::quorate()).await;
     }
-    until_done(&deployment, "quorate charter").await;
+    if has_newer_rules() {
+        until_done(&deployment, "quorate charter").await;
+    }
     load.keeps_deciding(&deployment, "under version 3").await;
 
     let acknowledged = load.finish().await;

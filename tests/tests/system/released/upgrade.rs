@@ -4,6 +4,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_attest::charter::Version;
 use quorate_tests::client::now;
 use quorate_tests::process::Process;
 use quorate_tests::{binary, settings, wait};
@@ -18,6 +19,8 @@ const CONFIRM: [&str; 3] = ["--confirm=kv", "--expect-answering", "0"];
 
 /// Names a `quorate` built from the released commit.
 const RELEASED_BINARY: &str = "QUORATE_RELEASED_BINARY";
+/// Gives the newest rules version of that program.
+const RELEASED_RULES: &str = "QUORATE_RELEASED_RULES";
 
 async fn start_coordinators(copy: &WorkingCopy) -> [Process; 3] {
     let running = ["1", "2", "3"].map(|id| copy.start(binary::quorate(), "coordinator", id));
@@ -124,8 +127,17 @@ async fn released_agents_work_with_these_coordinators() {
     let _coordinators = start_coordinators(&copy).await;
     let mut n1 = copy.start(released.clone(), "agent", "n1");
     let _n2 = readmit_n2(&copy, released).await;
-    let refusal = amend(&copy, &signed_upgrade(&copy)).expect_err("released agents lack version 3");
-    assert!(refusal.contains("agent/n1") && refusal.contains("agent/n2"), "{refusal}");
+    let note = signed_upgrade(&copy);
+    if std::env::var(RELEASED_RULES).expect(RELEASED_RULES) == Version::LATEST.to_string() {
+        wait::until_true("the amendment", WITHIN, || amend(&copy, &note).is_ok()).await;
+        let header = format!("quorate-gate-state/v{}\n", Version::LATEST);
+        let state = copy.path("agent-n1/data/gate.state");
+        let is_new = || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(header.as_bytes()));
+        wait::until_true("the released agent follows the amendment", WITHIN, is_new).await;
+    } else {
+        let refusal = amend(&copy, &note).expect_err("released agents lack the newest rules");
+        assert!(refusal.contains("agent/n1") && refusal.contains("agent/n2"), "{refusal}");
+    }
     replays_equal(&copy).await;
     assert!(n1.is_running(), "{}", n1.log_tail());
 }
