@@ -14,8 +14,8 @@ use quorate_tests::working_copy::{WorkingCopy, fixture, ledger_hash};
 use quorate_tests::{binary, manual, settings, wait};
 
 use super::files::{assert_agent_files_open, open_store};
-use super::program_2;
 use super::upgrade::{amend, replays_equal, signed_upgrade};
+use super::{program_2, program_3};
 
 const WITHIN: Duration = Duration::from_secs(120);
 /// The survivor of the recovery, and the two that joined it.
@@ -127,6 +127,13 @@ async fn assert_carries_on(name: &str) {
         assert_only_n2_is_isolated(&copy, &running).await;
     }
 
+    let session = program_3::connect(&copy.path("config.toml"), "ana").expect("a session");
+    wait::until("the isolation is listed", WITHIN, async || {
+        let listed = program_3::restrictions(&session).await.ok()?;
+        listed.iter().any(|line| line == "kv member:n2 isolated").then_some(())
+    })
+    .await;
+
     // The host that joined executes a new decision.
     let create = "proposal create redistribute member:n3 --reason test --confirm \
         --approve --timeout 1m -o json";
@@ -173,4 +180,14 @@ async fn the_files_of_rules_version_3_open_whole() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_deployment_of_rules_version_3_finishes_its_action() {
     assert_carries_on("version-3").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_third_releases_files_open_whole() {
+    assert_opens_whole("released-3", Version::V3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_third_releases_deployment_finishes_its_action() {
+    assert_carries_on("released-3").await;
 }

@@ -5,7 +5,9 @@ mod files;
 mod interrupted;
 // A copy of the frozen file in `fixtures/released`.
 mod program;
-// Frozen too: never edit it.
+// Frozen too: never edit them.
 mod program_2;
+mod program_3;
+mod third;
 mod upgrade;
 mod version_2;
