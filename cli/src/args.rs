@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use quorate_ops::runner::submission;
 use quorate_proto::pb::v1::Expectations;
 
 use crate::output::time::parse_span;
@@ -206,6 +207,18 @@ pub(crate) struct Submission {
 }
 
 impl Submission {
+    /// Returns these options for the runner, which signs with `key`.
+    pub(crate) fn signed_by(&self, key: Option<PathBuf>) -> submission::Submission {
+        submission::Submission {
+            key,
+            dry_run: self.mutation.dry_run,
+            request_id: self.mutation.request_id.map(|id| id.to_string()),
+            expect: self.expect.message(None),
+            confirm: self.confirmation.confirm.clone(),
+            wait: self.wait.span(),
+        }
+    }
+
     /// Builds the API message of its preconditions.
     pub(crate) fn expectations(&self) -> Expectations {
         self.expect.message(Some(&self.confirmation))

@@ -2,10 +2,8 @@
 
 use std::io;
 
-use quorate_node::vote::Guard;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::session::{Context, Options, Session};
-use quorate_ops::signing::{Signer, guard};
 
 use crate::args::Global;
 use crate::exit::CommandResult;
@@ -27,15 +25,6 @@ impl Env {
     /// Prepares calls to the coordinators.
     pub(crate) fn session(&self) -> Result<Session, Failure> {
         Session::open(&self.options())
-    }
-
-    /// Returns the vote guard of `signer`, and prints its warnings.
-    pub(crate) fn guard(&self, signer: &Signer) -> Result<Guard, Failure> {
-        let (guard, warnings) = guard::of(signer)?;
-        for warning in warnings {
-            self.printer.explain(format!("warning: {warning}"));
-        }
-        Ok(guard)
     }
 
     pub(crate) fn options(&self) -> Options {

@@ -51,7 +51,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session signing permit amendment audit settle evidence checklist \
-         deployment join proposal recovery draft recover declare_dead hosts upgrade backup doctor",
+         deployment join proposal recovery draft recover declare_dead hosts upgrade backup doctor \
+         runner",
     ),
     (
         "coordinator/src",

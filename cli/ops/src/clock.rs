@@ -4,6 +4,7 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_attest::log_time::LogTime;
+use quorate_proto::wkt::Timestamp;
 
 use crate::failure::Failure;
 
@@ -33,4 +34,13 @@ pub fn now_ms() -> u64 {
 /// Converts a duration to whole milliseconds.
 pub fn ms_of(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// Converts a timestamp to milliseconds since 1970. Earlier times do not occur in a log.
+#[doc(hidden)]
+pub fn timestamp_ms(time: Option<&Timestamp>) -> Option<u64> {
+    let time = time?;
+    let seconds = u64::try_from(time.seconds).ok()?;
+    let nanos = u64::try_from(time.nanos).ok()?;
+    seconds.checked_mul(1_000)?.checked_add(nanos / 1_000_000)
 }

@@ -113,7 +113,9 @@ fn copies(session: &Session) -> impl Iterator<Item = PathBuf> {
     distinct.map(|entry| entry.path())
 }
 
-fn cluster_of(draft: &Draft) -> Result<ClusterId, Failure> {
+/// Returns the cluster that `draft` names.
+#[doc(hidden)]
+pub fn cluster_of(draft: &Draft) -> Result<ClusterId, Failure> {
     let invalid = |error| Failure::unverified(format!("the draft's cluster is invalid: {error}"));
     draft.cluster.parse().map_err(invalid)
 }

@@ -140,6 +140,9 @@ pub struct Facts {
     /// The next step, usually a command.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub help: Option<String>,
+    /// For a missing confirmation: the message without the flags that give it.
+    #[serde(skip)]
+    pub(crate) unconfirmed: Option<String>,
 }
 
 impl From<Facts> for Failure {
@@ -190,6 +193,7 @@ impl Failure {
             metadata: BTreeMap::new(),
             next_allowed: None,
             remedy: None,
+            unconfirmed: None,
             help: None,
         })
     }

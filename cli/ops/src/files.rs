@@ -168,6 +168,21 @@ pub fn read_charter(path: &Path) -> Result<Charter, Failure> {
     })
 }
 
+/// Reads a charter and its signatures, if any. Nothing is verified.
+#[doc(hidden)]
+pub fn read_amendment(path: &Path) -> Result<Signed<Charter>, Failure> {
+    let bytes = read_note(path)?;
+    let wrong = |error: &dyn std::error::Error| {
+        Failure::unverified(format!("{}: {}", path.display(), chain(error)))
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    if text.contains("\n\n") {
+        return Signed::parse(&bytes).map_err(|error| wrong(&error));
+    }
+    let charter = Charter::parse(&text).map_err(|error| wrong(&error))?;
+    Ok(Signed { statement: charter, lines: Vec::new() })
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -1,7 +1,8 @@
 //! The operations behind the `quorate` command line, for any program to call.
 //!
 //! Functions return values or a [`Failure`], which has a stable reason. Nothing here parses a command
-//! line, prompts or prints; an operation that reports progress takes a callback.
+//! line, prompts or prints; an operation that reports progress takes a callback, and the guided
+//! commands take a console.
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
@@ -26,6 +27,8 @@ pub mod permit;
 pub mod proposal;
 pub mod recover;
 pub mod recovery;
+#[doc(hidden)]
+pub mod runner;
 pub mod session;
 pub mod settle;
 pub mod signing;

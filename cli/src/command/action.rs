@@ -9,6 +9,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::proposal::{Draft, open_draft};
+use quorate_ops::runner::confirm::{Danger, Question};
 use quorate_ops::signing::sentence;
 use quorate_proto::pb::v1::{
     DecisionRef, ListActionsRequest, OpenProposalRequest, ReissueActionRequest,
@@ -16,7 +17,6 @@ use quorate_proto::pb::v1::{
 
 use super::{decision, proposal};
 use crate::args::Submission;
-use crate::confirm::{Danger, Question};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::view::next_votes;
@@ -118,9 +118,9 @@ async fn reissue(args: ReissueArgs, env: &Env) -> CommandResult {
             answering: None,
         };
         question.settle(
-            &args.submit.confirmation,
+            &args.submit.confirmation.confirm,
             args.submit.expect.expect_answering,
-            &env.printer,
+            env,
         )?;
     }
     let cluster = of.cluster.clone();
@@ -178,9 +178,9 @@ async fn abandon(args: AbandonArgs, env: &Env) -> CommandResult {
             answering: None,
         };
         question.settle(
-            &args.submit.confirmation,
+            &args.submit.confirmation.confirm,
             args.submit.expect.expect_answering,
-            &env.printer,
+            env,
         )?;
     }
     let response = session

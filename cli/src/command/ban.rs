@@ -11,6 +11,9 @@ use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::reading::AlarmKind;
 use quorate_attest::remediation::Kind;
 use quorate_ops::failure::Failure;
+use quorate_ops::runner::intent::Intent;
+use quorate_ops::runner::propose::propose;
+use quorate_ops::runner::vote::resume;
 use quorate_ops::session::Session;
 use quorate_proto::evidence::DEFAULT_BAN_TTL;
 use quorate_proto::pb::v1::{ActiveBan, ClusterReading, ProposalState};
@@ -90,7 +93,7 @@ async fn ban(args: &BanArgs, env: &Env) -> CommandResult {
     }
     // New evidence may convince observers that abstain. The same evidence gets the same proposal.
     let exit = if let Some(found) = found.filter(|_| is_running || args.evidence.is_none()) {
-        Box::pin(guide::resume(&session, &found, &args.guiding, env)).await?
+        Box::pin(resume(&session, &found, &args.guiding.submission(), env)).await?
     } else if let Some(file) = &args.evidence {
         let submission = evidence::SubmitArgs {
             target: target.clone(),
@@ -103,15 +106,10 @@ async fn ban(args: &BanArgs, env: &Env) -> CommandResult {
         Box::pin(evidence::submit(&submission, env)).await?
     } else {
         let ttl = args.ttl.map_or(DEFAULT_BAN_TTL.get(), ms_of);
-        let create = guide::creation(vec![
-            format!("--cluster={cluster}"),
-            format!("--reason={}", reason(args, &reading, &target)?),
-            format!("--param={TTL_PARAM}={ttl}"),
-            "--".to_owned(),
-            Kind::BanPeer.to_string(),
-            target.clone(),
-        ])?;
-        Box::pin(guide::open(create, &args.guiding, env)).await?
+        let reason = reason(args, &reading, &target)?;
+        let mut intent = Intent::new(Kind::BanPeer, target.clone(), &cluster, &reason);
+        intent.params.push(format!("{TTL_PARAM}={ttl}"));
+        propose(intent, &args.guiding.submission(), env).await?
     };
     // The outcome stands even if this read fails; `status` shows the same.
     let after = guide::reading(&session, &cluster).await.unwrap_or_default();

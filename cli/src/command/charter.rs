@@ -11,12 +11,12 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_ops::amendment;
 use quorate_ops::failure::{Failure, chain};
-use quorate_ops::files;
 use quorate_ops::files::playbook;
 use quorate_ops::names::short;
+use quorate_ops::runner::confirm::{Danger, Question};
 use quorate_ops::signing::Signer;
+use quorate_ops::{amendment, files};
 use quorate_proto::pb::v1;
 use quorate_proto::pb::v1::{
     AmendCharterRequest, GetCharterRequest, ListActionsRequest, ListProposalsRequest,
@@ -25,7 +25,6 @@ use quorate_proto::pb::v1::{
 
 use self::review::{Comparison, ReviewedResult};
 use crate::args::{Confirmation, Expect, Mutation};
-use crate::confirm::{Danger, Question};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 
@@ -202,20 +201,6 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     }
 }
 
-/// Reads a charter and its signatures, if any. Nothing is verified.
-pub(super) fn read(path: &Path) -> Result<Signed<Charter>, Failure> {
-    let bytes = files::read_note(path)?;
-    let wrong = |error: &dyn std::error::Error| {
-        Failure::unverified(format!("{}: {}", path.display(), chain(error)))
-    };
-    let text = String::from_utf8_lossy(&bytes);
-    if text.contains("\n\n") {
-        return Signed::parse(&bytes).map_err(|error| wrong(&error));
-    }
-    let charter = Charter::parse(&text).map_err(|error| wrong(&error))?;
-    Ok(Signed { statement: charter, lines: Vec::new() })
-}
-
 /// Converts a charter to the API message, so that files and coordinators give the same output.
 fn message(signed: &Signed<Charter>) -> v1::Charter {
     let charter = &signed.statement;
@@ -242,7 +227,7 @@ fn message(signed: &Signed<Charter>) -> v1::Charter {
 
 async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
     if let Some(path) = &args.file {
-        let signed = read(path)?;
+        let signed = files::read_amendment(path)?;
         if args.text {
             env.printer.raw(signed.statement.text().as_bytes())?;
         } else if args.note {
@@ -346,7 +331,7 @@ pub(super) fn signed_by(charter: Charter, keys: &[PathBuf]) -> Result<Signed<Cha
 /// Returns the charter in `file`, or else the one in force.
 pub(super) async fn base(file: Option<&Path>, env: &Env) -> Result<Charter, Failure> {
     match file {
-        Some(path) => Ok(read(path)?.statement),
+        Some(path) => Ok(files::read_amendment(path)?.statement),
         None => amendment::current(&env.session()?).await,
     }
 }
@@ -362,7 +347,7 @@ fn warn(charter: &Charter, env: &Env) {
 }
 
 async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
-    let read = read(&args.charter)?;
+    let read = files::read_amendment(&args.charter)?;
     let signer = Signer::open(&args.key)?;
     args.comparison.explain(&read.statement, env).await?;
     if read.statement.settlement().is_some_and(|it| !it.entries.is_empty()) {
@@ -390,7 +375,7 @@ async fn amend(args: AmendArgs, env: &Env) -> CommandResult {
 pub(super) fn combine(notes: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
     let mut joined: Option<Signed<Charter>> = None;
     for path in notes {
-        let next = read(path)?;
+        let next = files::read_amendment(path)?;
         joined = Some(match joined {
             None => next,
             Some(before) if before.statement == next.statement => {
@@ -457,7 +442,7 @@ pub(super) async fn send(
         .collect(),
         answering: None,
     };
-    question.settle(&args.confirmation, None, &env.printer)?;
+    question.settle(&args.confirmation.confirm, None, env)?;
     let response = session.client.amend_charter(request(false, args.mutation.request_id())).await?;
     Ok(ReviewedResult { result: response, review })
 }

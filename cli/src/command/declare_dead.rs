@@ -1,52 +1,35 @@
 //! `quorate declare-dead`: leads from a lost quorum to a cluster of full size.
-//!
-//! Each turn derives the stage from the deployment and from the files in the current directory, and
-//! does what this machine and these keys can do. A run can therefore be interrupted and repeated.
 
-mod attested;
-mod consent;
-mod coordinators;
-mod decisions;
-mod growth;
-mod new_host;
-mod report;
-mod survivor;
-
-use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_attest::id::{ClusterId, KeyName, NetworkName};
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ClusterId, NetworkName};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
-use quorate_attest::shell;
+use quorate_attest::signed::Signed;
 use quorate_ops::deployment::HostPort;
-use quorate_ops::failure::{Failure, FailureKind};
-use quorate_ops::files::{self, COORDINATOR_CONFIG};
-use quorate_ops::join::MemberName;
+use quorate_ops::failure::Failure;
+use quorate_ops::join::{Cluster, Grant, MemberName, Query, Request, Standing};
+use quorate_ops::recover::Plan;
+use quorate_ops::runner::console::Pending;
+use quorate_ops::runner::declare_dead::{self, Commands, Options};
 use quorate_ops::session::Session;
-use quorate_proto::error_code::ErrorCode;
-use quorate_proto::identity::Role;
-use tokio::time::Instant;
 
-use self::attested::Attested;
-use self::report::{Next, Place, Reporter, Turn};
-use self::survivor::Survivor;
-use super::join::approve::DeploymentArg;
+use super::charter::{self, Submission};
+use super::join::approve::{DeploymentArg, GrantInputs};
 use super::join::newcomer::{parse_agent, parse_coordinator};
-use super::recover_declaration::parse_param;
-use super::recover_settlement;
+use super::recover::{self, PlanSigningArgs};
+use super::recover_declaration::{DeclarationArgs, parse_param};
+use super::recover_settlement::SettlementArgs;
 use crate::args::Confirmation;
-use crate::confirm::can_ask;
 use crate::env::Env;
 use crate::exit::CommandResult;
 use crate::output::time::parse_span;
-use crate::view::last;
+use crate::view::recover::PlanView;
 
 /// The limit of each wait, unless `--wait` gives another.
 const WAIT_DEFAULT: Duration = Duration::from_secs(15 * 60);
-/// The time for which a failure that usually passes, such as an election, is tried again.
-const RETRY_FOR: Duration = Duration::from_secs(30);
 
 /// Arguments of `declare-dead`.
 #[derive(Debug, clap::Args)]
@@ -135,210 +118,88 @@ pub(crate) struct Args {
     into: Option<PathBuf>,
 }
 
-impl Args {
-    fn limit(&self) -> Duration {
-        self.wait.flatten().unwrap_or(WAIT_DEFAULT)
-    }
-}
-
-/// Returns the directory of the files that the machines exchange.
-fn here() -> &'static Path {
-    Path::new("")
-}
-
 pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
     let mut inner = env.clone();
     inner.printer = env.printer.nested();
     // A stale read would hide a lost quorum.
     inner.global.connection.stale = false;
-    let mut reporter = Reporter::new(args, env.printer);
-    if let Some(member) = &args.join {
-        return new_host::run(member, args, &mut reporter).await;
-    }
-    let session = inner.session();
-    let identity = session.as_ref().ok().and_then(|session| session.identity.as_ref());
-    let is_operator = identity.is_some_and(|it| it.role() == Role::Operator);
-    let installed = Path::new(COORDINATOR_CONFIG);
-    let is_host = args.suspend || (session.is_err() && installed.exists());
-    let config = args.config.as_deref().or(is_host.then_some(installed));
-    let host = config.map(|config| Survivor::open(config, args)).transpose()?;
-    let may_sign = is_operator && (can_ask() || args.confirmation.confirm.is_some());
-    let host = match host {
-        Some(host) if !may_sign => return Box::pin(host.run(&mut reporter, &inner)).await,
-        host => host,
+    let options = Options {
+        cluster: args.cluster.clone(),
+        powered_off: args.powered_off.clone(),
+        stays_off: args.stays_off.clone(),
+        keys: args.keys.clone(),
+        no_wait: args.no_wait,
+        reason: args.reason.clone(),
+        accept_loss: args.accept_loss,
+        params: args.params.clone(),
+        own_ca: args.own_ca,
+        config: args.config.clone(),
+        suspend: args.suspend,
+        abort: args.abort.clone(),
+        survivor_destroyed: args.survivor_destroyed,
+        join: args.join.clone(),
+        network: args.network.clone(),
+        coordinator: args.coordinator.clone(),
+        into: args.into.clone(),
+        confirm: args.confirmation.confirm.clone(),
+        limit: args.wait.flatten().unwrap_or(WAIT_DEFAULT),
+        deployment: args.deployment.deployment.clone(),
     };
-    let session = session?;
-    let cluster = cluster(args, &session, &inner).await?;
-    reporter.cluster = Some(cluster.clone());
-    let memory = Memory::default();
-    let guide = Guide { args, env: &inner, session: &session, cluster, host, reporter, memory };
-    Box::pin(guide.lead()).await
+    Box::pin(declare_dead::run(&options, env, &inner, &Nested { args, env: &inner })).await
 }
 
-/// Returns the named cluster, or else the context's, or else the only one.
-async fn cluster(args: &Args, session: &Session, env: &Env) -> Result<ClusterId, Failure> {
-    if let Some(cluster) = args.cluster.as_ref().or(session.context.cluster.as_ref()) {
-        return Ok(cluster.clone());
-    }
-    let charter = match session.charter().await {
-        Err(failure) if failure.kind == FailureKind::NoQuorum => {
-            recover_settlement::pinned(env)?.ok_or(failure)?
-        }
-        charter => charter?,
-    };
-    if let [only] = charter.cluster.as_slice() {
-        return Ok(only.name.clone());
-    }
-    let names = Vec::from_iter(charter.cluster.iter().map(|line| line.name.as_str()));
-    Err(Failure::usage(format!("there are several clusters: {}", names.join(", ")))
-        .help("name one: quorate declare-dead CLUSTER; `quorate status` shows which is down"))
-}
-
-/// The progress of one run, which keeps it from repeating a step.
-#[derive(Default)]
-struct Memory {
-    has_quorum: bool,
-    has_planned: bool,
-    /// The id of each proposal whose outcome is awaited, by its target.
-    awaited: BTreeMap<String, String>,
-    /// The targets for which this run has proposed, or followed a proposal to its end.
-    targets: BTreeSet<String>,
-    /// The proposals that each key has approved.
-    votes: BTreeSet<(String, PathBuf)>,
-    /// Whether this run has waited for an outcome.
-    has_followed: bool,
-    /// The targets of the rejoins that `--confirm` covers even after a wait.
-    rejoins: BTreeSet<String>,
-    /// Whether a declaration has taken effect. The rejoins are then left to another run.
-    has_recovered: bool,
-    /// The operator who drafted an amendment that this run signed, and who also proposes the rejoins.
-    drafter: Option<String>,
-    /// Whether this run passed an amendment on to an operator, whose run then waits to vote.
-    has_second: bool,
-    /// Whether new hosts were starting during this run.
-    has_newcomers: bool,
-    /// The start of the wait for the agents' reports to catch up.
-    settling: Option<Instant>,
-}
-
-/// One run on an operator's machine.
-struct Guide<'a> {
+/// The other commands, with the options that `declare-dead` passes on to them.
+struct Nested<'a> {
     args: &'a Args,
-    /// The environment of the commands that it runs as its steps.
     env: &'a Env,
-    session: &'a Session,
-    cluster: ClusterId,
-    /// This machine, if it is a surviving coordinator's host too.
-    host: Option<Survivor<'a>>,
-    reporter: Reporter<'a>,
-    memory: Memory,
 }
 
-impl Guide<'_> {
-    async fn lead(mut self) -> CommandResult {
-        let mut failing: Option<Instant> = None;
-        loop {
-            let turn = if self.memory.has_quorum {
-                Box::pin(self.with_quorum()).await
-            } else {
-                Box::pin(self.without_quorum()).await
-            };
-            match turn {
-                Ok(Turn::End(exit)) => return Ok(exit),
-                Ok(Turn::Again) => failing = None,
-                Err(failure) => {
-                    let since = failing.get_or_insert_with(Instant::now);
-                    if !self.may_pass(&failure) || since.elapsed() > RETRY_FOR {
-                        return Err(report::with_same_command(failure));
-                    }
-                    // The coordinators may have lost their quorum since the first look.
-                    let has_begun =
-                        !self.memory.awaited.is_empty() || !self.memory.targets.is_empty();
-                    self.memory.has_quorum &= has_begun || failure.kind != FailureKind::NoQuorum;
-                    self.reporter.note(format!("trying again: {}", failure.message));
-                    tokio::time::sleep(report::POLL * 4).await;
-                }
-            }
-        }
+impl Nested<'_> {
+    fn declaration(&self, stays_off: bool) -> DeclarationArgs {
+        DeclarationArgs::with(self.args.accept_loss, self.args.params.clone(), stays_off)
     }
+}
 
-    /// Returns whether `failure` comes from an election, a changed count of members, or a daemon that
-    /// has only just started.
-    fn may_pass(&self, failure: &Failure) -> bool {
-        let has_quorum = self.memory.has_quorum;
-        let is_starting =
-            if has_quorum { self.memory.has_newcomers } else { self.reporter.has_reported() };
-        failure.reason == ErrorCode::ExpectationFailed.reason()
-            || (failure.kind == FailureKind::NoQuorum && (has_quorum || is_starting))
-            || (failure.kind == FailureKind::Precondition && is_starting)
-    }
-
-    /// Returns whether to look again before a conclusion, because the agents' reports lag.
-    fn is_settling(&mut self) -> bool {
-        self.is_settling_for(if self.memory.targets.is_empty() { 10 } else { 30 })
-    }
-
-    fn is_settling_for(&mut self, seconds: u64) -> bool {
-        let since = self.memory.settling.get_or_insert_with(Instant::now);
-        since.elapsed() < Duration::from_secs(seconds)
-    }
-
-    fn own_name(&self) -> Option<KeyName> {
-        self.session.identity.as_ref().map(|it| it.key_name())
-    }
-
-    /// Returns the keys to sign with and their names. The caller's own is first.
-    fn keys(&self) -> Result<Vec<(PathBuf, KeyName)>, Failure> {
-        let mut paths = self.args.keys.clone();
-        if paths.is_empty() {
-            let folder = self.session.context.identity.as_ref().map(|it| it.join("key.pem"));
-            paths.push(folder.filter(|it| it.exists()).ok_or_else(|| {
-                Failure::usage("the next step needs an operator's signing key")
-                    .help("add --context NAME or --key FILE")
-            })?);
-        }
-        let mut keys = Vec::new();
-        for path in paths {
-            let name = files::read_public(&path)?.name().clone();
-            keys.push((path, name));
-        }
-        let own = self.own_name();
-        keys.sort_by_key(|(_, name)| Some(name) != own.as_ref());
-        Ok(keys)
-    }
-
-    /// Returns the step in which the operator `name` runs this command.
-    fn by_operator(&self, name: &str, why: &str) -> Next {
-        let mut line = self.reporter.line();
-        if self.session.context.contexts.iter().any(|context| context == name) {
-            line = line.option("--context", name);
-        }
-        Next::new(Place::Operator, Some(name), why, &line)
-            .answered(self.reporter.answers(&Attested::NONE))
-    }
-
-    /// Returns the step in which the caller runs this command again, and is asked again.
-    fn by_caller(&self, why: &str) -> Next {
-        self.by_caller_as(self.reporter.line(), why)
-    }
-
-    /// Like [`Self::by_caller`], for a `line` that has further options.
-    fn by_caller_as(&self, line: shell::Command, why: &str) -> Next {
-        let contexts = self.env.global.connection.context.iter();
-        let line = contexts.fold(line, |line, it| line.option("--context", it));
-        let line = self.args.keys.iter().fold(line, |line, it| line.option("--key", it.display()));
-        let name = self.own_name();
-        let name = name.as_ref().map(|it| last(it.as_str()));
-        Next::new(Place::Operator, name, why, &line)
-            .answered(self.reporter.answers(&Attested::NONE))
-    }
-
-    /// Returns a step for each of the operators `names`, of whom the first `needed` must run it.
-    fn by_each(&self, names: &[&str], needed: usize, why: &str) -> Vec<Next> {
-        let step = |(at, name): (usize, &&str)| {
-            let why = if at < needed { why } else { "Or another operator does:" };
-            self.by_operator(last(name), why).optional(at >= needed)
+impl Commands for Nested<'_> {
+    fn draft_plan(&self, collections: &[PathBuf], out: &Path, key: &Path) -> Result<Plan, Failure> {
+        let args = self.args;
+        let signing = PlanSigningArgs {
+            key: Some(key.to_owned()),
+            abort: args.abort.clone(),
+            survivor_destroyed: args.survivor_destroyed,
+            confirmation: args.confirmation.clone(),
         };
-        names.iter().enumerate().map(step).collect()
+        let parts = (&SettlementArgs::default(), &self.declaration(false));
+        recover::draft((collections, out), &args.reason, parts, &signing, self.env)
+    }
+
+    fn declare_staying_off(&self, plan: &mut Plan, key: &Path) -> Result<(), Failure> {
+        self.declaration(true).add_to(plan, &self.args.reason, Some(key), self.env)
+    }
+
+    fn attestation(&self, plan: &Plan) -> Vec<String> {
+        PlanView::of(plan).attestation()
+    }
+
+    fn describe(&self, query: &Query) -> Result<Cluster, Failure> {
+        self.args.deployment.describe(query, self.env)
+    }
+
+    fn issue_grants(
+        &self,
+        signed: &Signed<Charter>,
+        requests: &[Request],
+        standing: &Standing,
+        session: &Session,
+    ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
+        let (deployment, own_ca) = (&self.args.deployment, self.args.own_ca);
+        let inputs = GrantInputs { deployment, own_ca, signed, env: self.env };
+        inputs.issue(requests, &standing.coordinators, Some(session))
+    }
+
+    fn amend<'a>(&'a self, old: &'a Charter, signed: &'a Signed<Charter>) -> Pending<'a, ()> {
+        Box::pin(async move {
+            charter::send(signed, &Submission::confirmed(old), None, self.env).await.map(drop)
+        })
     }
 }

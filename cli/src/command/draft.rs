@@ -1,22 +1,24 @@
 //! `quorate draft`: the drafts that alerts open.
 
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
-use clap::{Args, Parser, Subcommand};
+use clap::{Args, Subcommand};
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::shell;
+use quorate_attest::vote::Verdict;
 use quorate_node::playbook::Playbook;
 use quorate_ops::draft;
-use quorate_ops::failure::Failure;
 use quorate_ops::proposal::{fetch, former};
+use quorate_ops::runner::confirm::not_staying_off;
+use quorate_ops::runner::intent::Intent;
+use quorate_ops::runner::propose::propose;
+use quorate_ops::runner::vote;
 use quorate_ops::session::Session;
 use quorate_proto::pb::v1::{DismissDraftRequest, Draft, DraftState, ListDraftsRequest};
 
-use super::proposal::{self, CreateArgs};
-use super::vote;
+use super::proposal;
 use crate::args::{Proposing, Submission};
-use crate::confirm::not_staying_off;
+use crate::confirm::can_ask;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::view::short;
@@ -82,13 +84,6 @@ pub(crate) struct ApproveArgs {
     submit: Submission,
 }
 
-/// The command line of the `proposal create` that a draft stands for.
-#[derive(Parser)]
-struct Create {
-    #[command(flatten)]
-    args: CreateArgs,
-}
-
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     let session = env.session()?;
     match verb {
@@ -131,47 +126,39 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> CommandResu
         }
         env.printer.explain(format!("{} {} is already proposed; voting", open.kind, open.target));
         // A retry's request id may be that of the opening. A vote needs none: it counts once.
-        let mut submit = args.submit;
-        submit.mutation.request_id = None;
-        let cast = vote::CastArgs::on(found.proposal_id, args.proposing.key, submit);
-        return Box::pin(vote::run(vote::Verb::Approve(cast), env)).await;
+        let mut submit = args.submit.signed_by(args.proposing.key);
+        submit.request_id = None;
+        let cast = vote::cast(&found.proposal_id, Verdict::Approve, true, &submit, env);
+        return Box::pin(cast).await;
     }
-    let create = creation(args, &found, playbook, session).await?;
-    Box::pin(proposal::run(proposal::Verb::Create(Box::new(create)), env)).await
+    Box::pin(propose_step(args, &found, playbook, session, env)).await
 }
 
-/// Builds the arguments that propose and approve the step that is due.
-async fn creation(
+/// Proposes and approves the step that is due.
+async fn propose_step(
     args: ApproveArgs,
     found: &Draft,
     playbook: Playbook,
     session: &Session,
-) -> Result<CreateArgs, Failure> {
+    env: &Env,
+) -> CommandResult {
     let step = draft::due_step(found, &playbook, session).await?;
     let reason = args
         .proposing
         .reason
         .unwrap_or_else(|| format!("draft {}: {}", short(&found.id), found.summary));
-    let mut words = vec![
-        "create".to_owned(),
-        format!("--cluster={}", found.cluster),
-        format!("--reason={reason}"),
-    ];
+    let cluster = draft::cluster_of(found)?;
+    let mut intent = Intent::new(step.kind, found.target.clone(), &cluster, &reason);
     if step.kind == Kind::DeclareDead {
-        words.extend(draft::declaration(found, session).await?);
+        intent.declare(&Box::pin(draft::planned_declaration(found, session)).await?, false);
     }
-    words.extend(["--".to_owned(), step.kind.to_string(), found.target.clone()]);
-    let mut create = Create::try_parse_from(words)
-        .map_err(|error| Failure::unverified(format!("the draft is invalid: {error}")))?
-        .args;
-    (create.params, create.approve, create.key) = (args.proposing.params, true, args.proposing.key);
-    create.submit = args.submit;
+    intent.params = args.proposing.params;
+    let mut submit = args.submit.signed_by(args.proposing.key);
     // As with `vote approve`, a script need not confirm what can be undone.
-    let can_ask = std::io::stdin().is_terminal() && std::io::stderr().is_terminal();
-    if !can_ask && step.kind.class() != Class::Irreversible {
-        create.submit.confirmation.confirm.get_or_insert(None);
+    if !can_ask() && step.kind.class() != Class::Irreversible {
+        submit.confirm.get_or_insert(None);
     }
-    create.rung.step = Some(step.name.to_string());
-    create.rung.pinned = Some(playbook);
-    Ok(create)
+    intent.rung.step = Some(step.name.to_string());
+    intent.rung.pinned = Some(playbook);
+    propose(intent, &submit, env).await
 }

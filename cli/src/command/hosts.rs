@@ -8,12 +8,13 @@ use quorate_node::config::Config;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::hosts::{self, PermitSigner};
+use quorate_ops::runner::confirm::{Danger, Question};
+use quorate_ops::runner::console::Console as _;
 use quorate_ops::signing::Signer;
 use quorate_proto::hosts::WaitStatus;
 use quorate_proto::pb::v1::HostStatus;
 
 use crate::args::Confirmation;
-use crate::confirm::{Danger, Question};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::service;
@@ -132,7 +133,7 @@ async fn permit(args: PermitArgs, env: &Env) -> CommandResult {
             impact,
             answering: None,
         };
-        question.settle(&args.confirmation, None, &env.printer)
+        question.settle(&args.confirmation.confirm, None, env)
     };
     if let Some((origin, nonce)) = args.origin.zip(args.nonce) {
         confirm(Vec::new())?;

@@ -9,6 +9,7 @@ mod board;
 mod budget;
 mod charter;
 mod completions;
+mod console;
 mod coordinator;
 mod data;
 mod decision;

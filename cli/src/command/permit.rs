@@ -18,6 +18,7 @@ use quorate_node::gate::{Allowed, Closed, Gate, Means, Refusal};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::permit;
+use quorate_ops::runner::console::Console as _;
 use quorate_ops::signing::Signer;
 use quorate_proto::shell;
 use serde::Serialize;

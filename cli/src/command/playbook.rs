@@ -12,9 +12,9 @@ use quorate_node::adapters::{carrier_of, carriers_of, is_out_of_reach};
 use quorate_node::playbook::{Playbook, PlaybookRefused, Step};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::playbook::{read, read_for, refused};
+use quorate_ops::files::read_amendment;
 use serde::Serialize;
 
-use super::charter;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
@@ -90,7 +90,7 @@ fn check_parameters(playbook: &Playbook) -> Result<(), PlaybookRefused> {
 }
 
 fn page(files: &Files) -> Result<Page, Failure> {
-    let charter = files.charter.as_deref().map(charter::read).transpose()?;
+    let charter = files.charter.as_deref().map(read_amendment).transpose()?;
     let charter = charter.map(|signed| signed.statement);
     let (mut playbooks, mut warnings) = (Vec::new(), Vec::new());
     for path in &files.files {

@@ -2,9 +2,6 @@
 
 pub(super) mod guide;
 mod list;
-mod open;
-mod preflight;
-mod rejoin;
 pub(super) mod restart;
 mod stage;
 mod wait;
@@ -21,6 +18,8 @@ use quorate_attest::vote::Veto;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::declare::DeclareOptions;
 use quorate_ops::proposal::{abstentions, resolve, successor};
+use quorate_ops::runner::intent::{Intent, Rejoin, Rung};
+use quorate_ops::runner::propose::propose;
 use quorate_ops::session::Session;
 use quorate_ops::signing::{self, Signer};
 use quorate_proto::pb::v1::{
@@ -32,8 +31,6 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 
-pub(super) use open::{approve, danger_of, proposer, warn_of_attestations};
-pub(super) use preflight::{show_before_vote, show_cost, with_cost};
 pub(super) use wait::{wait_for, wait_for_outcome};
 
 /// Subcommands of `proposal`.
@@ -78,51 +75,51 @@ Examples:
 pub(crate) struct CreateArgs {
     /// The kind of remediation, such as restart, ban-peer, declare-dead or rejoin
     #[arg(value_parser = parse_kind)]
-    pub(super) kind: Kind,
+    kind: Kind,
     /// The target, such as member:n4 [default for declare-dead: the whole cluster]
     #[arg(required_unless_present = "survivor")]
-    pub(super) target: Option<String>,
+    target: Option<String>,
     /// The guarded cluster; optional if there is only one
     #[arg(long, value_name = "NAME")]
-    pub(super) cluster: Option<ClusterId>,
+    cluster: Option<ClusterId>,
     /// The reason, in any language, up to 1,000 characters
     #[arg(long, value_name = "SENTENCE")]
-    pub(super) reason: String,
+    reason: String,
     /// The incident that this proposal belongs to; one incident's playbook steps share a budget unit
     /// [default: KIND-TIME]
     #[arg(long, value_name = "NAME")]
-    pub(super) incident: Option<IncidentId>,
+    incident: Option<IncidentId>,
     /// A parameter: KEY=VALUE, or KEY='VALUE MORE'
     #[arg(long = "param", value_name = "KEY=VALUE")]
-    pub(super) params: Vec<String>,
+    params: Vec<String>,
     #[command(flatten)]
-    pub(super) declare: DeclareArgs,
+    declare: DeclareArgs,
     #[command(flatten)]
-    pub(super) rung: RungArgs,
+    rung: RungArgs,
     #[command(flatten)]
-    rejoin: rejoin::RejoinArgs,
+    rejoin: RejoinArgs,
     /// Agents that execute it [default: the target's or survivor's own, or all others for a ban]
     #[arg(long = "executor", value_name = "AGENT")]
-    pub(super) executors: Vec<String>,
+    executors: Vec<String>,
     /// Digests of evidence, sha256:…
     #[arg(long, value_name = "DIGEST")]
-    pub(super) evidence: Vec<String>,
+    evidence: Vec<String>,
     /// How long it may stay undecided [default: the deadline of the playbook's step, else 10m and its waits]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
-    pub(super) expires: Option<Duration>,
+    expires: Option<Duration>,
     /// The most data that the action may lose, in its system's unit: N, unknown, N+unknown or any
     /// [default: what the dry run finds; no known loss for failover, activate-region, repair-data,
     /// resync and wipe-member]
     #[arg(long, value_name = "LOSS", value_parser = parse_loss)]
-    pub(super) accept_loss: Option<AcceptedLoss>,
+    accept_loss: Option<AcceptedLoss>,
     /// Also cast your own approving vote
     #[arg(long)]
-    pub(super) approve: bool,
+    approve: bool,
     /// The key to sign that vote with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE", requires = "approve")]
-    pub(super) key: Option<PathBuf>,
+    key: Option<PathBuf>,
     #[command(flatten)]
-    pub(super) submit: Submission,
+    submit: Submission,
 }
 
 /// The survivor, the dead members and the fenced ones. Together they must cover the whole cluster.
@@ -157,6 +154,23 @@ impl DeclareArgs {
     }
 }
 
+/// The word that stands for `readmit` with `method join`.
+const REJOIN: &str = "rejoin";
+
+/// The place of a member that comes back.
+#[derive(Debug, Args)]
+pub(crate) struct RejoinArgs {
+    /// For rejoin and readmit: the host it comes back on [default: as its agent reports]
+    #[arg(long, value_name = "HOST")]
+    host: Option<String>,
+    /// For rejoin and readmit: its empty data directory [default: as its agent reports]
+    #[arg(long, value_name = "PATH")]
+    directory: Option<String>,
+    /// Set when the kind was typed as `rejoin`.
+    #[arg(long, hide = true, default_value_if("kind", REJOIN, "true"))]
+    join: bool,
+}
+
 /// The step of a playbook.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct RungArgs {
@@ -165,18 +179,15 @@ pub(crate) struct RungArgs {
     playbook: Option<PathBuf>,
     /// The step, by name or number [default: the only one of this kind]
     #[arg(long, value_name = "STEP", requires = "playbook", help_heading = "Playbook")]
-    pub(super) step: Option<String>,
-    /// The playbook of a draft, in place of a file.
-    #[arg(skip)]
-    pub(super) pinned: Option<quorate_node::playbook::Playbook>,
+    step: Option<String>,
 }
 
 fn parse_kind(word: &str) -> Result<Kind, String> {
-    if word == rejoin::REJOIN {
+    if word == REJOIN {
         return Ok(Kind::Readmit);
     }
     let known = || Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>().join(", ");
-    word.parse().map_err(|_| format!("the kinds are {}, {}", known(), rejoin::REJOIN))
+    word.parse().map_err(|_| format!("the kinds are {}, {REJOIN}", known()))
 }
 
 fn parse_loss(word: &str) -> Result<AcceptedLoss, String> {
@@ -210,14 +221,32 @@ pub(crate) struct EndArgs {
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
-        Verb::Create(args) => {
-            let args = rejoin::complete(*args, env).await?;
-            Box::pin(open::create(rejoin::complete_seat(args, env).await?, env)).await
-        }
+        Verb::Create(args) => create(*args, env).await,
         Verb::List(args) => list::run(&args, env).await,
         Verb::Show(args) => show(&args, env).await,
         Verb::Withdraw(args) | Verb::Veto(args) => end(&args, env).await,
     }
+}
+
+async fn create(args: CreateArgs, env: &Env) -> CommandResult {
+    let RejoinArgs { host, directory, join } = args.rejoin;
+    let intent = Intent {
+        kind: args.kind,
+        target: args.target,
+        cluster: args.cluster,
+        reason: args.reason,
+        incident: args.incident,
+        params: args.params,
+        executors: args.executors,
+        evidence: args.evidence,
+        expires: args.expires,
+        accept_loss: args.accept_loss,
+        approve: args.approve,
+        declare: args.declare.options(),
+        rejoin: Rejoin { host, directory, join },
+        rung: Rung { playbook: args.rung.playbook, pinned: None, step: args.rung.step },
+    };
+    propose(intent, &args.submit.signed_by(args.key), env).await
 }
 
 async fn show(args: &ShowArgs, env: &Env) -> CommandResult {

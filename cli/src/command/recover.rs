@@ -1,30 +1,25 @@
 //! `quorate recover`: continue the log after the coordinators have lost their quorum for good.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
-use quorate_ops::failure::{Failure, FailureKind};
+use quorate_ops::failure::Failure;
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
 use quorate_ops::proposal::former;
-use quorate_ops::recover::{self, Collect, OpenSlot, Plan, Verified};
-use quorate_ops::session::Session;
-use quorate_ops::signing::Signer;
+use quorate_ops::recover::{self, Collect, OpenSlot, Plan};
+use quorate_ops::runner::recovery_plan::{Signing, check_unread, question, sign_after, verified};
 use quorate_proto::file::{self, Replace};
 use quorate_proto::shell;
 
 use super::recover_declaration::{self, DeclarationArgs};
 use super::recover_settlement::{self, SettleArgs, SettlementArgs};
 use crate::args::{Confirmation, Wait};
-use crate::confirm::{Danger, Question};
+use crate::confirm::can_ask;
 use crate::env::{Env, block_on};
 use crate::exit::{CommandResult, Exit};
 use crate::output::View as _;
 use crate::view::recover::{AbortView, PlanView, Step};
 use crate::view::settlement::attest_plan;
-
-/// The pause between two attempts of `verify --wait`.
-const VERIFY_AGAIN: Duration = Duration::from_millis(500);
 
 /// Subcommands of `recover`.
 #[derive(Debug, Subcommand)]
@@ -258,13 +253,6 @@ pub(super) fn draft(
     Ok(plan)
 }
 
-/// Checks that the plan, which is saved at `path`, may be signed before anybody has read it.
-pub(super) fn check_unread(plan: &Plan, path: &Path, env: &Env) -> Result<(), Failure> {
-    let sign = shell::quorate("recover sign").argument(path.display());
-    plan.check_unread(recover_settlement::pinned(env)?.as_ref())
-        .map_err(|it| it.help(format!("the plan is saved; read and sign it with `{sign}`")))
-}
-
 /// Shows the plan, asks for the attestation, and signs.
 fn sign(
     plan: &mut Plan,
@@ -272,7 +260,8 @@ fn sign(
     stays_off: bool,
     env: &Env,
 ) -> Result<(), Failure> {
-    sign_after(plan, args, env, |plan| {
+    let (key, survivor_destroyed) = (args.key.as_deref(), args.survivor_destroyed);
+    sign_after(plan, &Signing { key, abort: &args.abort, survivor_destroyed }, env, |plan| {
         let view = PlanView::of(plan);
         if args.confirmation.confirm.is_none() {
             let mut paper = env.printer.aside();
@@ -282,43 +271,12 @@ fn sign(
             attest_plan(listing).for_each(|line| env.printer.explain(line));
         }
         let network = plan.charter().origin.network.to_string();
-        let question = question(plan, &view, network);
+        let question = question(plan, view.attestation(), network);
         let declared = plan.declarations().iter();
         let staying = Vec::from_iter(declared.flat_map(|it| former::staying_off(it.proposal())));
-        question.check_staying_off(&staying, stays_off, &args.confirmation)?;
-        question.settle(&args.confirmation, None, &env.printer).map(drop)
+        question.check_staying_off(&staying, stays_off, &args.confirmation.confirm, can_ask())?;
+        question.settle(&args.confirmation.confirm, None, env).map(drop)
     })
-}
-
-/// Builds the prompt before a signature, which the operator confirms with `name`.
-pub(super) fn question(plan: &Plan, view: &PlanView, name: String) -> Question {
-    Question {
-        danger: Danger::Irreversible,
-        cluster: name,
-        act: format!("replacing the coordinators of {}", plan.charter().origin.network),
-        impact: view.attestation(),
-        answering: None,
-    }
-}
-
-/// Checks the key, prints the warnings for it, and signs once `ask` has the operator's consent.
-pub(super) fn sign_after(
-    plan: &mut Plan,
-    args: &PlanSigningArgs,
-    env: &Env,
-    ask: impl FnOnce(&mut Plan) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let signer = Signer::of(args.key.as_deref(), &env.context()?)?;
-    plan.check_signer(&signer)?;
-    // Not the new charter: its keys come from the collections, which nobody has signed.
-    let release = recover::release(&args.abort, args.survivor_destroyed, plan.previous_charter())?;
-    let guard = env.guard(&signer)?;
-    let unpinned = recover_settlement::pinned(env)?.map(|it| plan.check_pinned(&it)).transpose()?;
-    for warning in unpinned.into_iter().flatten().chain(plan.doubtful_declarations(&guard)?) {
-        env.printer.explain(format!("warning: {warning}"));
-    }
-    ask(plan)?;
-    plan.sign(&signer, &guard, &release)
 }
 
 /// Writes the plan, and prints it with the next step.
@@ -339,30 +297,6 @@ fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
     let next = shell::quorate("recover verify").argument(args.plan.display()).flag("--wait");
     env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
     Ok(Exit::Ok)
-}
-
-/// Verifies the recovered log, and tries again for up to `limit` while the coordinators start.
-pub(super) async fn verified(
-    session: &Session,
-    plan: Option<&Plan>,
-    limit: Option<Duration>,
-) -> Result<Verified, Failure> {
-    let began = Instant::now();
-    loop {
-        match recover::verify(session, plan).await {
-            Ok(verified) => return Ok(verified),
-            Err(failure) => {
-                let may_pass = matches!(
-                    failure.kind,
-                    FailureKind::NoQuorum | FailureKind::Negative | FailureKind::Precondition
-                );
-                if !may_pass || limit.is_none_or(|limit| began.elapsed() > limit) {
-                    return Err(failure);
-                }
-            }
-        }
-        tokio::time::sleep(VERIFY_AGAIN).await;
-    }
 }
 
 async fn verify(args: &VerifyArgs, env: &Env) -> CommandResult {

@@ -1,17 +1,16 @@
 //! The part of `quorate recover` that declares the members on the lost hosts dead.
 
-use std::collections::BTreeMap;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
-use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::failure::Failure;
 use quorate_ops::files;
-use quorate_ops::proposal::bundle::Bundle;
 use quorate_ops::recover::{self, Declare, Plan};
+use quorate_ops::runner::recovery_plan::submit;
 use quorate_ops::session::Session;
 use quorate_proto::shell;
 
@@ -20,10 +19,6 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 use crate::view::short;
-
-/// The time that the survivor's agent gets to report under the new origin.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(10);
-const POLL: Duration = Duration::from_millis(500);
 
 /// The options of `recover plan` for the declaration.
 #[derive(Debug, Default, Args)]
@@ -106,43 +101,6 @@ impl DeclarationArgs {
     }
 }
 
-/// Ends the actions that were under way within `limit`, and opens the plan's declarations with their
-/// votes. Returns those that are still needed.
-pub(super) async fn submit<'p>(
-    plan: &'p Plan,
-    session: &Session,
-    limit: Option<Duration>,
-    env: &Env,
-) -> Result<Vec<&'p Bundle>, Failure> {
-    let held = end_actions(plan, session, limit.unwrap_or(AGENT_TIMEOUT), env).await?;
-    // All are opened first, so that their waits overlap.
-    let mut opened = Vec::new();
-    let must_repeat = !held.is_empty() && (limit.is_some() || !plan.abandons().is_empty());
-    // Overrides cannot be renewed once the proposal is open, and might expire before the repetition.
-    let now = quorate_ops::clock::now()?;
-    let must_wait = |bundle: &Bundle| {
-        let is_held = must_repeat && held.contains_key(bundle.proposal().cluster.as_str());
-        is_held && !bundle.overrides_at(now).is_empty()
-    };
-    for bundle in plan.declarations().iter().filter(|it| !must_wait(it)) {
-        await_survivor(bundle, session).await?;
-        if recover::open_declaration(plan, bundle, session).await? {
-            opened.push(bundle);
-        } else {
-            let cluster = &bundle.proposal().cluster;
-            env.printer.explain(format!("The earlier declaration for {cluster} has taken effect."));
-        }
-    }
-    if must_repeat {
-        let held = Vec::from_iter(held.into_values()).join("; ");
-        return Err(Failure::local(LocalReason::WaitTimedOut, held).help(
-            "start the agents that have to report, and repeat this command with --wait; if one is \
-             lost, `quorate status` prints the command that abandons its action",
-        ));
-    }
-    Ok(opened)
-}
-
 /// Submits the plan's proposals, and waits up to `limit` for each declaration's outcome.
 pub(super) async fn open(
     plan: &Plan,
@@ -173,32 +131,4 @@ pub(super) async fn open(
     env.printer
         .explain(format!("Once they run, `{status}` prints the steps that rejoin the members."));
     Ok(exit)
-}
-
-/// Waits up to `limit` until the slots that the plan needs are free, and describes those that are not.
-async fn end_actions(
-    plan: &Plan,
-    session: &Session,
-    limit: Duration,
-    env: &Env,
-) -> Result<BTreeMap<String, String>, Failure> {
-    let (began, mut shown) = (Instant::now(), Vec::new());
-    loop {
-        let held = recover::end_actions(plan, session).await?;
-        if held.is_empty() || began.elapsed() >= limit {
-            return Ok(held);
-        }
-        held.values().filter(|line| !shown.contains(*line)).for_each(|line| env.printer.say(line));
-        shown = held.into_values().collect();
-        tokio::time::sleep(POLL).await;
-    }
-}
-
-/// Waits briefly for the survivor's agent, so that the first progress line does not call it silent.
-async fn await_survivor(bundle: &Bundle, session: &Session) -> Result<(), Failure> {
-    let (cluster, end) = (bundle.proposal().cluster.as_str(), Instant::now() + AGENT_TIMEOUT);
-    while session.newest_facts(cluster, "").await?.is_empty() && Instant::now() < end {
-        tokio::time::sleep(POLL).await;
-    }
-    Ok(())
 }

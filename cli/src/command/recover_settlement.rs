@@ -11,6 +11,7 @@ use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
 use quorate_ops::recover::{Known, Plan, agent_addresses};
+use quorate_ops::runner::recovery_plan::pinned;
 use quorate_ops::settle::{self, Inquiry};
 use quorate_ops::signing::{Signer, guard};
 use quorate_proto::shell;
@@ -106,11 +107,6 @@ impl SettlementArgs {
         known.incarnation = signed.flatten().max(asked);
         plan.settle(logs, &known)
     }
-}
-
-/// Returns the charter that the context pins.
-pub(super) fn pinned(env: &Env) -> Result<Option<Charter>, Failure> {
-    env.context()?.charter.as_deref().map(files::read_charter).transpose()
 }
 
 /// Arguments of `recover settle`.

@@ -9,6 +9,9 @@ use quorate_attest::shell;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::stall::{HEIGHT_PARAM, Stall, height_of};
 use quorate_ops::proposal::step;
+use quorate_ops::runner::intent::Intent;
+use quorate_ops::runner::propose::propose;
+use quorate_ops::runner::vote::resume;
 use quorate_ops::session::Session;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
@@ -91,7 +94,7 @@ async fn view_change(args: &ViewChangeArgs, env: &Env) -> CommandResult {
             || is_named(it) && height.is_some() && height_of(it) == height
     };
     if let Some(found) = guide::find(&session, &cluster, KIND, is_same).await? {
-        let exit = Box::pin(guide::resume(&session, &found, &args.guiding, env)).await?;
+        let exit = Box::pin(resume(&session, &found, &args.guiding.submission(), env)).await?;
         return Ok(after(exit, args, &cluster, env));
     }
     let stands = |height: &u64| stall.height() == Some(*height) || newest <= Some(*height);
@@ -105,7 +108,7 @@ async fn view_change(args: &ViewChangeArgs, env: &Env) -> CommandResult {
             || is_named(proposal) && (named.is_some() || *state == DecisionState::Harmful)
     };
     if let Some((earlier, _)) = tried.iter().find(answers) {
-        let exit = Box::pin(guide::resume(&session, earlier, &args.guiding, env)).await?;
+        let exit = Box::pin(resume(&session, earlier, &args.guiding.submission(), env)).await?;
         return Ok(after(exit, args, &cluster, env));
     }
     alarm.iter().for_each(|alarm| env.printer.explain(&alarm.summary));
@@ -138,13 +141,11 @@ async fn open(
     params.insert(HEIGHT_PARAM.to_owned(), height.to_string());
     params.retain(|key, _| !is_typed(key));
     let params = params.iter().map(|(key, value)| format!("{key}={value}"));
-    let mut words = vec![format!("--cluster={cluster}"), format!("--reason={reason}")];
-    words.extend(params.chain(args.params.iter().cloned()).map(|it| format!("--param={it}")));
-    words.extend(["--".to_owned(), KIND.to_string(), target]);
-    let mut create = guide::creation(words)?;
-    create.rung.step = playbook.as_ref().map(|_| "1".to_owned());
-    create.rung.pinned = playbook;
-    guide::open(create, &args.guiding, env).await
+    let mut intent = Intent::new(KIND, target, cluster, &reason);
+    intent.params.extend(params.chain(args.params.iter().cloned()));
+    intent.rung.step = playbook.as_ref().map(|_| "1".to_owned());
+    intent.rung.pinned = playbook;
+    propose(intent, &args.guiding.submission(), env).await
 }
 
 /// Lists the view changes that were carried out at `height`, each with its outcome.

@@ -8,16 +8,14 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_node::vote::GuardError;
-use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files;
-use quorate_ops::proposal::{check_time_to_live, fetch, former, resolve, successor};
+use quorate_ops::proposal::former;
+use quorate_ops::runner::confirm::not_staying_off;
+use quorate_ops::runner::vote;
 use quorate_ops::signing::Signer;
-use quorate_proto::pb::v1::SubmitVoteRequest;
 
-use super::proposal;
 use crate::args::Submission;
-use crate::confirm::{Danger, Question, not_staying_off};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 
@@ -69,13 +67,6 @@ pub(crate) struct CastArgs {
     submit: Submission,
 }
 
-impl CastArgs {
-    /// Returns the arguments of a vote on the proposal `id`. The caller asks for its attestations.
-    pub(super) fn on(id: String, key: Option<PathBuf>, submit: Submission) -> Self {
-        Self { id: Some(id), notes: Vec::new(), key, stays_off: true, submit }
-    }
-}
-
 /// Arguments of `vote sign`.
 #[derive(Debug, Args)]
 pub(crate) struct SignArgs {
@@ -101,41 +92,6 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     }
 }
 
-/// Returns the earlier verdict, if the guard refused because of one.
-fn signed_before(error: &GuardError) -> Option<Verdict> {
-    let GuardError::SignedOtherwise { before, .. } = error else { return None };
-    Vote::parse(before).ok().map(|vote| vote.verdict)
-}
-
-/// Signs through the key's guard, which records the vote durably first and never allows the
-/// opposite verdict. A proposal that coordinators would refuse is not signed.
-pub(super) fn signed(
-    signer: &Signer,
-    proposal: &Proposal,
-    verdict: Verdict,
-    env: &Env,
-) -> Result<Signed<Vote>, Failure> {
-    check_time_to_live(proposal).map_err(|mut failure| {
-        failure.message = format!("coordinators would refuse this proposal: {}", failure.message);
-        failure.help("ask its proposer to create a new one with `quorate proposal create`")
-    })?;
-    let guard = env.guard(signer)?;
-    let answer = guard.try_sign_vote_on(signer.inner(), proposal, verdict).map_err(|error| {
-        match signed_before(&error) {
-            Some(before) => Failure::local(
-                LocalReason::WouldEquivocate,
-                format!(
-                    "this key has already signed {} on {}; it never signs a second verdict",
-                    before.to_string().to_uppercase(),
-                    proposal.id()
-                ),
-            ),
-            None => error.into(),
-        }
-    })?;
-    Ok(answer?)
-}
-
 fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {
     let text = String::from_utf8_lossy(&files::read_note(&args.text)?).into_owned();
     let proposal = Proposal::parse(&text).map_err(|error| {
@@ -148,7 +104,7 @@ fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {
         return Err(not_staying_off("this approval", &staying, "--stays-off"));
     }
     let signer = Signer::open(&args.key)?;
-    let note = signed(&signer, &proposal, verdict, env)?;
+    let note = vote::signed(&signer, &proposal, verdict, env)?;
     env.printer.say(format!(
         "{} has signed {verdict}: {} {} in {} ({})",
         signer.name(),
@@ -162,61 +118,11 @@ fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {
 }
 
 async fn cast(args: CastArgs, verdict: Verdict, env: &Env) -> CommandResult {
-    let session = env.session()?;
-    let note = if let Some(id) = &args.id {
-        let signer = Signer::of(args.key.as_deref(), &session.context)?;
-        let id = resolve(&session, id).await?;
-        let id = successor::to_vote_on(&session, id, signer.inner().vkey(), |it| {
-            env.printer.explain(it.describe())
-        })
-        .await?;
-        let (statement, shown) = fetch(&session, &id).await?;
-        if verdict == Verdict::Approve {
-            let has_ended = shown.leaf_index.is_some();
-            let preflights = proposal::show_before_vote(&session, &statement, shown, env).await?;
-            let cost =
-                if has_ended { None } else { proposal::show_cost(&statement, &preflights, env) };
-            confirm(&args, &statement, env)
-                .map_err(|refusal| proposal::with_cost(refusal, cost.as_ref()))?;
-        }
-        signed(&signer, &statement, verdict, env)?
-    } else {
-        join(&args.notes, verdict)?
-    };
-    let request = SubmitVoteRequest {
-        note: note.to_bytes(),
-        validate_only: args.submit.mutation.dry_run,
-        request_id: args.submit.mutation.request_id(),
-        expect: Some(args.submit.expectations()),
-        ..SubmitVoteRequest::default()
-    };
-    let response = session.client.submit_vote(request).await?;
-    env.printer.print(&response)?;
-    match args.submit.wait.span() {
-        Some(limit) => proposal::wait_for(&session, &response.proposal_id, limit, env).await,
-        None => Ok(Exit::Ok),
+    let submit = args.submit.signed_by(args.key);
+    match &args.id {
+        Some(id) => Box::pin(vote::cast(id, verdict, args.stays_off, &submit, env)).await,
+        None => vote::send(&env.session()?, &join(&args.notes, verdict)?, &submit, env).await,
     }
-}
-
-/// Asks for confirmation before approving an irreversible action. Other votes need none.
-fn confirm(args: &CastArgs, statement: &Proposal, env: &Env) -> Result<(), Failure> {
-    let danger = proposal::danger_of(statement.kind.class());
-    if danger < Danger::Irreversible || args.submit.mutation.dry_run {
-        return Ok(());
-    }
-    proposal::warn_of_attestations(statement, env);
-    let question = Question {
-        danger,
-        cluster: statement.cluster.to_string(),
-        act: format!("approve {} {}", statement.kind, statement.target),
-        impact: vec![format!("reason      {}", statement.reason.to_text())],
-        answering: None,
-    };
-    let staying = former::staying_off(statement);
-    question.check_staying_off(&staying, args.stays_off, &args.submit.confirmation)?;
-    question
-        .settle(&args.submit.confirmation, args.submit.expect.expect_answering, &env.printer)
-        .map(drop)
 }
 
 /// Combines the signatures of several notes with the same text.

@@ -8,6 +8,7 @@ mod charter;
 mod decision;
 pub(crate) mod doctor;
 pub(crate) mod drill;
+mod guided;
 pub(crate) mod hosts;
 mod incident;
 mod leaf;
@@ -26,11 +27,12 @@ pub(crate) mod verdict;
 pub(crate) use decision::{WithLosses, draw_losses, outcome as decision_outcome};
 pub(crate) use incident::draw_checklist;
 pub(crate) use preflight::{draw as draw_preflight, draw_cost};
-pub(crate) use proposal::next_votes;
-pub(crate) use tally::{progress, tally_lines};
+pub(crate) use tally::tally_lines;
 
 pub(crate) use quorate_attest::hex;
+pub(crate) use quorate_ops::clock::timestamp_ms as ms;
 pub(crate) use quorate_ops::names::{last, short};
+pub(crate) use quorate_ops::runner::tally::{next_votes, progress};
 use quorate_proto::pb::v1::ReadState;
 use quorate_proto::wkt::{Duration, Timestamp};
 
@@ -50,14 +52,6 @@ macro_rules! word {
     };
 }
 pub(crate) use word;
-
-/// Converts a timestamp to milliseconds since 1970. Earlier times do not occur in a log.
-pub(crate) fn ms(time: Option<&Timestamp>) -> Option<u64> {
-    let time = time?;
-    let seconds = u64::try_from(time.seconds).ok()?;
-    let nanos = u64::try_from(time.nanos).ok()?;
-    seconds.checked_mul(1_000)?.checked_add(nanos / 1_000_000)
-}
 
 /// Converts a duration to milliseconds.
 pub(crate) fn span_ms(span: Option<&Duration>) -> Option<u64> {

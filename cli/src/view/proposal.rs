@@ -1,10 +1,9 @@
 //! Views of proposals, dry runs and votes.
 
-use quorate_attest::shell;
 use quorate_proto::pb::v1::{
     ActionClass, Assessment, Budget, GetProposalResponse, ListProposalsResponse,
     OpenProposalResponse, Proposal, ProposalState, Refusal, SubmitEvidenceResponse,
-    SubmitVoteResponse, ValidatorRole, VetoProposalResponse,
+    SubmitVoteResponse, VetoProposalResponse,
 };
 
 use super::{at, last, lasts, ms, progress, read_line, short, tally_lines, word};
@@ -52,25 +51,6 @@ pub(crate) fn obstacle(refusal: &Refusal) -> String {
         "veto-window" => refusal.message.clone(),
         _ => format!("{}: {}", refusal.reason, refusal.message),
     }
-}
-
-/// Builds the vote command for each operator who has not voted, with that operator's context if
-/// there is one and otherwise with a key file.
-pub(crate) fn next_votes(proposal: &Proposal, contexts: &[String]) -> Vec<String> {
-    let missing = proposal.tally.as_ref().map(|tally| tally.missing.as_slice()).unwrap_or_default();
-    missing
-        .iter()
-        .filter(|voter| voter.role == i32::from(ValidatorRole::Operator))
-        .map(|voter| {
-            let (id, name) = (short(&proposal.id), last(&voter.name));
-            let approve = shell::quorate("vote approve").argument(id);
-            if contexts.iter().any(|context| context == name) {
-                approve.option("--context", name).into()
-            } else {
-                approve.option("--key", format_args!("{name}.pem")).into()
-            }
-        })
-        .collect()
 }
 
 fn draw(paper: &mut Paper, proposal: &Proposal) {

@@ -2,21 +2,11 @@
 
 use quorate_proto::pb::v1::{Tally, Voter};
 
-use super::last;
+use super::{last, progress};
 use crate::output::{Paper, Tone};
 
 fn names(voters: &[Voter]) -> String {
     voters.iter().map(|voter| last(&voter.name)).collect::<Vec<_>>().join(" ")
-}
-
-/// Formats progress such as `votes 2/3 (of 4)`, with the operators' count if the class requires
-/// any.
-pub(crate) fn progress(tally: &Tally) -> String {
-    let mut text = format!("{}/{} (of {})", tally.have, tally.need, tally.voices);
-    if tally.operators_need > 0 {
-        text += &format!(", operators {}/{}", tally.operators_have, tally.operators_need);
-    }
-    text
 }
 
 /// Draws the approving, rejecting, missing and excluded voters.

@@ -36,6 +36,7 @@ impl From<&Problem> for Failure {
             metadata: object.metadata,
             next_allowed: object.next_allowed,
             remedy: Some(problem.code().row().remedy),
+            unconfirmed: None,
             help: Some(help),
         })
     }

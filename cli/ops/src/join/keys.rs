@@ -40,6 +40,12 @@ pub(super) const fn key_name(role: Role) -> &'static str {
     }
 }
 
+/// Returns whether `path` holds something that a new request must not replace.
+pub(crate) fn is_other_file(path: &Path) -> bool {
+    let is_request = |bytes: Vec<u8>| bytes.starts_with(Request::FIRST_LINE.as_bytes());
+    path.exists() && !files::read_note(path).is_ok_and(is_request)
+}
+
 /// Generates the keys of `roles` in `directory/ROLE`, and writes the request to `out`. Also returns
 /// the folders that were moved aside.
 ///
@@ -58,8 +64,7 @@ pub fn request(
     ];
     let wanted = wanted.into_iter().filter(|(_, is_wanted)| *is_wanted);
     let folders: Vec<PathBuf> = wanted.map(|(role, _)| directory.join(role.as_str())).collect();
-    let is_request = |bytes: Vec<u8>| bytes.starts_with(Request::FIRST_LINE.as_bytes());
-    if out.exists() && !files::read_note(out).is_ok_and(is_request) {
+    if is_other_file(out) {
         let message = format!("{}: exists and is not a join request", out.display());
         return Err(Failure::local(LocalReason::FileExists, message).help("choose another --out"));
     }

@@ -17,6 +17,7 @@ pub use accept::{Accepted, Joined, accept, create_store};
 pub use cluster::{Cluster, Describe, Place, Query};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
+pub(crate) use keys::is_other_file;
 pub use keys::{Roles, replacement_steps, request};
 pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};

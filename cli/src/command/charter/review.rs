@@ -9,11 +9,10 @@ use quorate_attest::signed::Signed;
 use quorate_node::playbook::Playbook;
 use quorate_ops::amendment::Review;
 use quorate_ops::failure::{Failure, chain};
-use quorate_ops::files::playbook;
+use quorate_ops::files::{self, playbook};
 use quorate_proto::pb::v1::{self, Consistency, GetCharterRequest};
 use serde::Serialize;
 
-use super::read;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
@@ -74,9 +73,10 @@ impl Comparison {
                 .help("`quorate charter settings --file FILE` lists its values"));
         };
         let old = match &self.previous {
-            Some(path) => read(path)?.statement,
+            Some(path) => files::read_amendment(path)?.statement,
             None => {
-                let pinned = env.context()?.charter.and_then(|path| read(&path).ok());
+                let pinned =
+                    env.context()?.charter.and_then(|path| files::read_amendment(&path).ok());
                 match pinned.filter(|pinned| pinned.statement.id() == id) {
                     Some(pinned) => pinned.statement,
                     None => fetch(draft.epoch.get() - 1, env).await?,
@@ -126,7 +126,7 @@ pub(crate) fn show(old: &Charter, new: &Charter, playbooks: &[Playbook], env: &E
 }
 
 pub(super) async fn diff(args: &DiffArgs, env: &Env) -> CommandResult {
-    let draft = read(&args.charter)?.statement;
+    let draft = files::read_amendment(&args.charter)?.statement;
     let playbooks = playbooks(&args.comparison.playbooks, &draft)?;
     let old = args.comparison.predecessor(&draft, env).await?;
     env.printer.print(&Review::of(&old, &draft, &playbooks))?;

@@ -29,7 +29,7 @@ use crate::output::{Paper, View};
 pub(in crate::command) struct DeploymentArg {
     /// The directory with ca.key and cluster-NAME.toml [default: that of the client configuration]
     #[arg(long, value_name = "DIR")]
-    deployment: Option<PathBuf>,
+    pub(in crate::command) deployment: Option<PathBuf>,
 }
 
 impl DeploymentArg {
@@ -42,14 +42,6 @@ impl DeploymentArg {
                 "add --deployment DIR, the directory of `quorate init` or `quorate join found`",
             )
         })
-    }
-
-    /// Returns the value of `--deployment` for a later command that needs `files`: the given one, or a
-    /// placeholder if the default directory lacks one of them.
-    pub(in crate::command) fn value_for(&self, files: &[&str], env: &Env) -> Option<String> {
-        let has_all = |directory: PathBuf| files.iter().all(|it| directory.join(it).exists());
-        let given = self.deployment.as_ref().map(|it| it.display().to_string());
-        given.or_else(|| (!self.directory(env).is_ok_and(has_all)).then(|| "DIR".to_owned()))
     }
 
     pub(in crate::command) fn describe(

@@ -1,32 +1,28 @@
-//! The shared steps of the three decisions' commands. Each continues the proposal for its act if there
+//! The options and searches of `ban` and `view-change`. Each continues the proposal for its act if there
 //! is one, and otherwise opens it, so an interrupted run can be repeated.
 
 use std::path::PathBuf;
 use std::time::Duration;
 
-use clap::{Args, Parser};
+use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
 use quorate_ops::failure::{Failure, FailureKind};
 use quorate_ops::proposal::{fetch, list};
+use quorate_ops::runner::console::command_with;
+use quorate_ops::runner::submission::Submission;
 use quorate_ops::session::Session;
-use quorate_ops::signing::Signer;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
-    ClusterReading, ListActionsRequest, ListProposalsRequest, Proposal, ProposalState, View,
+    ClusterReading, Expectations, ListActionsRequest, ListProposalsRequest, Proposal,
+    ProposalState, View,
 };
 
-use super::stage::is_undecided;
-use super::{CreateArgs, Verb, danger_of, wait_for};
-use crate::args::{Confirmation, Expect, Mutation, Submission, Wait};
+use crate::args::Confirmation;
 use crate::command::parse::typed_words;
-use crate::command::vote;
-use crate::confirm::{self, Danger, Question};
-use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use crate::confirm;
 use crate::output::time::parse_span;
-use crate::view::{last, next_votes, short};
 
 /// Options of a command that leads through one decision.
 #[derive(Debug, Clone, Args)]
@@ -52,19 +48,6 @@ pub(crate) struct Guiding {
 }
 
 impl Guiding {
-    /// Returns the options for one vote by `key`, after which the caller follows the decision itself.
-    pub(crate) const fn one_vote(key: PathBuf, confirmation: Confirmation) -> Self {
-        let key = Some(key);
-        Self {
-            key,
-            dry_run: false,
-            confirmation,
-            expect_answering: None,
-            wait: None,
-            no_wait: true,
-        }
-    }
-
     /// Returns how long to follow, or `None` not to.
     pub(crate) fn limit(&self) -> Option<Duration> {
         (!self.no_wait && !self.dry_run).then(|| self.wait.flatten().unwrap_or(Duration::MAX))
@@ -92,17 +75,14 @@ impl Guiding {
         Err(Failure::usage(format!("{why}; add {}", missing.join(" "))).help(command))
     }
 
-    fn submission(&self, limit: Option<Duration>) -> Submission {
+    pub(crate) fn submission(&self) -> Submission {
         Submission {
-            mutation: Mutation { dry_run: self.dry_run, request_id: None },
-            expect: Expect {
-                expect_epoch: None,
-                expect_leader: None,
-                expect_token: None,
-                expect_answering: self.expect_answering,
-            },
-            confirmation: self.confirmation.clone(),
-            wait: Wait { wait: limit.map(Some) },
+            key: self.key.clone(),
+            dry_run: self.dry_run,
+            request_id: None,
+            expect: Expectations { answering: self.expect_answering, ..Expectations::default() },
+            confirm: self.confirmation.confirm.clone(),
+            wait: self.limit(),
         }
     }
 }
@@ -190,98 +170,6 @@ pub(in crate::command) async fn find_all(
     Ok(all)
 }
 
-/// The grammar of `proposal create` alone.
-#[derive(Parser)]
-struct Create {
-    #[command(flatten)]
-    args: CreateArgs,
-}
-
-/// Parses `words` as the arguments of `proposal create`.
-pub(in crate::command) fn creation(words: Vec<String>) -> Result<CreateArgs, Failure> {
-    let parsed = Create::try_parse_from(std::iter::once("create".to_owned()).chain(words));
-    parsed.map(|create| create.args).map_err(|error| {
-        let error = error.to_string();
-        Failure::usage(error.lines().next().unwrap_or_default().trim_start_matches("error: "))
-    })
-}
-
-/// Opens and approves a proposal as `proposal create` does, and follows it.
-pub(in crate::command) async fn open(
-    mut create: CreateArgs,
-    guiding: &Guiding,
-    env: &Env,
-) -> CommandResult {
-    (create.approve, create.key) = (true, guiding.key.clone());
-    create.submit = guiding.submission(guiding.limit());
-    Box::pin(super::run(Verb::Create(Box::new(create)), env)).await
-}
-
-/// Approves a proposal from [`find`] unless this key has done so, and follows it.
-pub(in crate::command) async fn resume(
-    session: &Session,
-    proposal: &Proposal,
-    guiding: &Guiding,
-    env: &Env,
-) -> CommandResult {
-    let Proposal { id, kind, target, proposer, .. } = proposal;
-    let (name, by) = (short(id), last(proposer));
-    env.printer.explain(format!("{kind} {target} is already proposed as {name}, by {by}."));
-    if is_undecided(proposal) && !guiding.dry_run {
-        Box::pin(approve_once(session, proposal, guiding, env)).await?;
-    }
-    if let Some(limit) = guiding.limit() {
-        return wait_for(session, id, limit, env).await;
-    }
-    let (_, shown) = fetch(session, id).await?;
-    env.printer.print(&shown)?;
-    let votes = next_votes(&shown, &session.context.contexts);
-    if shown.state() == ProposalState::Open && !votes.is_empty() {
-        env.printer.say("Next, for each operator whose vote is missing:");
-        votes.iter().for_each(|vote| env.printer.say(format!("  {vote}")));
-    }
-    Ok(Exit::Ok)
-}
-
-async fn approve_once(
-    session: &Session,
-    shown: &Proposal,
-    guiding: &Guiding,
-    env: &Env,
-) -> Result<(), Failure> {
-    let signer = Signer::of(guiding.key.as_deref(), &session.context)?;
-    let mut approvers = shown.tally.iter().flat_map(|tally| &tally.approved);
-    if approvers.any(|voter| voter.name == signer.name().as_str()) {
-        return Ok(());
-    }
-    let (text, _) = fetch(session, &shown.id).await?;
-    // Its parameters may differ from what this operator typed. `vote approve` itself asks only
-    // before what is irreversible.
-    if danger_of(text.kind.class()) < Danger::Irreversible {
-        let mut impact = vec![format!("reason      {}", text.reason.to_text())];
-        impact.extend(text.param.iter().map(|param| format!("param       {param}")));
-        let (cluster, act) =
-            (text.cluster.to_string(), format!("approve {} {}", text.kind, text.target));
-        let question = Question { danger: Danger::Cluster, cluster, act, impact, answering: None };
-        question.settle(&guiding.confirmation, None, &env.printer)?;
-    }
-    Box::pin(approve(&shown.id, guiding, env)).await
-}
-
-/// Approves the proposal `id` as `vote approve` does, without following it.
-pub(in crate::command) async fn approve(
-    id: &str,
-    guiding: &Guiding,
-    env: &Env,
-) -> Result<(), Failure> {
-    let cast = vote::CastArgs::on(id.to_owned(), guiding.key.clone(), guiding.submission(None));
-    match vote::run(vote::Verb::Approve(cast), env).await {
-        // The other votes were enough, or the proposal has ended; what follows says which.
-        Err(failure) if failure.reason == ErrorCode::ProposalClosed.reason() => Ok(()),
-        voted => voted.map(drop),
-    }
-}
-
 /// Gives a missing confirmation the typed command line with the flags that confirm it, and a
 /// timeout or an unknown outcome the advice to repeat the command.
 pub(in crate::command) fn with_next_step(failure: Failure) -> Failure {
@@ -301,14 +189,4 @@ pub(in crate::command) fn with_next_step(failure: Failure) -> Failure {
         }
         None => failure,
     }
-}
-
-/// Returns the command line of `words` with `more` added, before a `--` if there is one.
-pub(in crate::command) fn command_with(
-    mut words: Vec<String>,
-    more: impl IntoIterator<Item = String>,
-) -> String {
-    let rest = words.split_off(words.iter().position(|word| word == "--").unwrap_or(words.len()));
-    let program = std::iter::once("quorate".to_owned());
-    quorate_attest::shell::command(program.chain(words).chain(more).chain(rest))
 }

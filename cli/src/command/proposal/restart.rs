@@ -10,13 +10,15 @@ use quorate_attest::shell;
 use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::{open_draft, restart};
+use quorate_ops::runner::confirm::{Danger, Question};
+use quorate_ops::runner::propose::proposer;
+use quorate_ops::runner::vote::approve_own;
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, sentence};
 use quorate_proto::pb::v1::OpenProposalRequest;
 
-use super::{open, wait_for};
+use super::wait_for;
 use crate::args::Confirmation;
-use crate::confirm::{Danger, Question};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
@@ -88,7 +90,7 @@ pub(crate) async fn run(args: RestartArgs, env: &Env) -> CommandResult {
     let act = format!("restart {}, one at a time", names(&members));
     let (danger, cluster) = (Danger::Local, rollout.cluster.to_string());
     let question = Question { danger, cluster, act, impact: Vec::new(), answering: None };
-    question.settle(&args.confirmation, None, &env.printer)?;
+    question.settle(&args.confirmation.confirm, None, env)?;
     for (at, member) in members.iter().enumerate() {
         env.printer.say(format!("restarting {member} ({} of {})", at + 1, members.len()));
         let done = Box::pin(rollout.step(member)).await;
@@ -127,14 +129,14 @@ impl Rollout<'_> {
         let draft = restart::draft(&self.cluster, member, &self.reason, args.expires)?;
         // An amendment may have taken effect since the last step.
         let charter = session.charter().await?;
-        let proposal = open_draft(draft, &charter, open::proposer(session)?)?;
+        let proposal = open_draft(draft, &charter, proposer(session)?)?;
         let request = OpenProposalRequest {
             text: proposal.text().into_bytes(),
             request_id: uuid::Uuid::new_v4().to_string(),
             ..OpenProposalRequest::default()
         };
         let mut response = session.client.open_proposal(request).await?;
-        open::approve(&proposal, signer, session, &mut response, env).await?;
+        approve_own(&proposal, signer, session, &mut response, *env).await?;
         if let Some(shown) = response.proposal.as_ref().filter(|_| !charter.is_v2()) {
             next_votes(shown, &session.context.contexts).iter().for_each(|it| env.printer.say(it));
         }

@@ -4,8 +4,10 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_attest::shell;
+use quorate_attest::wording::Suggestion;
+use quorate_ops::runner::tally::{is_undecided, operators_needed};
 use quorate_proto::pb::v1::{
-    Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, Tally, ValidatorRole,
+    Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, Tally,
 };
 use tokio::time::Instant;
 
@@ -82,11 +84,6 @@ impl Ticker {
     }
 }
 
-pub(super) fn is_undecided(proposal: &Proposal) -> bool {
-    use ProposalState::{Approved, Open, Unspecified};
-    matches!(proposal.state(), Open | Approved | Unspecified)
-}
-
 /// Returns the state of a proposal and what it waits for, or its end. `contexts` are the client's.
 pub(super) fn of_proposal(proposal: &Proposal, contexts: &[String], now: u64) -> Vec<Stage> {
     let votes = proposal.tally.as_ref().map(|tally| format!("votes {}  ", progress(tally)));
@@ -104,27 +101,28 @@ pub(super) fn of_proposal(proposal: &Proposal, contexts: &[String], now: u64) ->
     let mut stages = vec![Stage::keyed(&head, vec![format!("{head}{}", left.unwrap_or_default())])];
     if let Some(tally) = proposal.tally.as_ref().filter(|_| proposal.state() == ProposalState::Open)
     {
-        stages.extend(missing_votes(tally, &next_votes(proposal, contexts)));
+        stages.extend(missing_votes(
+            tally,
+            operators_needed(proposal),
+            &next_votes(proposal, contexts),
+        ));
     }
     stages.extend(proposal.waiting_for.iter().map(|it| refused(it, proposal, now)));
     stages
 }
 
 /// Says who can still vote, and gives the operators' commands: at once if the observers are too few.
-fn missing_votes(tally: &Tally, commands: &[String]) -> Vec<Stage> {
+fn missing_votes(tally: &Tally, needed: usize, commands: &[String]) -> Vec<Stage> {
     let names: Vec<&str> = tally.missing.iter().map(|voter| voter.name.as_str()).collect();
     let waiting = format!("  waiting: more votes, which {} can give", lasts(&names));
     let mut stages = vec![Stage::keyed("votes", vec![waiting])];
     if commands.is_empty() {
         return stages;
     }
-    let observers = tally.missing.iter().filter(|it| it.role() != ValidatorRole::Operator).count();
-    let needs_operator = tally.operators_have < tally.operators_need
-        || tally.need.saturating_sub(tally.have) as usize > observers;
     let mut lines = vec!["Next, for each operator whose vote is missing:".to_owned()];
     lines.extend(commands.iter().map(|command| format!("  {command}")));
     let operators = Stage::keyed("operators", lines);
-    stages.push(if needs_operator { operators } else { operators.if_it_lasts() });
+    stages.push(if needed > 0 { operators } else { operators.if_it_lasts() });
     stages
 }
 
@@ -143,7 +141,7 @@ fn refused(refusal: &Refusal, proposal: &Proposal, now: u64) -> Stage {
     let command = refusal.command.as_str();
     let next = if ends.is_some() && !is_too_late {
         // A wait that ends in time is a safeguard, so no override is suggested for it.
-        if command.is_empty() || command.starts_with("quorate override ") {
+        if matches!(Suggestion::decode(command), Suggestion::Nothing | Suggestion::Override) {
             let veto = shell::quorate("proposal veto").argument(id).option("--reason", "WHY");
             format!("it goes on by itself; `{veto}` stops it")
         } else {
@@ -226,7 +224,7 @@ fn at_work(execution: &Execution) -> Option<Stage> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::pb::v1::Voter;
+    use quorate_proto::pb::v1::{ValidatorRole, Voter};
     use quorate_proto::wkt::Timestamp;
 
     use super::*;

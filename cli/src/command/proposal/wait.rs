@@ -9,6 +9,7 @@ use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::proposal::successor::Successor;
 use quorate_ops::proposal::{abstentions, fetch, start_wait};
+use quorate_ops::runner::tally::is_undecided;
 use quorate_ops::session::Session;
 use quorate_proto::client::CallError;
 use quorate_proto::pb::v1::watch_proposals_response::Event;
@@ -157,7 +158,7 @@ async fn until_ended(session: &Session, id: &str, env: &Env) -> Result<Proposal,
         };
         let Some(Event::Proposal(proposal)) = event else { continue };
         say(ticker.advance(stages(&proposal, &abstaining), Instant::now()), env);
-        if !stage::is_undecided(&proposal) {
+        if !is_undecided(&proposal) {
             return Ok(proposal);
         }
         newest = Some(proposal);

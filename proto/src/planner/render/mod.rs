@@ -9,6 +9,7 @@ use quorate_attest::id::{ClusterId, MemberId};
 
 pub use self::command::{AGENT_CONFIG, SETUP_FILE};
 use super::state::ClusterState;
+use super::step::PlannedStep;
 
 /// Writes the plans of one cluster for one reader.
 #[derive(Debug, Clone)]
@@ -37,6 +38,11 @@ impl Renderer {
             contexts: Vec::new(),
             is_guided: false,
         }
+    }
+
+    /// Like [`Self::why`], but as a full sentence that no command follows.
+    pub fn statement(&self, step: &PlannedStep) -> String {
+        format!("{}.", self.why(step).trim_end_matches(':'))
     }
 }
 

@@ -2,15 +2,13 @@
 //! how far the flags that give it reach.
 
 use quorate_attest::declaration::STAYS_OFF;
-use quorate_ops::failure::{Failure, FailureKind, LocalReason};
-use quorate_ops::proposal::start_wait::attest_staying_off;
 
 use super::Guide;
 use super::attested::Attested;
-use crate::args::Confirmation;
-use crate::command::parse::typed_words;
-use crate::command::proposal::guide::command_with;
-use crate::confirm::{ask, can_ask};
+use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::proposal::start_wait::attest_staying_off;
+use crate::runner::confirm::Confirm;
+use crate::runner::console::command_with;
 
 impl Guide<'_> {
     /// Returns whether time has passed since the flags were typed, so that they no longer answer.
@@ -30,9 +28,9 @@ impl Guide<'_> {
     }
 
     /// Returns the confirmation for a proposal on `target` that attests `hosts`.
-    pub(super) fn consent(&self, target: &str, hosts: &Attested) -> Result<Confirmation, Failure> {
+    pub(super) fn consent(&self, target: &str, hosts: &Attested) -> Result<Confirm, Failure> {
         if *hosts == Attested::NONE && self.memory.rejoins.contains(target) {
-            return Ok(self.args.confirmation.clone());
+            return Ok(self.args.confirm.clone());
         }
         self.attest(hosts)
     }
@@ -41,7 +39,7 @@ impl Guide<'_> {
     ///
     /// After a wait there is none, nor without the attestation and a terminal. That step then still
     /// shows its cost before it asks or refuses.
-    pub(super) fn attest(&self, hosts: &Attested) -> Result<Confirmation, Failure> {
+    pub(super) fn attest(&self, hosts: &Attested) -> Result<Confirm, Failure> {
         Ok(self.offer(hosts.clone(), None)?.1)
     }
 
@@ -51,12 +49,12 @@ impl Guide<'_> {
         &self,
         hosts: Attested,
         seconds: Option<u64>,
-    ) -> Result<(Attested, Confirmation), Failure> {
-        let confirm = self.args.confirmation.confirm.clone().filter(|_| !self.has_waited());
+    ) -> Result<(Attested, Confirm), Failure> {
+        let confirm = self.args.confirm.clone().filter(|_| !self.has_waited());
         if self.has_attested(&hosts) {
-            return Ok((hosts, Confirmation { confirm }));
+            return Ok((hosts, confirm));
         }
-        let (printer, names) = (&self.env.printer, hosts.all().join(","));
+        let (console, names) = (self.console, hosts.all().join(","));
         let seconds = seconds.filter(|_| hosts.staying.is_empty());
         let offer = |how: String| {
             seconds.map(|seconds| {
@@ -68,12 +66,12 @@ impl Guide<'_> {
                 )
             })
         };
-        if !can_ask() {
+        if !self.console.can_ask() {
             let flag = offer(format!("give --stays-off {names} instead of --powered-off"));
-            flag.into_iter().for_each(|line| printer.explain(line));
-            return Ok((hosts, Confirmation { confirm: None }));
+            flag.into_iter().for_each(|line| console.explain(&line));
+            return Ok((hosts, None));
         }
-        printer.say(
+        console.say(
             "These hosts must be powered off now, and their members must not run until the survivor \
              has restarted. A paused or disconnected host is not off.",
         );
@@ -81,15 +79,16 @@ impl Guide<'_> {
             offer(format!("add the word {STAYS_OFF} to their names, as in `{names} {STAYS_OFF}`"));
         word.into_iter()
             .chain(attest_staying_off(&hosts.staying))
-            .for_each(|line| printer.say(line));
+            .for_each(|line| console.say(&line));
         let answer = if hosts.staying.is_empty() {
             format!("({names})")
         } else {
             format!("and the word {STAYS_OFF} ({names} {STAYS_OFF})")
         };
-        let typed = ask(&format!("If you have made sure of that, type their names {answer}: "))?;
+        let typed =
+            console.ask(&format!("If you have made sure of that, type their names {answer}: "))?;
         match answered(&hosts, &typed, seconds.is_some()) {
-            Some(hosts) => Ok((hosts, Confirmation { confirm })),
+            Some(hosts) => Ok((hosts, confirm)),
             None => Err(unattested(&hosts)),
         }
     }
@@ -102,8 +101,8 @@ impl Guide<'_> {
         let name = failure.metadata.get("cluster").map_or(self.cluster.as_str(), String::as_str);
         let answers = hosts.answers(Some(name));
         let flags = answers.join(" ");
-        let mut message = failure.message.split("; add ").next().unwrap_or_default().to_owned();
-        if !self.has_attested(hosts) && !can_ask() {
+        let mut message = failure.unconfirmed.take().unwrap_or_else(|| failure.message.clone());
+        if !self.has_attested(hosts) && !self.console.can_ask() {
             for (state, hosts) in [("are off", &hosts.off), ("stay off", &hosts.staying)] {
                 if !hosts.is_empty() {
                     message +=
@@ -111,11 +110,12 @@ impl Guide<'_> {
                 }
             }
         }
-        if self.has_waited() && self.args.confirmation.confirm.is_some() {
+        if self.has_waited() && self.args.confirm.is_some() {
             message += ", because it came up after this run began";
         }
         failure.message = format!("{message}; add {flags}");
-        failure.with("flags", flags).help(command_with(without_answers(typed_words()), answers))
+        let words = without_answers(self.console.typed_words().into_iter());
+        failure.with("flags", flags).help(command_with(words, answers))
     }
 }
 

@@ -3,20 +3,18 @@
 use std::path::{Path, PathBuf};
 
 use quorate_attest::shell;
-use quorate_ops::declare_dead::Quorum;
-use quorate_ops::failure::{Failure, FailureKind, LocalReason};
-use quorate_ops::recover::{self, Collect, Exchange, Log, Plan, SurvivingHost};
 use quorate_proto::pb::v1::GetStatusResponse;
 
 use super::attested::Attested;
-use super::report::{Next, Place, Reporter, Turn};
-use super::{Args, here};
-use crate::args::Confirmation;
-use crate::command::parse::typed_words;
-use crate::command::proposal::guide::command_with;
-use crate::confirm::{Danger, Question};
-use crate::env::Env;
-use crate::exit::{CommandResult, Exit};
+use super::reporter::{Reporter, Turn};
+use super::{Options, here};
+use crate::declare_dead::Quorum;
+use crate::failure::{Failure, FailureKind, LocalReason};
+use crate::recover::{self, Collect, Exchange, Log, Plan, SurvivingHost};
+use crate::runner::confirm::{Danger, Question, unconfirmed};
+use crate::runner::console::{Console, Output, command_with};
+use crate::runner::exit::{CommandResult, Exit};
+use crate::runner::report::{Next, Place};
 
 /// The alternative to every step that gives the lost hosts up.
 pub(super) const START_THEM: &str =
@@ -35,7 +33,7 @@ fn read_plan(reporter: &mut Reporter<'_>) -> Option<Plan> {
 
 /// This machine as a surviving coordinator's host.
 pub(super) struct Survivor<'a> {
-    args: &'a Args,
+    args: &'a Options,
     config: &'a Path,
     host: SurvivingHost,
     is_collected: bool,
@@ -43,7 +41,7 @@ pub(super) struct Survivor<'a> {
 }
 
 impl<'a> Survivor<'a> {
-    pub(super) fn open(config: &'a Path, args: &'a Args) -> Result<Self, Failure> {
+    pub(super) fn open(config: &'a Path, args: &'a Options) -> Result<Self, Failure> {
         let host = SurvivingHost::open(config)?;
         Ok(Self { args, config, host, is_collected: false, is_applied: false })
     }
@@ -69,7 +67,7 @@ impl<'a> Survivor<'a> {
         plan: Option<&Plan>,
         answers: &[GetStatusResponse],
         reporter: &mut Reporter<'_>,
-        env: &Env,
+        console: &dyn Console,
     ) -> Result<bool, Failure> {
         if self.is_applied {
             return Ok(false);
@@ -88,7 +86,7 @@ impl<'a> Survivor<'a> {
                     return Ok(false);
                 }
             };
-            env.printer.print(&recover::apply(plan, log.as_deref(), self.config)?)?;
+            console.print(Output::Applied(&recover::apply(plan, log.as_deref(), self.config)?))?;
             self.is_applied = true;
             return Ok(true);
         }
@@ -98,17 +96,17 @@ impl<'a> Survivor<'a> {
         // `--suspend` does not answer for a quorum that is lost while the run waits.
         let is_answered = self.args.suspend && !reporter.has_reported();
         if !self.host.is_suspended() && !is_answered {
-            self.confirm(env)?;
+            self.confirm(console)?;
         }
         let mut request = Collect::default();
         (request.config, request.out) = (self.config.to_owned(), Some(self.collection()));
-        env.printer.print(&recover::collect(&request)?)?;
+        console.print(Output::Collected(&recover::collect(&request)?))?;
         self.is_collected = true;
         Ok(true)
     }
 
-    fn confirm(&self, env: &Env) -> Result<(), Failure> {
-        env.printer.explain(START_THEM);
+    fn confirm(&self, console: &dyn Console) -> Result<(), Failure> {
+        console.explain(START_THEM);
         let impact = "A suspended host cosigns nothing and starts no member, until the operators' \
                       plan is applied or you run `quorate recover abort`.";
         let question = Question {
@@ -118,16 +116,15 @@ impl<'a> Survivor<'a> {
             impact: vec![impact.to_owned()],
             answering: None,
         };
-        let asked = question.settle(&Confirmation { confirm: None }, None, &env.printer);
+        let asked = question.settle(&None, None, console);
         asked.map(drop).map_err(|failure| {
             if failure.kind != FailureKind::NotConfirmed {
                 return failure;
             }
-            let cause = failure.message.split("; add ").next().unwrap_or_default();
-            let message = format!("{cause}; add --suspend");
-            let words = typed_words().filter(|word| word != "--suspend").collect();
-            Failure::local(LocalReason::NotConfirmed, message)
-                .with("flags", "--suspend")
+            let cause = failure.unconfirmed.as_ref().unwrap_or(&failure.message);
+            let mut words = console.typed_words();
+            words.retain(|word| word != "--suspend");
+            unconfirmed(cause.clone(), "--suspend")
                 .help(command_with(words, ["--suspend".to_owned()]))
         })
     }
@@ -137,9 +134,9 @@ impl<'a> Survivor<'a> {
         &self,
         plan: Option<&Plan>,
         reporter: &Reporter<'_>,
-        env: &Env,
+        console: &dyn Console,
     ) -> Result<Vec<GetStatusResponse>, Failure> {
-        let asked = match self.host.session(env.global.connection.timeout) {
+        let asked = match self.host.session(console.options().timeout) {
             Ok(session) => Quorum::ask(&session, false).await,
             Err(failure) => Err(failure),
         };
@@ -167,14 +164,18 @@ impl<'a> Survivor<'a> {
     }
 
     /// Does this host's steps without an operator's key.
-    pub(super) async fn run(mut self, reporter: &mut Reporter<'_>, env: &Env) -> CommandResult {
+    pub(super) async fn run(
+        mut self,
+        reporter: &mut Reporter<'_>,
+        console: &dyn Console,
+    ) -> CommandResult {
         let plan = read_plan(reporter);
         let mut answers = Vec::new();
         if !self.host.is_suspended() {
-            answers = self.check_quorum(plan.as_ref(), reporter, env).await?;
+            answers = self.check_quorum(plan.as_ref(), reporter, console).await?;
         }
         let was_suspended = self.host.is_suspended();
-        self.advance(plan.as_ref(), &answers, reporter, env)?;
+        self.advance(plan.as_ref(), &answers, reporter, console)?;
         // The hosts that the operators will attest, for a script's answers.
         let drafted = self
             .is_collected
@@ -199,7 +200,7 @@ impl<'a> Survivor<'a> {
             }
             match read_plan(reporter) {
                 Some(plan) if self.host.can_apply(&plan) => {
-                    self.advance(Some(&plan), &[], reporter, env)?;
+                    self.advance(Some(&plan), &[], reporter, console)?;
                 }
                 Some(_) => reporter.note(format!(
                     "waiting: this {} lacks a signature, or is not for this suspension",

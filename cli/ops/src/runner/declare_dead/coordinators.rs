@@ -1,27 +1,23 @@
 //! The operators' steps while the coordinators have no quorum: the plan, its signatures, and its submission.
 
-use std::path::{Path, PathBuf};
-
 use quorate_attest::charter::Charter;
-use quorate_ops::declare_dead::Quorum;
-use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::files::COORDINATOR_CONFIG;
-use quorate_ops::proposal::fetch;
-use quorate_ops::recover::{Exchange, Plan};
 use quorate_proto::error_code::ErrorCode;
 
 use super::attested::Attested;
-use super::report::{Next, Place, Turn, more};
+use super::reporter::{Turn, more};
 use super::survivor::{START_THEM, follows};
 use super::{Guide, here};
-use crate::command::recover::{self, PlanSigningArgs};
-use crate::command::recover_declaration::{self, DeclarationArgs};
-use crate::command::recover_settlement::SettlementArgs;
-use crate::confirm::can_ask;
-use crate::exit::Exit;
-use crate::output::time::now_ms;
-use crate::view::last;
-use crate::view::recover::PlanView;
+use crate::clock::now_ms;
+use crate::declare_dead::Quorum;
+use crate::failure::{Failure, LocalReason};
+use crate::files::COORDINATOR_CONFIG;
+use crate::names::last;
+use crate::proposal::fetch;
+use crate::recover::{Exchange, Plan};
+use crate::runner::console::{Aside, Output};
+use crate::runner::exit::Exit;
+use crate::runner::recovery_plan::{self, Signing};
+use crate::runner::report::{Next, Place};
 
 /// Returns whether the log of `charter` has gone beyond the point at which `plan` could take effect.
 fn is_overtaken(plan: &Plan, charter: &Charter) -> bool {
@@ -48,7 +44,7 @@ impl Guide<'_> {
         let Some(refusal) = &quorum.refusal else {
             let first = quorum.answers.iter().take(1).filter(|_| !has_begun);
             for alarm in first.flat_map(|status| &status.alarms) {
-                self.env.printer.explain(format!("warning: {}", alarm.message));
+                self.console.explain(&format!("warning: {}", alarm.message));
             }
             // The plan may have arrived, and been applied, while the coordinators were asked.
             return match Exchange::read(here()) {
@@ -91,7 +87,7 @@ impl Guide<'_> {
 
     fn advance_host(&mut self, plan: Option<&Plan>, quorum: &Quorum) -> Result<bool, Failure> {
         let Some(host) = &mut self.host else { return Ok(false) };
-        host.advance(plan, &quorum.answers, &mut self.reporter, self.env)
+        host.advance(plan, &quorum.answers, &mut self.reporter, self.console)
     }
 
     /// Returns the name that confirms `plan`. A cluster's name does not stand for another cluster.
@@ -133,33 +129,12 @@ impl Guide<'_> {
         self.reporter.end(("no-quorum", summary), vec![next], Exit::NoQuorum)
     }
 
-    fn signing(&self, key: PathBuf) -> PlanSigningArgs {
-        PlanSigningArgs {
-            key: Some(key),
-            abort: self.args.abort.clone(),
-            survivor_destroyed: self.args.survivor_destroyed,
-            confirmation: self.args.confirmation.clone(),
-        }
-    }
-
-    fn declaration(&self, stays_off: bool) -> DeclarationArgs {
-        DeclarationArgs::with(self.args.accept_loss, self.args.params.clone(), stays_off)
-    }
-
-    /// Makes the declarations of a plan that was just drafted again, with hosts that stay off.
-    fn declare_staying_off(&self, plan: &mut Plan, key: &Path) -> Result<(), Failure> {
-        self.declaration(true).add_to(plan, &self.args.reason, Some(key), self.env)
-    }
-
     fn draft(&mut self, files: &mut Exchange) -> Result<Plan, Failure> {
         let (key, _) = self.keys()?.swap_remove(0);
-        let declaration = self.declaration(false);
-        let (path, settlement) = (here().join(Exchange::PLAN), SettlementArgs::default());
-        let (paths, parts) = ((&files.collections[..], &*path), (&settlement, &declaration));
-        let signing = self.signing(key.clone());
-        let mut plan = recover::draft(paths, &self.args.reason, parts, &signing, self.env)?;
+        let path = here().join(Exchange::PLAN);
+        let mut plan = self.commands.draft_plan(&files.collections, &path, &key)?;
         if !self.strengthened(Attested::by_signing(&plan)).staying.is_empty() {
-            self.declare_staying_off(&mut plan, &key)?;
+            self.commands.declare_staying_off(&mut plan, &key)?;
         }
         files.retire_outdated()?;
         self.memory.has_planned = true;
@@ -187,36 +162,41 @@ impl Guide<'_> {
                 .help("leave them out to sign it as it is; `quorate recover plan` changes it"));
             }
             let ask = |plan: &mut Plan| -> Result<(), Failure> {
-                self.env.printer.explain(format!("The plan for {} to sign:", last(name.as_str())));
-                self.env.printer.print(&PlanView::of(plan).guided())?;
-                self.env.printer.explain(START_THEM);
+                self.console.explain(&format!("The plan for {} to sign:", last(name.as_str())));
+                self.console.print(Output::Plan(plan))?;
+                self.console.explain(START_THEM);
                 let is_own = self.memory.has_planned && plan.signers().is_empty();
                 let (shown, saved) = (Attested::by_signing(plan), plan.avoidable_seconds());
-                let (hosts, confirmation) = self.offer(shown.clone(), saved.filter(|_| is_own))?;
+                let (hosts, confirm) = self.offer(shown.clone(), saved.filter(|_| is_own))?;
                 if hosts != shown {
-                    self.declare_staying_off(plan, &key)?;
+                    self.commands.declare_staying_off(plan, &key)?;
                 }
-                let mut question =
-                    recover::question(plan, &PlanView::of(plan), self.name_for(plan));
+                let mut question = recovery_plan::question(
+                    plan,
+                    self.commands.attestation(plan),
+                    self.name_for(plan),
+                );
                 if question.cluster != self.cluster.as_str() {
                     question.impact.push(format!(
                         "It also concerns other clusters, so the name that confirms it is {}.",
                         question.cluster
                     ));
                 }
-                if confirmation.confirm.is_some() || !can_ask() {
-                    question.impact.iter().for_each(|line| self.env.printer.explain(line));
+                if confirm.is_some() || !self.console.can_ask() {
+                    question.impact.iter().for_each(|line| self.console.explain(line));
                 }
-                let settled = question.settle(&confirmation, None, &self.env.printer);
+                let settled = question.settle(&confirm, None, self.console);
                 settled.map_err(|it| it.with("cost", question.impact.join(" ")))?;
                 // Before the guard records a signature that could not be saved.
                 plan.write(&path)?;
-                if confirmation.confirm.is_some() && plan.signers().is_empty() {
-                    recover::check_unread(plan, &path, self.env)?;
+                if confirm.is_some() && plan.signers().is_empty() {
+                    recovery_plan::check_unread(plan, &path, self.console)?;
                 }
                 Ok(())
             };
-            let signed = recover::sign_after(plan, &self.signing(key.clone()), self.env, ask);
+            let (abort, survivor_destroyed) = (&self.args.abort, self.args.survivor_destroyed);
+            let signing = Signing { key: Some(&key), abort, survivor_destroyed };
+            let signed = recovery_plan::sign_after(plan, &signing, self.console, ask);
             signed.map_err(|failure| self.completed(failure, &Attested::by_signing(plan)))?;
             plan.write(&path)?;
             has_signed = true;
@@ -285,9 +265,7 @@ impl Guide<'_> {
         let why = "Optional: if every operator approves, there is no veto window to wait for. This \
                    needs no file, shows the cost, and votes:";
         for name in unsigned(plan) {
-            let mut paper = self.env.printer.aside();
-            self.by_operator(last(name), why).draw(&mut paper);
-            self.env.printer.explain_page(paper);
+            self.console.show(Aside::Step(&self.by_operator(last(name), why)));
         }
     }
 
@@ -330,13 +308,12 @@ impl Guide<'_> {
             let next = next.with_files([Exchange::PLAN]).optional(self.reporter.waits());
             return self.reporter.hand_over(("applied", summary), vec![next], Exit::Ok).await;
         }
-        let limit = Some(self.args.limit());
-        self.env
-            .printer
-            .print(&Box::pin(recover::verified(self.session, Some(plan), limit)).await?)?;
+        let limit = Some(self.args.limit);
+        let verified = Box::pin(recovery_plan::verified(self.session, Some(plan), limit)).await?;
+        self.console.print(Output::Verified(&verified))?;
         let is_valid = plan.declarations().iter().all(|it| it.proposal().expires.get() > now_ms());
         if self.opens(plan) && is_valid {
-            let submitted = recover_declaration::submit(plan, self.session, limit, self.env);
+            let submitted = recovery_plan::submit(plan, self.session, limit, self.console);
             let opened = Box::pin(submitted).await.map_err(|mut failure| {
                 if failure.reason == LocalReason::RecoveryRefused.word() {
                     failure.message = format!("{}. {instead}", failure.message);

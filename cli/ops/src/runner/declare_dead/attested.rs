@@ -1,8 +1,9 @@
 //! The hosts that a signature attests to be off, and the flags that give that word.
 
 use quorate_attest::proposal::Proposal;
-use quorate_ops::proposal::former;
-use quorate_ops::recover::Plan;
+
+use crate::proposal::former;
+use crate::recover::Plan;
 
 /// The hosts that one signature speaks for. No host is in both lists.
 #[derive(Debug, Clone, PartialEq, Eq)]

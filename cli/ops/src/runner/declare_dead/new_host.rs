@@ -4,17 +4,18 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::id::NetworkName;
 use quorate_attest::shell;
-use quorate_ops::deployment::HostPort;
-use quorate_ops::failure::Failure;
-use quorate_ops::join::{self, Accepted, Grant, MemberName, Request};
 use quorate_proto::file;
 use quorate_proto::identity::Role;
 
 use super::attested::Attested;
-use super::report::{Next, Place, Reporter, Turn};
-use super::{Args, here};
-use crate::command::join::newcomer;
-use crate::exit::{CommandResult, Exit};
+use super::reporter::{Reporter, Turn};
+use super::{Options, here};
+use crate::deployment::HostPort;
+use crate::failure::{Failure, LocalReason};
+use crate::join::{self, Accepted, Grant, MemberName, Request};
+use crate::runner::exit::{CommandResult, Exit};
+use crate::runner::newcomer;
+use crate::runner::report::{Next, Place};
 
 /// The file that completes a new host's directory.
 const AGENT_FILE: &str = "agent/agent.toml";
@@ -30,7 +31,7 @@ pub(super) fn grant_file(member: &str) -> String {
 /// Makes the request unless it exists, and accepts its grant once that is here.
 pub(super) async fn run(
     agent: &(MemberName, Option<HostPort>),
-    args: &Args,
+    args: &Options,
     reporter: &mut Reporter<'_>,
 ) -> CommandResult {
     let member = agent.0.member.as_str();
@@ -87,7 +88,7 @@ pub(super) async fn run(
 /// Returns this host's request, which is made unless `directory` has its keys.
 fn request(
     agent: &(MemberName, Option<HostPort>),
-    args: &Args,
+    args: &Options,
     directory: &Path,
 ) -> Result<Request, Failure> {
     let path = here().join(request_file(agent.0.member.as_str()));
@@ -115,7 +116,9 @@ fn request(
     })?;
     match join::request(directory, network, &roles, &path) {
         Ok((request, _)) => Ok(request),
-        Err(failure) if failure.help.as_ref().is_some_and(|it| it.contains("--move-aside")) => {
+        Err(failure)
+            if failure.reason == LocalReason::FileExists.word() && !join::is_other_file(&path) =>
+        {
             Err(failure.help("name another directory with --into"))
         }
         Err(failure) => Err(failure),

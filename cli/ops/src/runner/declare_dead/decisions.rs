@@ -3,50 +3,68 @@
 use std::path::PathBuf;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
-use quorate_ops::declare_dead::{Choice, Due};
-use quorate_ops::failure::{Failure, LocalReason};
-use quorate_ops::proposal::{fetch, start_wait};
-use quorate_ops::recovery::Action;
-use quorate_proto::pb::v1::{
-    Consistency, ListBudgetsRequest, Proposal, ProposalState, Tally, ValidatorRole,
-};
+use quorate_proto::pb::v1::{Consistency, ListBudgetsRequest, Proposal, ProposalState};
+use quorate_proto::planner::{Agenda, ClusterState, Declare, Operation, PlannedStep, StopEvidence};
 
-use super::Guide;
 use super::attested::Attested;
-use super::report::{Next, Place, Turn, more};
+use super::reporter::{Turn, more};
 use super::survivor::START_THEM;
-use crate::args::Confirmation;
-use crate::command::proposal::guide::{self, Guiding};
-use crate::command::proposal::wait_for;
-use crate::exit::Exit;
-use crate::output::time::rfc3339;
-use crate::view::{last, ms, short};
+use super::{Guide, Outlook, names};
+use crate::failure::{Failure, LocalReason};
+use crate::names::{last, short};
+use crate::proposal::{fetch, start_wait};
+use crate::recovery::read;
+use crate::runner::confirm::Confirm;
+use crate::runner::console::Aside;
+use crate::runner::exit::Exit;
+use crate::runner::intent::Intent;
+use crate::runner::propose::propose;
+use crate::runner::report::{Next, Place};
+use crate::runner::submission::Submission;
+use crate::runner::tally::{missing_operators, operators_needed};
+use crate::runner::vote::approve;
 
-/// Returns how many more operators must approve, because the observers cannot make up for them.
-fn operators_needed(proposal: &Proposal) -> usize {
-    let needed = |tally: &Tally| {
-        let observers = tally.missing.iter().filter(|it| it.role() != ValidatorRole::Operator);
-        let votes =
-            (tally.need.saturating_sub(tally.have) as usize).saturating_sub(observers.count());
-        votes.max(tally.operators_need.saturating_sub(tally.operators_have) as usize)
-    };
-    proposal.tally.as_ref().filter(|_| proposal.state() == ProposalState::Open).map_or(0, needed)
+/// The hosts that a declaration concerns.
+struct Hosts {
+    survivor: String,
+    /// The members whose evidence is the operators' word that their hosts are off.
+    attested: Vec<String>,
+    /// The survivor and those attested members whose agents run, so that their hosts are on.
+    running: Vec<String>,
+    /// Whether a dead member's agent runs on a new host, as the seat of a reseat.
+    reseats: bool,
 }
 
-fn missing_operators(proposal: &Proposal) -> Vec<&str> {
-    let missing = proposal.tally.iter().flat_map(|tally| &tally.missing);
-    missing.filter(|it| it.role() == ValidatorRole::Operator).map(|it| it.name.as_str()).collect()
+impl Hosts {
+    fn of(declare: &Declare, state: &ClusterState) -> Self {
+        let attested = declare.stopped_by(StopEvidence::Attested);
+        let running = state.members.iter().filter(|member| {
+            member.has_agent() && (member.id == declare.survivor || attested.contains(&member.id))
+        });
+        Self {
+            survivor: declare.survivor.to_string(),
+            attested: names(&attested),
+            running: running.map(|member| member.id.to_string()).collect(),
+            reseats: state.answers.system.reseats,
+        }
+    }
+}
+
+/// Returns the options for one vote by `key`, after which this command follows the decision itself.
+pub(super) fn one_vote(key: PathBuf, confirm: Confirm) -> Submission {
+    Submission { key: Some(key), confirm, ..Submission::default() }
 }
 
 /// Returns whether to offer `stays-off`, which is refused for a host whose agent runs. The agent of a
 /// reseat's seat must run, even if it does not yet.
-fn may_stay_off(choice: &Choice) -> bool {
+fn may_stay_off(choice: &Hosts) -> bool {
     !choice.reseats && choice.attested.iter().all(|host| !choice.running.contains(host))
 }
 
 /// Returns the help for a flag that names `member`, whose agent runs.
-fn way_forward(choice: &Choice, member: &str) -> String {
+fn way_forward(choice: &Hosts, member: &str) -> String {
     let next = if choice.survivor == member {
         format!("If {member} is to survive, repeat this command without its name")
     } else if choice.reseats {
@@ -65,51 +83,60 @@ impl Guide<'_> {
     /// Takes one turn with a quorum of coordinators.
     pub(super) async fn with_quorum(&mut self) -> Result<Turn, Failure> {
         let charter = self.session.charter().await?;
-        let context = self.env.global.connection.context.as_deref();
-        let due = Box::pin(Due::read(self.session, &charter, &self.cluster, context)).await?;
-        if due.serves && !self.has_waited() {
-            self.memory.rejoins = due.dead.iter().map(|it| format!("member:{it}")).collect();
+        let state = Box::pin(read::state(self.session, &charter, &self.cluster)).await?;
+        let context = self.console.options().context;
+        let mut renderer = read::renderer(self.session, &state, context.as_deref());
+        renderer.is_guided = true;
+        let outlook = Box::new(Outlook { agenda: Agenda::of(&state), state, renderer });
+        let agenda = &outlook.agenda;
+        if agenda.serves && !self.has_waited() {
+            self.memory.rejoins = agenda.dead.iter().map(|it| format!("member:{it}")).collect();
         }
-        for proposal in &due.proposals {
+        for proposal in &agenda.proposals {
             self.memory.awaited.insert(proposal.target.clone(), proposal.id.clone());
             if Box::pin(self.vote(proposal)).await? {
                 return Ok(Turn::Again);
             }
         }
         // Nothing is proposed before the outcome of what has ended is known.
-        let is_listed = |target: &String| due.proposals.iter().any(|it| it.target == *target);
+        let is_listed = |target: &String| agenda.proposals.iter().any(|it| it.target == *target);
         if let Some(target) = self.memory.awaited.keys().find(|it| !is_listed(it)).cloned() {
             return Box::pin(self.follow(target)).await;
         }
-        if let Some(choice) = due.choice.as_ref().filter(|_| self.memory.targets.is_empty()) {
-            if due.is_unsure && self.is_settling() {
+        if let Some((declare, step)) =
+            agenda.declaration().filter(|_| self.memory.targets.is_empty())
+        {
+            if agenda.is_unsure && self.is_settling() {
                 return self.reporter.pause().await;
             }
-            return Box::pin(self.declare(choice, &charter, &due)).await;
+            return Box::pin(self.declare(declare, step, &charter, &outlook)).await;
         }
-        if due.serves
+        if agenda.serves
             && !self.memory.has_recovered
-            && let Some(turn) = Box::pin(self.grow(&charter, &due)).await?
+            && let Some(turn) = Box::pin(self.grow(&charter, agenda)).await?
         {
             return Ok(turn);
         }
-        if let Some(proposal) = due.proposals.iter().find(|it| operators_needed(it) > 0) {
+        if let Some(proposal) = agenda.proposals.iter().find(|it| operators_needed(it) > 0) {
             return Box::pin(self.ask_for_votes(proposal)).await;
         }
-        match due.proposals.first() {
+        match agenda.proposals.first() {
             Some(proposal) => Box::pin(self.follow(proposal.target.clone())).await,
-            None => self.conclude(&charter, &due).await,
+            None => self.conclude(&charter, &outlook).await,
         }
     }
 
     /// Shows the choice and its alternatives, asks for the attestation, and proposes.
     async fn declare(
         &mut self,
-        choice: &Choice,
+        declare: &Declare,
+        step: &PlannedStep,
         charter: &Charter,
-        due: &Due,
+        outlook: &Outlook,
     ) -> Result<Turn, Failure> {
-        let Choice { survivor, attested, running, cautions, .. } = choice;
+        let Outlook { state, agenda, renderer } = outlook;
+        let choice = &Hosts::of(declare, state);
+        let Hosts { survivor, attested, running, .. } = choice;
         let is_named =
             self.args.powered_off.contains(survivor).then_some(("--powered-off", survivor));
         let is_staying = running.iter().find(|it| self.args.stays_off.contains(it));
@@ -118,48 +145,44 @@ impl Guide<'_> {
             return Err(Failure::usage(format!("{flag} names {member}, whose agent runs{role}"))
                 .help(way_forward(choice, member)));
         }
-        let mut paper = self.env.printer.aside();
-        paper.line(format_args!("{}.", due.summary));
+        let mut summary = vec![format!("{}.", outlook.summary())];
         // No gate lets a member start that an earlier declaration has left out.
-        let can_return =
-            |it: &String| !due.dead.iter().any(|dead| it.split('=').next() == Some(dead));
-        if choice.dead.iter().any(can_return) {
-            paper.line(START_THEM);
+        if declare.others.iter().any(|it| !it.is_fenced && !agenda.dead.contains(&it.member)) {
+            summary.push(START_THEM.to_owned());
         }
-        due.steps.iter().for_each(|step| Next::advised(step).draw(&mut paper));
-        paper.heading(format_args!("Otherwise {survivor} goes on as the survivor"));
-        cautions.iter().for_each(|line| paper.line(line));
-        self.env.printer.explain_page(paper);
+        self.console.show(Aside::Declaration {
+            summary: &summary,
+            steps: &outlook.advice(),
+            survivor: &declare.survivor,
+            why: &renderer.why(step),
+        });
         let key = self.keys()?.swap_remove(0).0;
         let saved =
             start_wait::avoidable_seconds(charter, &self.cluster).filter(|_| may_stay_off(choice));
         let hosts = self.strengthened(Attested::powered_off(attested.clone()));
         let (hosts, confirmation) = self.offer(hosts, saved)?;
-        let mut words = vec!["declare-dead".to_owned(), format!("--reason={}", self.args.reason)];
-        words.extend(choice.options(!hosts.staying.is_empty()));
-        words.extend(self.args.accept_loss.map(|loss| format!("--accept-loss={loss}")));
-        let params = self.args.params.iter().map(|it| it.to_string().replacen(' ', "=", 1));
-        words.extend(params.map(|it| format!("--param={it}")));
-        self.propose(format!("cluster:{}", self.cluster), words, (key, confirmation), &hosts, due)
-            .await
+        let target = format!("cluster:{}", self.cluster);
+        let mut intent = Intent::new(Kind::DeclareDead, target, &self.cluster, &self.args.reason);
+        intent.declare(declare, !hosts.staying.is_empty());
+        intent.accept_loss = self.args.accept_loss;
+        self.args.params.iter().for_each(|param| intent.add_param(param));
+        self.propose(intent, one_vote(key, confirmation), &hosts, agenda).await
     }
 
-    /// Opens and approves a proposal as `proposal create WORDS` does. The coordinators refuse it if
-    /// another number of members answers than the advice has seen.
+    /// Opens and approves a proposal. The coordinators refuse it if another number of members answers
+    /// than the advice has seen.
     pub(super) async fn propose(
         &mut self,
-        target: String,
-        mut words: Vec<String>,
-        (key, confirmation): (PathBuf, Confirmation),
+        intent: Intent,
+        mut submit: Submission,
         hosts: &Attested,
-        due: &Due,
+        agenda: &Agenda,
     ) -> Result<Turn, Failure> {
-        words.push(format!("--cluster={}", self.cluster));
-        let mut guiding = Guiding::one_vote(key, confirmation);
-        guiding.expect_answering = Some(due.answering);
-        let opened = Box::pin(guide::open(guide::creation(words)?, &guiding, self.env)).await;
+        submit.expect.answering = Some(agenda.answering);
+        let target = intent.target.clone();
+        let opened = propose(intent, &submit, self.console).await;
         opened.map_err(|failure| self.completed(failure, hosts))?;
-        self.memory.targets.insert(target);
+        self.memory.targets.extend(target);
         self.memory.settling = None;
         self.reporter.restart();
         Ok(Turn::Again)
@@ -183,12 +206,10 @@ impl Guide<'_> {
         let Some((key, name)) = due else { return Ok(false) };
         let Proposal { kind, target, proposer, .. } = proposal;
         let (by, voter) = (last(proposer), last(name.as_str()));
-        self.env
-            .printer
-            .explain(format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
+        self.console.explain(&format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
         let hosts = self.attested_by(id).await?;
-        let guiding = Guiding::one_vote(key.clone(), self.consent(target, &hosts)?);
-        let voted = Box::pin(guide::approve(id, &guiding, self.env)).await;
+        let submit = one_vote(key.clone(), self.consent(target, &hosts)?);
+        let voted = Box::pin(approve(id, &submit, self.console)).await;
         voted.map_err(|failure| self.completed(failure, &hosts))?;
         self.memory.votes.insert((id.clone(), key));
         self.reporter.restart();
@@ -222,7 +243,7 @@ impl Guide<'_> {
     async fn follow(&mut self, target: String) -> Result<Turn, Failure> {
         let Some(id) = self.memory.awaited.get(&target).cloned() else { return Ok(Turn::Again) };
         self.memory.has_followed = true;
-        let exit = Box::pin(wait_for(self.session, &id, self.args.limit(), self.env)).await?;
+        let exit = self.console.follow(self.session, &id, self.args.limit).await?;
         if exit != Exit::Ok {
             let show = shell::quorate("proposal show").argument(short(&id));
             let summary = format!(
@@ -250,41 +271,45 @@ impl Guide<'_> {
         // The recovery has succeeded, so a failure to read the budgets must not end the run.
         let budgets = self.session.client.list_budgets(request).await.map(|it| it.budgets);
         let budgets = budgets.iter().flatten().filter(|it| it.key.ends_with("/irreversible"));
-        let until = budgets.filter_map(|it| ms(it.next_allowed.as_ref())).max();
+        let until = budgets.filter_map(|it| it.next_allowed).max();
         until.map_or_else(String::new, |until| {
             format!(
-                "\nThe irreversible budget is used up: another declaration before {} needs an \
+                "\nThe irreversible budget is used up: another declaration before {until} needs an \
                  override (`quorate override sign --rule budget`), and `quorate doctor` fails that \
-                 check until then.",
-                rfc3339(until)
+                 check until then."
             )
         })
     }
 
     /// Reports what is left when there is nothing to propose, vote on or follow.
-    async fn conclude(&mut self, charter: &Charter, due: &Due) -> Result<Turn, Failure> {
-        if [&due.lost, &due.joined, &due.returned].iter().any(|members| !members.is_empty()) {
+    async fn conclude(&mut self, charter: &Charter, outlook: &Outlook) -> Result<Turn, Failure> {
+        let agenda = &outlook.agenda;
+        if [&agenda.lost, &agenda.joined, &agenda.returned]
+            .iter()
+            .any(|members| !members.is_empty())
+        {
             let budget = self.budget_note().await;
-            return self.ask_for_hosts(charter, due, &budget);
+            return self.ask_for_hosts(charter, outlook, &budget);
         }
         let has_acted = !self.memory.targets.is_empty();
-        let is_whole = due.serves && due.dead.is_empty();
-        let needs_hold = due.steps.iter().any(|it| it.action == Action::Hold);
-        let is_plain = needs_hold && !has_acted && !due.is_unsure;
+        let is_whole = agenda.serves && agenda.dead.is_empty();
+        let needs_hold = agenda.advises(|it| matches!(it, Operation::Hold(..)));
+        let has_advice = agenda.other_steps().next().is_some();
+        let is_plain = needs_hold && !has_acted && !agenda.is_unsure;
         // Just after a loss, the last readings still show a cluster that serves.
-        let may_lag = if is_whole { !due.steps.is_empty() } else { !is_plain };
-        let is_awaited = is_whole && due.is_proposed && self.is_settling_for(30);
+        let may_lag = if is_whole { has_advice } else { !is_plain };
+        let is_awaited = is_whole && agenda.is_proposed && self.is_settling_for(30);
         if is_awaited || (may_lag && self.is_settling()) {
             self.reporter.note("waiting: the agents' newest reports".to_owned());
             return self.reporter.pause().await;
         }
-        let mut next = Vec::from_iter(due.steps.iter().map(Next::advised));
+        let mut next = outlook.advice();
         if !is_whole {
-            if next.is_empty() && due.choice.is_none() {
+            if next.is_empty() && agenda.declaration().is_none() {
                 let why = "No declaration is due now. This shows what is:";
                 next.push(Next::new(Place::Operator, None, why, &shell::quorate("status")));
             }
-            let heading = ("advice", format!("{}.", due.summary));
+            let heading = ("advice", format!("{}.", outlook.summary()));
             if !needs_hold || !self.reporter.waits() {
                 next.push(self.by_caller("Then this goes on:"));
                 return self.reporter.end(heading, next, Exit::Precondition);
@@ -306,8 +331,8 @@ impl Guide<'_> {
                 format!("Cluster {} serves, and has no dead member.{budget}", self.cluster);
             return self.reporter.end(("done", summary), next, Exit::Ok);
         }
-        let help = if !due.steps.is_empty() {
-            format!("{}; `quorate status` prints the next step", due.summary)
+        let help = if has_advice {
+            format!("{}; `quorate status` prints the next step", outlook.summary())
         } else if are_few {
             format!("fewer than three coordinators tolerate no failure; on each new host: {join}")
         } else {
@@ -322,13 +347,13 @@ impl Guide<'_> {
 mod tests {
     use super::*;
 
-    fn choice(reseats: bool, running: &str) -> Choice {
-        let mut choice = Choice::default();
-        choice.survivor = "n1".to_owned();
-        choice.attested = vec!["n2".to_owned(), "n3".to_owned()];
-        choice.running = running.split(',').map(str::to_owned).collect();
-        choice.reseats = reseats;
-        choice
+    fn choice(reseats: bool, running: &str) -> Hosts {
+        Hosts {
+            survivor: "n1".to_owned(),
+            attested: vec!["n2".to_owned(), "n3".to_owned()],
+            running: running.split(',').map(str::to_owned).collect(),
+            reseats,
+        }
     }
 
     #[test]

@@ -1,27 +1,32 @@
 //! The operators' steps that bring the dead members back: the amendment for their new hosts, the grants,
 //! and the rejoins.
 
+use std::path::PathBuf;
+
 use quorate_attest::charter::Charter;
+use quorate_attest::id::MemberId;
+use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
-use quorate_node::systems;
-use quorate_ops::declare_dead::{Due, Quorum, changes_only_hosts};
-use quorate_ops::failure::{Failure, chain};
-use quorate_ops::files::AGENT_CONFIG;
-use quorate_ops::join::{self, Draft, Grant, Query, Request, Standing};
-use quorate_ops::recovery::Action;
-use quorate_ops::signing::Signer;
 use quorate_proto::file::{self, Replace};
+use quorate_proto::planner::{Agenda, Operation};
 
 use super::attested::Attested;
+use super::decisions::one_vote;
 use super::new_host::{grant_file, request_file};
-use super::report::{Next, Place, Turn};
-use super::{Guide, here};
-use crate::command::charter::{self, Submission};
-use crate::command::join::approve::GrantInputs;
-use crate::confirm::{Danger, Question};
-use crate::exit::Exit;
-use crate::view::last;
+use super::reporter::Turn;
+use super::{Guide, Outlook, here, names};
+use crate::declare_dead::{Quorum, changes_only_hosts};
+use crate::failure::{Failure, chain};
+use crate::files::{self, AGENT_CONFIG};
+use crate::join::{self, Draft, Grant, Query, Request, Standing};
+use crate::names::last;
+use crate::runner::confirm::{Danger, Question};
+use crate::runner::console::Aside;
+use crate::runner::exit::Exit;
+use crate::runner::intent::Intent;
+use crate::runner::report::{Next, Place};
+use crate::signing::Signer;
 
 /// The file in which an amendment collects its signatures.
 const AMENDMENT: &str = "join.charter";
@@ -41,7 +46,7 @@ fn requests<'m>(members: &[&'m String]) -> Result<Vec<(&'m str, Request)>, Failu
 /// Returns the amendment of `old` in the current directory, which an operator must have signed.
 fn found_amendment(old: &Charter) -> Result<Option<Signed<Charter>>, Failure> {
     let (path, again) = (here().join(AMENDMENT), "copy it again, or move it away");
-    let found = path.exists().then(|| charter::read(&path)).transpose();
+    let found = path.exists().then(|| files::read_amendment(&path)).transpose();
     let found = found.map_err(|failure| failure.help(again))?;
     let Some(signed) = found.filter(|it| it.statement.previous == Some(old.id())) else {
         return Ok(None);
@@ -64,21 +69,22 @@ impl Guide<'_> {
     pub(super) async fn grow(
         &mut self,
         charter: &Charter,
-        due: &Due,
+        agenda: &Agenda,
     ) -> Result<Option<Turn>, Failure> {
-        let absent = Vec::from_iter(due.lost.iter().chain(&due.joined));
+        let (lost, joined) = (names(&agenda.lost), names(&agenda.joined));
+        let absent = Vec::from_iter(lost.iter().chain(&joined));
         // An amendment would end the open rejoins.
-        if due.proposals.is_empty() && !absent.is_empty() {
+        if agenda.proposals.is_empty() && !absent.is_empty() {
             if let Some(turn) = Box::pin(self.amend(charter, &absent)).await? {
                 return Ok(Some(turn));
             }
             // The rejoins are proposed together, so that their veto windows overlap.
-            if !due.joined.is_empty() {
-                return Box::pin(self.start_hosts(charter, &due.joined)).await.map(Some);
+            if !joined.is_empty() {
+                return Box::pin(self.start_hosts(charter, &joined)).await.map(Some);
             }
         }
-        let target = |member: &String| format!("member:{member}");
-        let mut targets = due.returned.iter().map(target);
+        let target = |member: &MemberId| format!("member:{member}");
+        let mut targets = agenda.returned.iter().map(target);
         let Some(target) = targets.find(|it| !self.memory.targets.contains(it)) else {
             return Ok(None);
         };
@@ -88,13 +94,12 @@ impl Guide<'_> {
             let next = vec![next.optional(waits)];
             return self.reporter.hand_over(("rejoin", summary), next, Exit::Ok).await.map(Some);
         }
-        // Without a joiner, a readmission only opens the gate.
-        let line = charter.cluster(&self.cluster);
-        let joins = line.is_some_and(|it| systems::declaration(it.adapter.as_str()).is_some());
-        let kind = if joins { "rejoin" } else { "readmit" };
-        let words = [kind, target.as_str(), "--reason=back to full size"].map(str::to_owned);
-        let signer = (self.keys()?.swap_remove(0).0, self.consent(&target, &Attested::NONE)?);
-        self.propose(target, words.to_vec(), signer, &Attested::NONE, due).await.map(Some)
+        let mut intent =
+            Intent::new(Kind::Readmit, target.clone(), &self.cluster, "back to full size");
+        intent.rejoin.join = agenda.advises(|it| matches!(it, Operation::Rejoin(_)));
+        let (key, _) = self.keys()?.swap_remove(0);
+        let submit = one_vote(key, self.consent(&target, &Attested::NONE)?);
+        self.propose(intent, submit, &Attested::NONE, agenda).await.map(Some)
     }
 
     /// Drafts, signs or submits the amendment for new hosts, if a request or a draft is here.
@@ -148,8 +153,7 @@ impl Guide<'_> {
                 self.confirm_amendment(&signed.statement, old, &requests)?;
             }
             // The file does not get the last signature, so only one run submits it.
-            let submission = Submission::confirmed(old);
-            Box::pin(charter::send(&signed, &submission, None, self.env)).await?;
+            self.commands.amend(old, &signed).await?;
             self.reporter.restart();
             return Ok(Some(Turn::Again));
         }
@@ -168,11 +172,6 @@ impl Guide<'_> {
         self.reporter.hand_over(("sign-charter", summary), next.collect(), Exit::Ok).await.map(Some)
     }
 
-    fn grants<'s>(&'s self, signed: &'s Signed<Charter>) -> GrantInputs<'s> {
-        let (deployment, own_ca) = (&self.args.deployment, self.args.own_ca);
-        GrantInputs { deployment, own_ca, signed, env: self.env }
-    }
-
     async fn draft_amendment(
         &self,
         standing: &Standing,
@@ -185,18 +184,18 @@ impl Guide<'_> {
             Vec::from_iter(running.iter().map(|it| format!("coordinator/{}", it.coordinator_id)));
         let removals = requests.iter().flat_map(|it| standing.replaced_by(&self.cluster, it));
         let removals = Vec::from_iter(removals.filter(|it| !running.contains(&it.to_string())));
-        let describe = |query: &Query| self.args.deployment.describe(query, self.env);
+        let describe = |query: &Query| self.commands.describe(query);
         let draft = Draft::amendment(standing, &requests, &removals, &describe)?;
         let left_out =
             absent.iter().filter(|it| named.iter().all(|(member, _)| *member != it.as_str()));
         let left_out =
             left_out.map(|it| format!("no new {} is here, so {it} is left out", request_file(it)));
         for warning in draft.warnings.into_iter().chain(left_out) {
-            self.env.printer.explain(format!("warning: {warning}"));
+            self.console.explain(&format!("warning: {warning}"));
         }
         let signed = Signed::new(draft.charter, Vec::new());
         // A trial: a failure after the amendment would leave coordinators that cannot start.
-        self.grants(&signed).issue(&requests, &standing.coordinators, Some(self.session))?;
+        self.commands.issue_grants(&signed, &requests, standing, self.session)?;
         Ok(signed)
     }
 
@@ -207,13 +206,13 @@ impl Guide<'_> {
         old: &Charter,
         requests: &[(&str, Request)],
     ) -> Result<(), Failure> {
-        let printer = &self.env.printer;
+        let console = self.console;
         for (member, request) in requests {
             let (roles, fingerprint) = (request.roles().join(", "), request.fingerprint());
-            printer
-                .explain(format!("{}: {roles}; fingerprint {fingerprint}", request_file(member)));
+            console
+                .explain(&format!("{}: {roles}; fingerprint {fingerprint}", request_file(member)));
         }
-        charter::explain(old, new, self.env);
+        console.show(Aside::Amendment { old, new });
         let check = if requests.is_empty() {
             "with the first signer, who has the requests, that their fingerprints matched"
         } else {
@@ -229,7 +228,7 @@ impl Guide<'_> {
             ],
             answering: None,
         };
-        let settled = question.settle(&self.attest(&Attested::NONE)?, None, printer);
+        let settled = question.settle(&self.attest(&Attested::NONE)?, None, console);
         settled.map(drop).map_err(|failure| self.completed(failure, &Attested::NONE))
     }
 
@@ -251,9 +250,9 @@ impl Guide<'_> {
             if join::check_successor(old, signed).is_ok() {
                 break;
             }
-            self.env.printer.explain(format!("The amendment for {} to sign:", last(name.as_str())));
+            self.console.explain(&format!("The amendment for {} to sign:", last(name.as_str())));
             self.confirm_amendment(&signed.statement, old, requests)?;
-            let own = Signer::open(&key)?.sign(signed.statement.clone());
+            let own = Signer::open(&key)?.try_sign(signed.statement.clone())?;
             let lines = signed.lines.iter().chain(&own.lines).cloned().collect();
             *signed = Signed::new(own.statement, lines);
             has_signed = true;
@@ -268,11 +267,10 @@ impl Guide<'_> {
         let signer = Signer::open(&self.keys()?.swap_remove(0).0)?;
         for (member, request) in requests {
             let one = std::slice::from_ref(request);
-            let issued =
-                self.grants(&signed).issue(one, &standing.coordinators, Some(self.session))?;
+            let issued = self.commands.issue_grants(&signed, one, &standing, self.session)?;
             join::enrol(self.session, &signed.statement, request, &signer).await?;
             for (grant, warnings) in issued {
-                warnings.iter().for_each(|it| self.env.printer.explain(format!("warning: {it}")));
+                warnings.iter().for_each(|it| self.console.explain(&format!("warning: {it}")));
                 grant.write(&here().join(grant_file(member)))?;
             }
         }
@@ -344,12 +342,12 @@ impl Guide<'_> {
             "New hosts need the deployment's directory that `quorate init` wrote, with {}.",
             files.join(" and ")
         );
-        if let Some(directory) = self.args.deployment.value_for(&files, self.env) {
-            if directory == "DIR" {
-                needs +=
-                    " It is not here, and is often kept offline: fetch it, and give it for DIR.";
-            }
-            line = line.option("--deployment", directory);
+        let has_all = |folder: &PathBuf| files.iter().all(|file| folder.join(file).exists());
+        if let Some(directory) = &self.args.deployment {
+            line = line.option("--deployment", directory.display());
+        } else if !self.session.context.folder.as_ref().is_some_and(has_all) {
+            needs += " It is not here, and is often kept offline: fetch it, and give it for DIR.";
+            line = line.option("--deployment", "DIR");
         }
         (line, needs)
     }
@@ -358,12 +356,12 @@ impl Guide<'_> {
     pub(super) fn ask_for_hosts(
         &mut self,
         charter: &Charter,
-        due: &Due,
+        Outlook { agenda, renderer, .. }: &Outlook,
         budget: &str,
     ) -> Result<Turn, Failure> {
         let mut next = Vec::new();
-        for member in &due.lost {
-            let agent = charter.agents(&self.cluster).find(|line| line.member.as_str() == member);
+        for member in &agenda.lost {
+            let agent = charter.agents(&self.cluster).find(|line| line.member == *member);
             let is_beside = agent.is_some_and(|line| charter.host_of(line.key.name()).is_some());
             let mut line = self.reporter.line().option("--join", format!("{member}=HOST:PORT"));
             line = line.option("--network", &charter.origin.network);
@@ -378,30 +376,30 @@ impl Guide<'_> {
             );
             next.push(Next::new(Place::NewHost, Some(member.as_str()), &why, &line));
         }
-        if !due.lost.is_empty() {
+        if !agenda.lost.is_empty() {
             let why =
                 "If it comes back instead of a new one, keep a copy of its member's data, and run:";
             let line = shell::quorate("agent run").option("--config", AGENT_CONFIG);
             next.push(Next::new(Place::Host, None, why, &line).optional(true));
         }
-        let is_returned = |member: &String| due.returned.contains(member);
-        let rejoins = due.steps.iter().filter(|it| it.action == Action::Rejoin);
-        let rejoins = rejoins.filter(|it| it.member.as_ref().is_some_and(is_returned));
-        let mut why =
-            Vec::from_iter(rejoins.map(|it| format!("{}.", it.why.trim_end_matches(':'))));
+        let rejoins = agenda.other_steps().filter(|step| {
+            matches!(&step.operation, Operation::Rejoin(member) | Operation::Readmit(member)
+                if agenda.returned.contains(member))
+        });
+        let mut why = Vec::from_iter(rejoins.map(|step| renderer.statement(step)));
         let mut line = self.reporter.line();
-        if !due.lost.is_empty() {
+        if !agenda.lost.is_empty() {
             let (approval, needs) = self.approval();
             line = approval;
             why.push(needs);
         }
         why.push("This brings the members back:".to_owned());
-        let files = due.lost.iter().map(|member| request_file(member));
+        let files = agenda.lost.iter().map(|member| request_file(member.as_str()));
         next.push(self.by_caller_as(line, &why.join("\n")).with_files(files));
         let summary = format!(
             "Cluster {} serves. Still declared dead: {}.{budget}",
             self.cluster,
-            due.dead.join(", ")
+            names(&agenda.dead).join(", ")
         );
         self.reporter.end(("new-hosts", summary), next, Exit::Ok)
     }

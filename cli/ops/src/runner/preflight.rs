@@ -4,29 +4,28 @@ use std::time::Duration;
 
 use quorate_attest::preflight::{self, AcceptedLoss, Purpose};
 use quorate_attest::proposal::Proposal;
-use quorate_ops::failure::Failure;
-use quorate_ops::proposal::fetch;
-use quorate_ops::proposal::preflight::{LOOK, verified};
-use quorate_ops::session::Session;
 use quorate_proto::cost::Cost;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::pb::v1::ProposalState;
 use tokio::time::Instant;
 
-use crate::env::Env;
-use crate::output::time::now_ms;
-use crate::view;
+use super::console::{Aside, Console};
+use crate::clock::{now_ms, timestamp_ms};
+use crate::failure::Failure;
+use crate::proposal::fetch;
+use crate::proposal::preflight::{LOOK, verified};
+use crate::session::Session;
 
 /// The time that a vote waits for the preflight of an open proposal.
 const BEFORE_VOTE_MAX: Duration = Duration::from_secs(15);
 
 /// Shows the preflights of an open proposal before a vote on it, and waits briefly for missing ones.
 /// Returns those that it has verified.
-pub(in crate::command) async fn show_before_vote(
+pub(super) async fn show_before_vote(
     session: &Session,
     proposal: &Proposal,
     mut shown: pb::Proposal,
-    env: &Env,
+    console: &dyn Console,
 ) -> Result<Vec<pb::Preflight>, Failure> {
     let charter = session.charter().await?;
     if !preflight::is_required(&charter, proposal) {
@@ -37,11 +36,11 @@ pub(in crate::command) async fn show_before_vote(
     };
     let is_pending =
         |shown: &pb::Proposal| is_open(shown) && shown.preflights.len() < proposal.executor.len();
-    let opened = view::ms(shown.opened.as_ref()).unwrap_or(0);
+    let opened = timestamp_ms(shown.opened.as_ref()).unwrap_or(0);
     let age = Duration::from_millis(now_ms().saturating_sub(opened));
     let end = Instant::now() + BEFORE_VOTE_MAX.saturating_sub(age);
     if is_pending(&shown) && Instant::now() < end {
-        env.printer.explain("waiting for the executor's preflight (at most 15s)");
+        console.explain("waiting for the executor's preflight (at most 15s)");
     }
     while is_pending(&shown) && Instant::now() < end {
         tokio::time::sleep(LOOK).await;
@@ -56,29 +55,27 @@ pub(in crate::command) async fn show_before_vote(
         let signed = verified(one, &charter, proposal, Purpose::Opened)?;
         results.push(pb::Preflight::evaluated(&signed, accepted));
     }
-    show(&results, env);
+    show(&results, console);
     if is_pending(&shown) {
-        env.printer
+        console
             .explain("an executor has not reported its preflight; nothing is decided until it has");
     }
     Ok(results)
 }
 
 /// Prints on standard error what an approval of `proposal` gives up, and returns that.
-pub(in crate::command) fn show_cost(
+pub(super) fn show_cost(
     proposal: &Proposal,
     preflights: &[pb::Preflight],
-    env: &Env,
+    console: &dyn Console,
 ) -> Option<Cost> {
     let cost = Cost::of(proposal, preflights, now_ms())?;
-    let mut paper = env.printer.aside();
-    view::draw_cost(&mut paper, &cost);
-    env.printer.explain_page(paper);
+    console.show(Aside::Cost(&cost));
     Some(cost)
 }
 
 /// Adds the cost to a refused confirmation, which is all that a script with `-o json` reads.
-pub(in crate::command) fn with_cost(refusal: Failure, cost: Option<&Cost>) -> Failure {
+pub(super) fn with_cost(refusal: Failure, cost: Option<&Cost>) -> Failure {
     match cost {
         Some(cost) => refusal.with("cost", cost.sentence()),
         None => refusal,
@@ -86,10 +83,8 @@ pub(in crate::command) fn with_cost(refusal: Failure, cost: Option<&Cost>) -> Fa
 }
 
 /// Prints preflights on standard error.
-pub(super) fn show(preflights: &[pb::Preflight], env: &Env) {
+pub(super) fn show(preflights: &[pb::Preflight], console: &dyn Console) {
     for preflight in preflights {
-        let mut paper = env.printer.aside();
-        view::draw_preflight(&mut paper, preflight);
-        env.printer.explain_page(paper);
+        console.show(Aside::Preflight(preflight));
     }
 }

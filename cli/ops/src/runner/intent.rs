@@ -1,0 +1,216 @@
+//! An operator's request for a proposal, and the draft that follows from it.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::declaration::STAYS_OFF;
+use quorate_attest::id::{ClusterId, IncidentId};
+use quorate_attest::preflight::AcceptedLoss;
+use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
+use quorate_node::playbook::Playbook;
+use quorate_proto::pb::v1::ListFactsRequest;
+use quorate_proto::planner::{Declare, StopEvidence};
+
+use super::console::Console;
+use crate::failure::Failure;
+use crate::proposal::Draft;
+use crate::proposal::declare::DeclareOptions;
+use crate::proposal::place::{SEAT_KEYS, add_seat, reported, typed};
+use crate::session::Session;
+use crate::signing::sentence;
+
+/// A proposal as it is requested, before the agents' reports complete it.
+#[derive(Debug)]
+pub struct Intent {
+    pub kind: Kind,
+    /// The target, or `None` for the whole cluster.
+    pub target: Option<String>,
+    pub cluster: Option<ClusterId>,
+    pub reason: String,
+    pub incident: Option<IncidentId>,
+    /// The parameters, each as `KEY=VALUE`.
+    pub params: Vec<String>,
+    pub declare: DeclareOptions,
+    pub rejoin: Rejoin,
+    pub rung: Rung,
+    pub executors: Vec<String>,
+    pub evidence: Vec<String>,
+    pub expires: Option<Duration>,
+    pub accept_loss: Option<AcceptedLoss>,
+    /// Whether the proposer also votes for it.
+    pub approve: bool,
+}
+
+/// The place of a member that comes back, unless its agent is to report it.
+#[derive(Debug, Default)]
+pub struct Rejoin {
+    pub host: Option<String>,
+    pub directory: Option<String>,
+    /// Whether the member joins with a new copy of the data. Otherwise only its gate opens.
+    pub join: bool,
+}
+
+/// The step of a playbook, which is either in a file or already read.
+#[derive(Debug, Default)]
+pub struct Rung {
+    pub playbook: Option<PathBuf>,
+    pub pinned: Option<Playbook>,
+    pub step: Option<String>,
+}
+
+impl Intent {
+    /// Returns the request for a proposal that its proposer approves.
+    pub fn new(kind: Kind, target: String, cluster: &ClusterId, reason: &str) -> Self {
+        Self {
+            kind,
+            target: Some(target),
+            cluster: Some(cluster.clone()),
+            reason: reason.to_owned(),
+            incident: None,
+            params: Vec::new(),
+            declare: DeclareOptions::default(),
+            rejoin: Rejoin::default(),
+            rung: Rung::default(),
+            executors: Vec::new(),
+            evidence: Vec::new(),
+            expires: None,
+            accept_loss: None,
+            approve: true,
+        }
+    }
+
+    /// Adds the planner's declaration. With `stays_off`, the operators attest that the attested hosts
+    /// stay off until the survivor has started.
+    pub fn declare(&mut self, declare: &Declare, stays_off: bool) {
+        let DeclareOptions { survivor, dead, fenced, .. } = &mut self.declare;
+        *survivor = Some(declare.survivor.clone());
+        for other in &declare.others {
+            let listed = if other.is_fenced { &mut *fenced } else { &mut *dead };
+            listed.push(if stays_off && other.evidence == StopEvidence::Attested {
+                format!("{}=attest:{STAYS_OFF}", other.member)
+            } else {
+                other.to_string()
+            });
+        }
+    }
+
+    /// Adds a parameter.
+    pub fn add_param(&mut self, Param { key, value, extra }: &Param) {
+        let extra = extra.as_ref().map(|extra| format!(" {extra}")).unwrap_or_default();
+        self.params.push(format!("{key}={value}{extra}"));
+    }
+
+    /// Adds the parameters of a readmission that were not typed.
+    pub(super) async fn complete_rejoin(&mut self, console: &dyn Console) -> Result<(), Failure> {
+        let Rejoin { host, directory, join } = &self.rejoin;
+        if self.kind != Kind::Readmit {
+            if *join || host.is_some() || directory.is_some() {
+                return Err(Failure::usage(
+                    "--host and --directory are for rejoin and readmit only",
+                ));
+            }
+            return Ok(());
+        }
+        let flags = [("host", host.clone()), ("directory", directory.clone())];
+        if *join {
+            add(&mut self.params, "method", "join")?;
+        }
+        for (key, value) in flags {
+            value.map_or(Ok(()), |value| add(&mut self.params, key, &value))?;
+        }
+        let target = self.target.as_deref().unwrap_or_default();
+        let member = typed(&self.params, "member").or_else(|| target.strip_prefix("member:"));
+        let Some(member) = member.map(str::to_owned) else {
+            return Err(Failure::usage(format!("target {target}: write it as member:{target}")));
+        };
+        add(&mut self.params, "member", &member)?;
+        if ["host", "directory"].iter().any(|key| typed(&self.params, key).is_none()) {
+            let place = reported(&console.session()?, self.cluster.as_ref(), &member).await?;
+            for (key, value) in ["host", "directory"].into_iter().zip(place) {
+                if typed(&self.params, key).is_none() {
+                    add(&mut self.params, key, &value)?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the seat's parameters that were not typed.
+    pub(super) async fn complete_seat(&mut self, console: &dyn Console) -> Result<(), Failure> {
+        let is_reseat = typed(&self.params, "method").is_none_or(|method| method == "reseat");
+        let is_typed = SEAT_KEYS.iter().all(|key| typed(&self.params, key).is_some());
+        if self.kind != Kind::DeclareDead || self.declare.dead.is_empty() || !is_reseat || is_typed
+        {
+            return Ok(());
+        }
+        let session = console.session()?;
+        add_seat(&session, self.cluster.as_ref(), &self.declare.dead, &mut self.params).await?;
+        Ok(())
+    }
+
+    /// Completes a declaration with the digests that the agents currently sign.
+    pub(super) async fn complete_stops(
+        &mut self,
+        session: &Session,
+        cluster: &ClusterId,
+    ) -> Result<(), Failure> {
+        if self.declare.needs_facts() {
+            let request = ListFactsRequest {
+                cluster: cluster.to_string(),
+                consistency: session.consistency,
+                ..ListFactsRequest::default()
+            };
+            self.declare =
+                self.declare.looked_up(&session.client.list_facts(request).await?.facts)?;
+        }
+        Ok(())
+    }
+
+    /// Builds the draft, without any call.
+    pub fn draft(&self, cluster: ClusterId, charter: &Charter) -> Result<Draft, Failure> {
+        let target = self.target.clone().unwrap_or_else(|| format!("cluster:{cluster}"));
+        let mut params: Vec<_> =
+            self.params.iter().map(|typed| parse_param(typed)).collect::<Result<_, Failure>>()?;
+        params.extend(self.declare.params()?);
+        let evidence = self
+            .evidence
+            .iter()
+            .map(|digest| {
+                digest
+                    .parse()
+                    .map_err(|error| Failure::usage(format!("--evidence {digest}: {error}")))
+            })
+            .collect::<Result<_, Failure>>()?;
+        let target =
+            target.parse().map_err(|error| Failure::usage(format!("target {target}: {error}")))?;
+        let reason = sentence("--reason", &self.reason, charter)?;
+        let mut draft = Draft::new(self.kind, target, cluster, reason);
+        draft.incident = self.incident.clone();
+        draft.params = params;
+        draft.executors = self.executors.clone();
+        draft.evidence = evidence;
+        draft.expires = self.expires;
+        Ok(draft)
+    }
+}
+
+fn add(params: &mut Vec<String>, key: &str, value: &str) -> Result<(), Failure> {
+    match typed(params, key) {
+        None => params.push(format!("{key}={value}")),
+        Some(other) if other == value => {}
+        Some(other) => {
+            let message = format!("--param {key}={other} contradicts {key} {value}; leave it out");
+            return Err(Failure::usage(message));
+        }
+    }
+    Ok(())
+}
+
+/// Parses the value of `--param`.
+pub(super) fn parse_param(typed: &str) -> Result<Param, Failure> {
+    let wrong = || Failure::usage(format!("--param {typed}: write it as KEY=VALUE"));
+    let (key, value) = typed.split_once('=').ok_or_else(wrong)?;
+    format!("{key} {value}").parse().map_err(|_| wrong())
+}

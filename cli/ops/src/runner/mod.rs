@@ -1,0 +1,19 @@
+//! The runner of the guided commands: it reads the state, plans, does the caller's step, and waits.
+//!
+//! [`declare_dead`] and [`start`] lead through a recovery. Single decisions go through [`propose`]
+//! and [`vote`]. Every prompt and all output pass through a [`console::Console`].
+
+pub mod confirm;
+pub mod console;
+pub mod declare_dead;
+pub mod exit;
+pub mod intent;
+pub mod newcomer;
+mod preflight;
+pub mod propose;
+pub mod recovery_plan;
+pub mod report;
+pub mod start;
+pub mod submission;
+pub mod tally;
+pub mod vote;

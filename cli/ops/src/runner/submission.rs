@@ -1,0 +1,32 @@
+//! The options with which a proposal or a vote is sent.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use quorate_proto::pb::v1::Expectations;
+
+use super::confirm::Confirm;
+
+/// The key, the confirmation and the preconditions of one proposal or vote.
+#[derive(Debug, Clone, Default)]
+pub struct Submission {
+    /// The key to sign with, instead of the identity's.
+    pub key: Option<PathBuf>,
+    pub dry_run: bool,
+    pub request_id: Option<String>,
+    pub expect: Expectations,
+    pub confirm: Confirm,
+    /// How long to follow the decision, or `None` not to.
+    pub wait: Option<Duration>,
+}
+
+impl Submission {
+    pub(super) fn request_id(&self) -> String {
+        self.request_id.clone().unwrap_or_else(request_id)
+    }
+
+    /// Returns the preconditions, with the cluster's name as the operator has confirmed it.
+    pub(super) fn expectations(&self) -> Expectations {
+        Expectations { cluster: self.confirm.clone().flatten(), ..self.expect.clone() }
+    }
+}
