@@ -72,5 +72,32 @@ fn main() -> Result<(), Box<dyn Error>> {
         // Calls can then be added without breaking existing servers.
         .generate_default_stubs(true)
         .compile_fds(protox::compile(FOREIGN, ["."])?)?;
+
+    for package in ["quorate.v1", "quorate.raft.v1", "etcdserverpb", "ledger.v1"] {
+        let file = out.join(format!("{package}.rs"));
+        fs::write(&file, with_shared_codec(&fs::read_to_string(&file)?))?;
+    }
     Ok(())
+}
+
+/// Makes the unary methods in generated `code` use `src/unary.rs`, which says why. tonic's own
+/// `codec_path` cannot do this, because the codec must have the method's message types.
+fn with_shared_codec(code: &str) -> String {
+    // Each method has this line once, before its call.
+    const CODEC: &str = "let codec = tonic_prost::ProstCodec::default();";
+    const CLIENT_CALL: &str = "self.inner.unary(req, path, codec)";
+    const SERVER_CALL: &str = "grpc.unary(method, req)";
+
+    let mut parts = code.split(CODEC);
+    let mut changed = parts.next().unwrap_or_default().to_owned();
+    for method in parts {
+        changed += &if method.contains(CLIENT_CALL) {
+            method.replace(CLIENT_CALL, "crate::unary::call(&mut self.inner, req, path)")
+        } else if method.contains(SERVER_CALL) {
+            format!("let (method, codec) = crate::unary::erase(method);{method}")
+        } else {
+            format!("{CODEC}{method}")
+        };
+    }
+    changed
 }

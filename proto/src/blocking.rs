@@ -23,6 +23,15 @@ pub async fn run<T: Send + 'static>(
     Ok(*result.downcast().expect("the work returned a T"))
 }
 
+/// Like [`run`], but uses a separate thread in a single-threaded runtime too.
+#[doc(hidden)]
+pub async fn on_a_thread<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, JoinError> {
+    let result = spawn(Box::new(|| Box::new(work()))).await?;
+    Ok(*result.downcast().expect("the work returned a T"))
+}
+
 /// Runs `work` on this thread, for a caller that cannot await. A multi-threaded runtime moves the
 /// thread's other tasks away first.
 pub fn in_place<T>(work: impl FnOnce() -> T) -> T {

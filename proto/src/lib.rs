@@ -46,7 +46,11 @@ pub mod record;
 pub mod resolve;
 #[cfg(feature = "grpc")]
 mod status;
+#[doc(hidden)]
+pub mod task;
 pub mod tls;
+#[cfg(any(feature = "client", feature = "server"))]
+mod unary;
 pub mod uptime;
 pub mod wkt;
 

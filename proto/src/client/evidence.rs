@@ -1,8 +1,8 @@
 //! The methods of the `Evidence` service.
 
 use quorate_attest::id::Digest;
-use tonic::transport::Channel;
 
+use super::sender::sender;
 use super::{CallError, Client, Route};
 use crate::error_code::ErrorCode;
 use crate::pb::v1::{self as pb, evidence_client::EvidenceClient};
@@ -17,10 +17,10 @@ impl Client {
         &self,
         message: pb::SubmitEvidenceRequest,
     ) -> Result<pb::SubmitEvidenceResponse, CallError> {
-        self.call(Route::Leader, "", message, |channel: Channel, request| async move {
-            EvidenceClient::new(channel).submit_evidence(request).await
-        })
-        .await
+        let send = sender!(
+            EvidenceClient.submit_evidence(SubmitEvidenceRequest) -> SubmitEvidenceResponse
+        );
+        self.call(Route::Leader, "", message, send).await
     }
 
     /// Returns the evidence with `digest` from the first coordinator that sends matching bytes.
@@ -35,9 +35,9 @@ impl Client {
             let client = self.clone();
             let message = pb::GetEvidenceRequest { digest: digest.to_string() };
             calls.spawn(async move {
-                let send = |channel: Channel, request| async move {
-                    EvidenceClient::new(channel).get_evidence(request).await
-                };
+                let send = sender!(
+                    EvidenceClient.get_evidence(GetEvidenceRequest) -> GetEvidenceResponse
+                );
                 client.call(Route::Only(id), "", message, send).await
             });
         }

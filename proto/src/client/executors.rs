@@ -1,8 +1,7 @@
 //! The methods of the `Executors` and `Readings` services.
 
-use tonic::transport::Channel;
-
-use super::{CallError, Client, DECODE_BYTES_MAX, Route};
+use super::sender::sender;
+use super::{CallError, Client, Route};
 use crate::pb::v1::{
     self as pb, executors_client::ExecutorsClient, readings_client::ReadingsClient,
 };
@@ -20,13 +19,8 @@ macro_rules! routed {
                     route: Route,
                     message: pb::$request,
                 ) -> Result<pb::$response, CallError> {
-                    self.call(route, "", message, |channel: Channel, request| async move {
-                        $client::new(channel)
-                            .max_decoding_message_size(DECODE_BYTES_MAX)
-                            .$method(request)
-                            .await
-                    })
-                    .await
+                    let send = sender!($client.$method($request) -> $response);
+                    self.call(route, "", message, send).await
                 }
             )*
         }

@@ -1,7 +1,6 @@
 //! The methods of the `Hosts` service. Each concerns one coordinator.
 
-use tonic::transport::Channel;
-
+use super::sender::sender;
 use super::{CallError, Client, Route};
 use crate::pb::v1::{self as pb, HostReport, hosts_client::HostsClient};
 
@@ -13,17 +12,16 @@ impl Client {
         report: HostReport,
     ) -> Result<HostReport, CallError> {
         let message = pb::ExchangeConfirmationsRequest { report: Some(report) };
-        let send = |channel: Channel, request| async move {
-            HostsClient::new(channel).exchange_confirmations(request).await
-        };
+        let send = sender!(
+            HostsClient.exchange_confirmations(ExchangeConfirmationsRequest)
+                -> ExchangeConfirmationsResponse
+        );
         Ok(self.call(Route::Only(id), "", message, send).await?.report.unwrap_or_default())
     }
 
     /// Returns the report of every coordinator, by id.
     pub async fn inspect_hosts(&self) -> Vec<(u64, Result<HostReport, CallError>)> {
-        let send = |channel: Channel, request| async move {
-            HostsClient::new(channel).inspect_host(request).await
-        };
+        let send = sender!(HostsClient.inspect_host(InspectHostRequest) -> InspectHostResponse);
         let answers = self.call_each(pb::InspectHostRequest {}, send).await;
         let report = |answer: pb::InspectHostResponse| answer.report.unwrap_or_default();
         answers.into_iter().map(|(id, answer)| (id, answer.map(report))).collect()
@@ -38,9 +36,9 @@ impl Client {
         id: u64,
         permit: Vec<u8>,
     ) -> Result<HostReport, CallError> {
-        let send = |channel: Channel, request| async move {
-            HostsClient::new(channel).submit_host_permit(request).await
-        };
+        let send = sender!(
+            HostsClient.submit_host_permit(SubmitHostPermitRequest) -> SubmitHostPermitResponse
+        );
         let message = pb::SubmitHostPermitRequest { permit };
         Ok(self.call(Route::Only(id), "", message, send).await?.report.unwrap_or_default())
     }

@@ -2,10 +2,12 @@
 
 use quorate_attest::charter::{Limit, Version};
 use quorate_attest::id::Digest;
+use tonic::codegen::BoxFuture;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-use super::{CallError, Client, DECODE_BYTES_MAX, Route};
+use super::sender::sender;
+use super::{CallError, Client, Route};
 use crate::error_code::ErrorCode;
 use crate::pb::v1::{self as pb, Consistency};
 use crate::problem::Problem;
@@ -34,13 +36,8 @@ macro_rules! reads {
                     message: pb::$request,
                 ) -> Result<pb::$response, CallError> {
                     let route = route_of(message.consistency);
-                    self.call(route, "", message, |channel: Channel, request| async move {
-                        pb::$service::$client::new(channel)
-                            .max_decoding_message_size(DECODE_BYTES_MAX)
-                            .$method(request)
-                            .await
-                    })
-                    .await
+                    let send = sender!(pb::$service::$client.$method($request) -> $response);
+                    self.call(route, "", message, send).await
                 }
             )*
         }
@@ -65,13 +62,8 @@ macro_rules! writes {
                         message.request_id = request_id();
                     }
                     let id = message.request_id.clone();
-                    self.call(Route::Leader, &id, message, |channel: Channel, request| async move {
-                        pb::$service::$client::new(channel)
-                            .max_decoding_message_size(DECODE_BYTES_MAX)
-                            .$method(request)
-                            .await
-                    })
-                    .await
+                    let send = sender!(pb::$service::$client.$method($request) -> $response);
+                    self.call(Route::Leader, &id, message, send).await
                 }
             )*
         }
@@ -159,10 +151,10 @@ impl Client {
         &self,
         message: pb::TransferLeaderRequest,
     ) -> Result<pb::TransferLeaderResponse, CallError> {
-        self.call(Route::Leader, "", message, |channel: Channel, request| async move {
-            pb::quorum_client::QuorumClient::new(channel).transfer_leader(request).await
-        })
-        .await
+        let send = sender!(
+            pb::quorum_client::QuorumClient.transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse
+        );
+        self.call(Route::Leader, "", message, send).await
     }
 
     /// Returns the newest facts of each agent, reading as many pages as that takes.
@@ -177,13 +169,10 @@ impl Client {
         let mut all = pb::ListFactsResponse::default();
         // Each page has an agent, so a coordinator that never ends the list is not followed for ever.
         for _ in 0..Limit::Members.max(Version::LATEST).unwrap_or(usize::MAX) {
-            let page =
-                self.call(route, "", message.clone(), |channel: Channel, request| async move {
-                    pb::agents_client::AgentsClient::new(channel)
-                        .max_decoding_message_size(DECODE_BYTES_MAX)
-                        .list_facts(request)
-                        .await
-                });
+            let send = sender!(
+                pb::agents_client::AgentsClient.list_facts(ListFactsRequest) -> ListFactsResponse
+            );
+            let page = self.call(route, "", message.clone(), send);
             let page = page.await?;
             all.facts.extend(page.facts);
             all.notes.extend(page.notes);
@@ -203,10 +192,10 @@ impl Client {
         &self,
         message: pb::ObserveRequest,
     ) -> Vec<Answer<pb::ObserveResponse>> {
-        self.call_each(message, |channel: Channel, request| async move {
-            pb::agents_client::AgentsClient::new(channel).observe(request).await
-        })
-        .await
+        let send = sender!(
+            pb::agents_client::AgentsClient.observe(ObserveRequest) -> ObserveResponse
+        );
+        self.call_each(message, send).await
     }
 
     /// Sends the same claim to every coordinator, since one may be Byzantine
@@ -215,10 +204,8 @@ impl Client {
         &self,
         message: pb::ClaimRequest,
     ) -> Vec<Answer<pb::ClaimResponse>> {
-        self.call_each(message, |channel: Channel, request| async move {
-            pb::agents_client::AgentsClient::new(channel).claim(request).await
-        })
-        .await
+        let send = sender!(pb::agents_client::AgentsClient.claim(ClaimRequest) -> ClaimResponse);
+        self.call_each(message, send).await
     }
 
     /// Sends a report to every coordinator, for when one accepted it but the log does not show it.
@@ -226,13 +213,8 @@ impl Client {
         &self,
         message: pb::ReportRequest,
     ) -> Vec<Answer<pb::ReportResponse>> {
-        self.call_each(message, |channel: Channel, request| async move {
-            pb::agents_client::AgentsClient::new(channel)
-                .max_decoding_message_size(DECODE_BYTES_MAX)
-                .report(request)
-                .await
-        })
-        .await
+        let send = sender!(pb::agents_client::AgentsClient.report(ReportRequest) -> ReportResponse);
+        self.call_each(message, send).await
     }
 
     /// Sends a veto to every coordinator. Each that stores it refuses to cosign (*veto-final*).
@@ -243,13 +225,10 @@ impl Client {
         if message.request_id.is_empty() {
             message.request_id = request_id();
         }
-        self.call_each(message, |channel: Channel, request| async move {
-            pb::proposals_client::ProposalsClient::new(channel)
-                .max_decoding_message_size(DECODE_BYTES_MAX)
-                .veto_proposal(request)
-                .await
-        })
-        .await
+        let send = sender!(
+            pb::proposals_client::ProposalsClient.veto_proposal(VetoProposalRequest) -> VetoProposalResponse
+        );
+        self.call_each(message, send).await
     }
 
     /// Stores a record at one coordinator. Repeating the call is harmless.
@@ -259,10 +238,10 @@ impl Client {
         record: Vec<u8>,
     ) -> Result<pb::PutRecordResponse, CallError> {
         let message = pb::PutRecordRequest { record };
-        self.call(Route::Only(node_id), "", message, |channel: Channel, request| async move {
-            pb::agents_client::AgentsClient::new(channel).put_record(request).await
-        })
-        .await
+        let send = sender!(
+            pb::agents_client::AgentsClient.put_record(PutRecordRequest) -> PutRecordResponse
+        );
+        self.call(Route::Only(node_id), "", message, send).await
     }
 
     /// Returns the record with `digest` from the first coordinator that sends matching bytes.
@@ -276,12 +255,9 @@ impl Client {
             let (client, message) =
                 (self.clone(), pb::GetRecordRequest { digest: digest.to_string() });
             calls.spawn(async move {
-                let send = |channel: Channel, request| async move {
-                    pb::agents_client::AgentsClient::new(channel)
-                        .max_decoding_message_size(DECODE_BYTES_MAX)
-                        .get_record(request)
-                        .await
-                };
+                let send = sender!(
+                    pb::agents_client::AgentsClient.get_record(GetRecordRequest) -> GetRecordResponse
+                );
                 client.call(Route::Only(id), "", message, send).await
             });
         }
@@ -322,12 +298,12 @@ impl Client {
     }
 }
 
-async fn status(
+fn status(
     channel: Channel,
     request: Request<pb::GetStatusRequest>,
-) -> Result<Response<pb::GetStatusResponse>, Status> {
-    pb::status_client::StatusClient::new(channel)
-        .max_decoding_message_size(DECODE_BYTES_MAX)
-        .get_status(request)
-        .await
+) -> BoxFuture<Response<pb::GetStatusResponse>, Status> {
+    let send = sender!(
+        pb::status_client::StatusClient.get_status(GetStatusRequest) -> GetStatusResponse
+    );
+    send(channel, request)
 }

@@ -17,7 +17,9 @@ mod hosts;
 mod methods;
 mod nodes;
 mod notifications;
+mod retries;
 mod round;
+mod sender;
 mod watch;
 
 use std::future::Future;
@@ -25,8 +27,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use backon::{BackoffBuilder, ExponentialBuilder};
-use tokio::time::Instant;
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
@@ -41,18 +42,13 @@ pub use methods::{Answer, request_id};
 pub use nodes::ADDED_MAX;
 pub use watch::{DecisionWatch, LogWatch, ProposalWatch, Watch, Watched};
 
-use deadline::Deadline;
-use error::{RetryCause, Verdict, classify};
 use nodes::{Node, Nodes};
-use round::Round;
+use retries::Retries;
 
 use crate::resolve;
 
 /// Largest answer that is decoded, in bytes.
 pub const DECODE_BYTES_MAX: usize = 4 * 1024 * 1024;
-
-/// Redirections to a leader that are followed in a row without a pause.
-const REDIRECTS_MAX: usize = 3;
 
 /// A call waits up to this many times its deadline for the first name lookup, before the deadline starts.
 const LOOKUP_DEADLINES: u32 = 3;
@@ -174,104 +170,20 @@ impl Client {
         Fut: Future<Output = Result<Response<R>, Status>>,
     {
         self.resolved().await;
-        let mut deadline = Deadline::after(self.options.deadline);
-        let mut round = Round::new(self);
-        let is_fixed = matches!(route, Route::Only(_));
-        let mut pauses = self.pauses();
-        let first = self.first(route)?;
-        let mut at = first;
-        let mut redirects = 0;
-        let mut attempts = Attempts::default();
-        let (mut unknown, mut is_retry) = (false, false);
+        let mut retries = Retries::new(self, route, request_id)?;
         loop {
-            let attempt = crate::pace::extend(self.options.attempt_timeout);
-            let (begun, limit) = (Instant::now(), deadline.left().min(attempt));
-            at = match self.next_listed(at, route) {
-                Some(listed) => listed,
-                None => return Err(self.none_listed(at, attempts, unknown.then_some(request_id))),
-            };
-            let node = &self.nodes[at];
+            let (channel, limit) = retries.begin()?;
             let mut request = Request::new(message.clone());
             request.set_timeout(limit);
-            let sent = send(node.channel.clone(), request);
-            let status = match tokio::time::timeout(limit, sent).await {
+            let status = match tokio::time::timeout(limit, send(channel, request)).await {
                 Ok(Ok(response)) => {
-                    self.discover(response.metadata());
-                    // A call that was under way must not undo an `avoid` of its coordinator.
-                    if at != first || is_retry {
-                        self.remember(at, route);
-                    }
+                    retries.succeeded(response.metadata());
                     return Ok(response.into_inner());
                 }
-                Ok(Err(status)) => status,
-                Err(_) => {
-                    Status::deadline_exceeded(format!("no answer in {} ms", limit.as_millis()))
-                }
+                Ok(Err(status)) => Some(status),
+                Err(_) => None,
             };
-            is_retry = true;
-            self.discover(status.metadata());
-            round.extend(self);
-            deadline.excuse_suspension(begun, limit);
-            let mut pause = pauses.next().unwrap_or(self.options.backoff_max);
-            let mut next = None;
-            match classify(status) {
-                Verdict::Final(error) => return Err(error.at(&node.endpoint)),
-                Verdict::Local(error) if is_fixed => return Err(error),
-                Verdict::Local(error) => {
-                    attempts.note(&node.endpoint, error.to_string(), true);
-                    round.refused(at, error);
-                    self.leave(at, route);
-                    pause = Duration::ZERO;
-                }
-                Verdict::AskLeader(id) => {
-                    attempts.note(&node.endpoint, format!("names {id} as the leader"), true);
-                    round.failed(at, true);
-                    next = self.position(id).filter(|_| route == Route::Leader);
-                    redirects += 1;
-                    if next.is_some() && redirects <= REDIRECTS_MAX {
-                        pause = Duration::ZERO;
-                    }
-                }
-                Verdict::Wait(problem, delay) => {
-                    attempts.note(&node.endpoint, problem.message().to_owned(), true);
-                    round.failed(at, true);
-                    // A refusal that it only passes on is the leader's, and the same everywhere.
-                    let is_own = !is_fixed && problem.coordinator() == Some(node.endpoint.id);
-                    let is_late = delay + self.options.attempt_min >= deadline.left();
-                    if is_own && is_late {
-                        round.refused(at, CallError::Refused(problem));
-                        pause = Duration::ZERO;
-                    } else if let Some(other) = round.not_asked(at).filter(|_| is_own) {
-                        (next, pause) = (Some(other), Duration::ZERO);
-                    } else if is_late && !unknown {
-                        // After an attempt in doubt, the outcome stays unknown.
-                        return Err(CallError::Refused(problem));
-                    } else {
-                        (next, pause) = (Some(at), delay);
-                    }
-                }
-                Verdict::Again(RetryCause { why, unknown: maybe, answered, delay }) => {
-                    if is_fixed || !self.removed.contains(&node.endpoint.id) {
-                        attempts.note(&node.endpoint, why, answered);
-                    }
-                    round.failed(at, answered);
-                    unknown |= maybe && node.connected.load(Ordering::SeqCst);
-                    pause = delay.unwrap_or(pause).min(self.options.backoff_max);
-                    // Also for the next call: one that hangs may use up the whole deadline.
-                    self.leave(at, route);
-                }
-            }
-            if !is_fixed {
-                at = next.unwrap_or_else(|| round.next(at));
-            }
-            if round.is_refused() || pause + self.options.attempt_min >= deadline.left() {
-                return Err(if unknown {
-                    CallError::OutcomeUnknown { request_id: request_id.to_owned(), attempts }
-                } else {
-                    round.into_refusal().unwrap_or(CallError::Unreachable { attempts })
-                });
-            }
-            deadline.pause(pause).await;
+            retries.failed(status, limit).await?;
         }
     }
 
@@ -307,7 +219,7 @@ impl Client {
         answers
     }
 
-    fn pauses(&self) -> impl Iterator<Item = Duration> + Send + use<> {
+    fn pauses(&self) -> ExponentialBackoff {
         ExponentialBuilder::default()
             .with_min_delay(self.options.backoff_min)
             .with_max_delay(self.options.backoff_max)

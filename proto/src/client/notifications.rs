@@ -1,16 +1,15 @@
 //! The methods of the `Notifications` service that concern one coordinator's own configuration.
 
-use tonic::transport::Channel;
-
+use super::sender::sender;
 use super::{CallError, Client, Route};
 use crate::pb::v1::{self as pb, notifications_client::NotificationsClient};
 
 impl Client {
     /// Returns the sinks of every coordinator, by id.
     pub async fn inspect_sinks(&self) -> Vec<(u64, Result<pb::InspectSinksResponse, CallError>)> {
-        let send = |channel: Channel, request| async move {
-            NotificationsClient::new(channel).inspect_sinks(request).await
-        };
+        let send = sender!(
+            NotificationsClient.inspect_sinks(InspectSinksRequest) -> InspectSinksResponse
+        );
         self.call_each(pb::InspectSinksRequest {}, send).await
     }
 
@@ -20,9 +19,7 @@ impl Client {
         id: u64,
         sink: String,
     ) -> Result<pb::TestSinkResponse, CallError> {
-        let send = |channel: Channel, request| async move {
-            NotificationsClient::new(channel).test_sink(request).await
-        };
+        let send = sender!(NotificationsClient.test_sink(TestSinkRequest) -> TestSinkResponse);
         self.call(Route::Only(id), "", pb::TestSinkRequest { sink }, send).await
     }
 }

@@ -72,8 +72,8 @@ impl Round {
     }
 
     /// Returns the first local refusal.
-    pub(super) fn into_refusal(self) -> Option<CallError> {
-        self.refusal
+    pub(super) fn take_refusal(&mut self) -> Option<CallError> {
+        self.refusal.take()
     }
 
     fn find(&self, at: usize, is_wanted: impl Fn(LastAttempt) -> bool) -> Option<usize> {

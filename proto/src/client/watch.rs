@@ -227,7 +227,7 @@ impl<W: Watched> Watch<W> {
             // Every coordinator is asked once, even if those that hang have used up the deadline.
             let is_late = pause >= deadline.left() && round.not_asked(self.at).is_none();
             if is_late || round.is_refused() {
-                return Err(round.into_refusal().unwrap_or(CallError::Unreachable { attempts }));
+                return Err(round.take_refusal().unwrap_or(CallError::Unreachable { attempts }));
             }
             deadline.pause(pause).await;
         }

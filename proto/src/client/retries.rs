@@ -1,0 +1,182 @@
+//! The attempts of one call: which coordinator is next, after what pause, and when to give up.
+//!
+//! Nothing here is generic, so it is compiled once and not for each RPC.
+
+use std::mem;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use backon::ExponentialBackoff;
+use tokio::time::Instant;
+use tonic::Status;
+use tonic::metadata::MetadataMap;
+use tonic::transport::Channel;
+
+use super::deadline::Deadline;
+use super::error::{RetryCause, Verdict, classify};
+use super::round::Round;
+use super::{Attempts, CallError, Client, Route};
+
+/// Redirections to a leader that are followed in a row without a pause.
+const REDIRECTS_MAX: usize = 3;
+
+pub(super) struct Retries<'a> {
+    client: &'a Client,
+    route: Route,
+    request_id: &'a str,
+    deadline: Deadline,
+    round: Round,
+    pauses: ExponentialBackoff,
+    attempts: Attempts,
+    redirects: usize,
+    /// The position of the coordinator that was preferred when the call began.
+    first: usize,
+    /// The position of the current attempt's coordinator.
+    at: usize,
+    /// The start of the current attempt.
+    begun: Instant,
+    is_retry: bool,
+    /// Whether a failed attempt may have taken effect.
+    is_in_doubt: bool,
+}
+
+impl<'a> Retries<'a> {
+    /// Starts the call's deadline.
+    pub(super) fn new(
+        client: &'a Client,
+        route: Route,
+        request_id: &'a str,
+    ) -> Result<Self, CallError> {
+        let deadline = Deadline::after(client.options.deadline);
+        let round = Round::new(client);
+        let pauses = client.pauses();
+        let first = client.first(route)?;
+        Ok(Self {
+            client,
+            route,
+            request_id,
+            deadline,
+            round,
+            pauses,
+            attempts: Attempts::default(),
+            redirects: 0,
+            first,
+            at: first,
+            begun: Instant::now(),
+            is_retry: false,
+            is_in_doubt: false,
+        })
+    }
+
+    /// Begins an attempt, and returns its channel and its time limit.
+    pub(super) fn begin(&mut self) -> Result<(Channel, Duration), CallError> {
+        let attempt = crate::pace::extend(self.client.options.attempt_timeout);
+        self.begun = Instant::now();
+        let limit = self.deadline.left().min(attempt);
+        let Some(listed) = self.client.next_listed(self.at, self.route) else {
+            let in_doubt = self.is_in_doubt.then_some(self.request_id);
+            return Err(self.client.none_listed(self.at, mem::take(&mut self.attempts), in_doubt));
+        };
+        self.at = listed;
+        Ok((self.client.nodes[listed].channel.clone(), limit))
+    }
+
+    /// Notes that the attempt was answered, with this `metadata`.
+    pub(super) fn succeeded(&self, metadata: &MetadataMap) {
+        self.client.discover(metadata);
+        // A call that was under way must not undo an `avoid` of its coordinator.
+        if self.at != self.first || self.is_retry {
+            self.client.remember(self.at, self.route);
+        }
+    }
+
+    /// Notes that the attempt failed with `status`, or had no answer within `limit`. Waits until the
+    /// next attempt is due, or returns the error that ends the call.
+    pub(super) async fn failed(
+        &mut self,
+        status: Option<Status>,
+        limit: Duration,
+    ) -> Result<(), CallError> {
+        let status = status.unwrap_or_else(|| {
+            Status::deadline_exceeded(format!("no answer in {} ms", limit.as_millis()))
+        });
+        let pause = self.choose_next(status, limit)?;
+        self.deadline.pause(pause).await;
+        Ok(())
+    }
+
+    /// Chooses the next attempt's coordinator, and returns the pause before that attempt.
+    fn choose_next(&mut self, status: Status, limit: Duration) -> Result<Duration, CallError> {
+        let Self { client, route, at, .. } = *self;
+        let node = &client.nodes[at];
+        let is_fixed = matches!(route, Route::Only(_));
+        self.is_retry = true;
+        client.discover(status.metadata());
+        self.round.extend(client);
+        self.deadline.excuse_suspension(self.begun, limit);
+        let mut pause = self.pauses.next().unwrap_or(client.options.backoff_max);
+        let mut next = None;
+        match classify(status) {
+            Verdict::Final(error) => return Err(error.at(&node.endpoint)),
+            Verdict::Local(error) if is_fixed => return Err(error),
+            Verdict::Local(error) => {
+                self.attempts.note(&node.endpoint, error.to_string(), true);
+                self.round.refused(at, error);
+                client.leave(at, route);
+                pause = Duration::ZERO;
+            }
+            Verdict::AskLeader(id) => {
+                self.attempts.note(&node.endpoint, format!("names {id} as the leader"), true);
+                self.round.failed(at, true);
+                next = client.position(id).filter(|_| route == Route::Leader);
+                self.redirects += 1;
+                if next.is_some() && self.redirects <= REDIRECTS_MAX {
+                    pause = Duration::ZERO;
+                }
+            }
+            Verdict::Wait(problem, delay) => {
+                self.attempts.note(&node.endpoint, problem.message().to_owned(), true);
+                self.round.failed(at, true);
+                // A refusal that it only passes on is the leader's, and the same everywhere.
+                let is_own = !is_fixed && problem.coordinator() == Some(node.endpoint.id);
+                let is_late = delay + client.options.attempt_min >= self.deadline.left();
+                if is_own && is_late {
+                    self.round.refused(at, CallError::Refused(problem));
+                    pause = Duration::ZERO;
+                } else if let Some(other) = self.round.not_asked(at).filter(|_| is_own) {
+                    (next, pause) = (Some(other), Duration::ZERO);
+                } else if is_late && !self.is_in_doubt {
+                    // After an attempt in doubt, the outcome stays unknown.
+                    return Err(CallError::Refused(problem));
+                } else {
+                    (next, pause) = (Some(at), delay);
+                }
+            }
+            Verdict::Again(RetryCause { why, unknown: maybe, answered, delay }) => {
+                if is_fixed || !client.removed.contains(&node.endpoint.id) {
+                    self.attempts.note(&node.endpoint, why, answered);
+                }
+                self.round.failed(at, answered);
+                self.is_in_doubt |= maybe && node.connected.load(Ordering::SeqCst);
+                pause = delay.unwrap_or(pause).min(client.options.backoff_max);
+                // Also for the next call: one that hangs may use up the whole self.deadline.
+                client.leave(at, route);
+            }
+        }
+        if !is_fixed {
+            self.at = next.unwrap_or_else(|| self.round.next(at));
+        }
+        if self.round.is_refused() || pause + client.options.attempt_min >= self.deadline.left() {
+            return Err(self.give_up());
+        }
+        Ok(pause)
+    }
+
+    fn give_up(&mut self) -> CallError {
+        let attempts = mem::take(&mut self.attempts);
+        if self.is_in_doubt {
+            return CallError::OutcomeUnknown { request_id: self.request_id.to_owned(), attempts };
+        }
+        self.round.take_refusal().unwrap_or(CallError::Unreachable { attempts })
+    }
+}
