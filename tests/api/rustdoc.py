@@ -25,9 +25,10 @@ def document(source: Path, name: str, arguments: Iterable[str] = (), variables: 
 
 
 def is_product(package: Json, root: Path) -> bool:
-    """Tests and benchmarks promise no API."""
+    """Tests, benchmarks and the internal macro promise no API."""
     folder = Path(package["manifest_path"]).relative_to(root).parts[0]
-    return package["name"].startswith("quorate") and folder not in ("tests", "bench")
+    name = package["name"]
+    return name.startswith("quorate") and name != "quorate-macros" and folder not in ("tests", "bench")
 
 
 def checked_libraries(messages: list[Json]) -> dict[str, Json]:

@@ -13,11 +13,15 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand};
 const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-attest", &[]),
     ("quorate-harness", &[]),
+    ("quorate-macros", &[]),
     ("quorate-core", &["quorate-attest"]),
     ("quorate-store", &["quorate-attest", "quorate-core"]),
     ("quorate-proto", &["quorate-attest"]),
-    ("quorate-coordinator", &["quorate-attest", "quorate-core", "quorate-proto", "quorate-store"]),
-    ("quorate-node", &["quorate-attest", "quorate-proto"]),
+    (
+        "quorate-coordinator",
+        &["quorate-attest", "quorate-core", "quorate-macros", "quorate-proto", "quorate-store"],
+    ),
+    ("quorate-node", &["quorate-attest", "quorate-macros", "quorate-proto"]),
     (
         "quorate-ops",
         &["quorate-attest", "quorate-coordinator", "quorate-core", "quorate-node", "quorate-proto"],
@@ -195,6 +199,22 @@ fn the_demo_and_the_tests_share_their_dependency_builds() {
     assert!(demo.iter().any(|line| line.starts_with("tokio ")), "{demo:?}");
     let rebuilt: Vec<_> = demo.difference(&tests).collect();
     assert!(rebuilt.is_empty(), "add the tests' features to tests/features: {rebuilt:#?}");
+}
+
+#[test]
+fn the_dist_profile_optimises_every_package_fully() {
+    let text = std::fs::read_to_string(root().join("Cargo.toml")).expect("the manifest");
+    let manifest: toml::Table = text.parse().expect("TOML");
+    let packages =
+        |profile: &str| manifest["profile"][profile]["package"].as_table().expect(profile);
+    for (name, inherited) in packages("release") {
+        let settings = packages("dist").get(name).unwrap_or(inherited);
+        assert_eq!(
+            settings["opt-level"].as_integer(),
+            Some(3),
+            "add {name} to [profile.dist.package]"
+        );
+    }
 }
 
 /// Returns the crates that `package` links when it is built alone, with only its own features.

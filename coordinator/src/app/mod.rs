@@ -333,19 +333,23 @@ impl Components {
         initialized.map_err(|error| StartError::Raft(error.to_string()))
     }
 
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        self.tasks.spawn(quorate_proto::task::boxed(task));
+    }
+
     fn spawn_tasks(&self, raft: &Raft) {
         let (handle, stop) = (&self.replica.handle, &self.stop);
-        self.tasks.spawn(raft::timer::keep(handle.clone(), self.config.raft, stop.clone()));
-        self.tasks.spawn(crate::tasks::handover::keep(handle.clone(), stop.clone()));
-        self.tasks.spawn(follow_charter(handle.clone(), stop.clone()));
+        self.spawn(raft::timer::keep(handle.clone(), self.config.raft, stop.clone()));
+        self.spawn(crate::tasks::handover::keep(handle.clone(), stop.clone()));
+        self.spawn(follow_charter(handle.clone(), stop.clone()));
         let leaves = handle.leaves().watch();
-        self.tasks.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));
-        self.tasks.spawn(raft::time_reset::compact_after_resets(handle.clone(), stop.clone()));
-        self.tasks.spawn(crate::tasks::alarms::tell(handle.clone(), stop.clone()));
-        self.tasks.spawn(crate::tasks::timers::tell(handle.clone(), stop.clone()));
-        self.tasks.spawn(crate::telemetry::count_samples(stop.clone()));
-        self.tasks.spawn(leader::support(handle.clone(), stop.clone()));
-        self.tasks.spawn(leader::lead(
+        self.spawn(membership::reconcile(handle.clone(), leaves, stop.clone()));
+        self.spawn(raft::time_reset::compact_after_resets(handle.clone(), stop.clone()));
+        self.spawn(crate::tasks::alarms::tell(handle.clone(), stop.clone()));
+        self.spawn(crate::tasks::timers::tell(handle.clone(), stop.clone()));
+        self.spawn(crate::telemetry::count_samples(stop.clone()));
+        self.spawn(leader::support(handle.clone(), stop.clone()));
+        self.spawn(leader::lead(
             leader::Parts {
                 handle: handle.clone(),
                 signer: self.signer.clone(),
@@ -354,8 +358,8 @@ impl Components {
             },
             stop.clone(),
         ));
-        self.tasks.spawn(raft::watch_core(raft.clone(), self.replica.fault.clone(), stop.clone()));
-        self.tasks.spawn(become_ready(handle.clone(), self.served.readiness.clone(), stop.clone()));
+        self.spawn(raft::watch_core(raft.clone(), self.replica.fault.clone(), stop.clone()));
+        self.spawn(become_ready(handle.clone(), self.served.readiness.clone(), stop.clone()));
     }
 }
 

@@ -118,7 +118,7 @@ impl Notifier {
         }
         let event = Event { kind: event::TEST_CLOSED.to_owned(), ..test };
         let (own, sinks) = (self.own.clone(), vec![sink.name.clone()]);
-        tokio::spawn(async move {
+        quorate_proto::task::spawn(async move {
             tokio::time::sleep(TEST_LASTS).await;
             own.enqueue(vec![Queued { event, sinks, is_open: false }]);
         });

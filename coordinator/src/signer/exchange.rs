@@ -191,6 +191,7 @@ impl ExchangeServer {
 }
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl exchange_server::Exchange for ExchangeServer {
     async fn offer(
         &self,

@@ -78,7 +78,7 @@ impl StateFile {
                 tracing::warn!(%path, %error, "cannot save the verified state; a restart takes longer");
             }
         });
-        self.writing = Some(tokio::spawn(async { drop(written.await) }));
+        self.writing = Some(quorate_proto::task::spawn(async { drop(written.await) }));
     }
 
     async fn finish_writing(&mut self) {

@@ -285,7 +285,7 @@ impl Task {
             self.proposed.insert(leaf, (refusals.len(), Instant::now()));
             let handle = self.handle.clone();
             let asked = Submission::internally(Body::Refuse(refusals));
-            tokio::spawn(async move {
+            quorate_proto::task::spawn(async move {
                 match handle.propose(asked).await.map(|written| written.outcome) {
                     Ok(Ok(_)) => {}
                     Ok(Err(rejection)) => tracing::warn!(%rejection, "refusals were rejected"),

@@ -157,7 +157,7 @@ pub(crate) async fn start_resuming(
         task.refused.keep_own(Signed::new(refused.refusal, vec![refused.line]));
     }
     task.recall(signed);
-    tokio::spawn(task.run(messages, stop));
+    quorate_proto::task::spawn(task.run(messages, stop));
     Ok(handle)
 }
 
@@ -367,7 +367,7 @@ impl Task {
             Message::LogLine(checkpoint, answer) => {
                 let Ok(view) = self.handle.leaves().view() else { return };
                 let sign_once = self.sign_once.clone();
-                tokio::spawn(async move {
+                quorate_proto::task::spawn(async move {
                     if let Ok(Some(line)) = sign_once.log_line(checkpoint, view).await {
                         drop(answer.send(line));
                     }

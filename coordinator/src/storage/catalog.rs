@@ -99,7 +99,7 @@ impl Catalog {
 
     fn spawn(handle: Handle, mut file: Option<IndexFile<Index>>, stop: CancellationToken) -> Self {
         let (tell, index) = watch::channel(Index::default());
-        tokio::spawn(async move {
+        quorate_proto::task::spawn(async move {
             let mut sizes = handle.leaves().watch();
             loop {
                 if let Some(file) = &mut file {

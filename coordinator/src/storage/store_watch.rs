@@ -20,7 +20,7 @@ impl StoreWatch {
     /// Measures `quota` until `stop`. The first measurement is made here.
     pub fn start(quota: Quota, stop: CancellationToken) -> std::io::Result<Self> {
         let (tell, usage) = watch::channel(quota.measure()?);
-        tokio::spawn(async move {
+        quorate_proto::task::spawn(async move {
             loop {
                 tokio::select! {
                     () = stop.cancelled() => return,

@@ -101,11 +101,11 @@ impl Presence {
     ) -> Self {
         let presence = Self { memory: Arc::default(), started: Instant::now(), readings };
         let (saving, watched, stopped) = (presence.clone(), handle.clone(), stop.clone());
-        tokio::spawn(
-            async move { stopped.run_until_cancelled(saving.save(watched, data_dir)).await },
-        );
+        quorate_proto::task::spawn(async move {
+            stopped.run_until_cancelled(saving.save(watched, data_dir)).await
+        });
         let replicating = presence.clone();
-        tokio::spawn(async move {
+        quorate_proto::task::spawn(async move {
             stop.run_until_cancelled(async {
                 loop {
                     tokio::time::sleep(LOOK_EVERY).await;

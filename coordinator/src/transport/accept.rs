@@ -101,7 +101,7 @@ pub fn accept(
         departures,
         ready,
     };
-    tokio::spawn(acceptor.run(listener, stop));
+    quorate_proto::task::spawn(acceptor.run(listener, stop));
     ReceiverStream::new(accepted)
 }
 
@@ -146,7 +146,7 @@ impl Acceptor {
         *self.open.entry(remote.ip()).or_default() += 1;
         gauge!("quorate_connections").increment(1.0);
         let lease = Lease { address: remote.ip(), closed: self.closed.clone(), _permit: permit };
-        tokio::spawn(secure(
+        quorate_proto::task::spawn(secure(
             socket,
             remote,
             self.authentication.clone(),

@@ -29,6 +29,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::SignedError;
@@ -297,7 +298,7 @@ impl Running {
         }
         drop((self.view, self.reloader, self.pulse));
         // The last handle is gone: the thread has written all it was asked to.
-        let _joined = tokio::task::spawn_blocking(move || self.journal.join()).await;
+        let _joined = quorate_proto::blocking::on_a_thread(move || self.journal.join()).await;
         first
     }
 
@@ -306,6 +307,11 @@ impl Running {
         part: &'static str,
         task: impl Future<Output = Result<(), String>> + Send + 'static,
     ) {
+        self.spawn_boxed(part, Box::pin(task));
+    }
+
+    /// Not generic, so that tokio's task code is compiled once for all parts.
+    fn spawn_boxed(&mut self, part: &'static str, task: BoxFuture<'static, Result<(), String>>) {
         let stop = self.stop.clone();
         self.tasks.spawn(async move {
             tokio::select! {

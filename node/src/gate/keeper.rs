@@ -251,7 +251,7 @@ impl Gatekeeper {
         let _standing = identity.as_ref().map(|identity| identity.standing(Some(history)));
         // The state is written even if the record is not: it shows a replacement too.
         let write = move || identity.map_or(Ok(()), |it| it.record()).and(state.write(&path));
-        let wrote = tokio::task::spawn_blocking(write).await;
+        let wrote = quorate_proto::blocking::on_a_thread(write).await;
         match wrote.unwrap_or_else(|failure| Err(io::Error::other(failure))) {
             Ok(()) => {
                 self.written = Some(now);

@@ -338,7 +338,7 @@ impl Supervisor {
             .ok_or_else(|| failed(io::Error::other("it is not in /proc")))?;
         self.launched.store(started.pid, SeqCst);
         let written = pid_file::write(path, before.as_ref(), started);
-        drop(tokio::spawn(self.clone().reap(child, started)));
+        drop(quorate_proto::task::spawn(self.clone().reap(child, started)));
         written.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
         Ok(started)
     }

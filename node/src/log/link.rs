@@ -234,6 +234,7 @@ fn unreadable(what: &str) -> Asked {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Quorum for Link {
     async fn certificate(
         &self,

@@ -243,6 +243,7 @@ fn due_key(mode: &str) -> String {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for Modes {
     fn describe(&self) -> Description {
         let each = self.modes.values().flat_map(|mode| mode.kinds.iter().chain(&[Kind::Resume]));

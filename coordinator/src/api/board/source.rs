@@ -47,6 +47,7 @@ macro_rules! reads {
         }
 
         #[tonic::async_trait]
+        #[quorate_macros::cache_send_proofs]
         impl ReadRpcs for Context {
             $(async fn $method(&self, mut request: pb::$request) -> ReadResult<pb::$response> {
                 request.consistency = STALE;
@@ -130,6 +131,7 @@ fn active_only<T>(mut request: Request<T>) -> Request<T> {
 }
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Source for Context {
     async fn status(&self) -> ReadResult<pb::GetStatusResponse> {
         Ok(StatusService::get_status(self, Request::new(status_request())).await?.into_inner())

@@ -23,6 +23,7 @@ use crate::replica::handle::{ProposeError, Submission};
 use crate::replica::{error, verify};
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Agents for Context {
     async fn observe(
         &self,

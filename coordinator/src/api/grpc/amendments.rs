@@ -41,6 +41,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(1);
 const RETRY_REFUSED_AFTER: Duration = Duration::from_secs(10);
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Amendments for Context {
     async fn present(
         &self,

@@ -33,6 +33,7 @@ use crate::replica::{authority, error::malformed, verify};
 const ONE_CLUSTER: &str = "ask for one cluster";
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Automation for Context {
     async fn submit_act(
         &self,

@@ -38,6 +38,7 @@ async fn bar_older_programs(handle: &Handle) {
 }
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Charters for Context {
     async fn get_charter(
         &self,

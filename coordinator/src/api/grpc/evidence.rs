@@ -56,6 +56,7 @@ struct Ban {
 }
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Evidence for Context {
     async fn submit_evidence(
         &self,

@@ -32,6 +32,7 @@ use crate::replica::{
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl EvidenceCopies for Context {
     async fn put_copy(
         &self,

@@ -29,6 +29,7 @@ use crate::replica::{authority, verify};
 pub(super) const AGE_MAX: Duration = Duration::from_secs(5);
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Executors for Context {
     async fn check_in(
         &self,

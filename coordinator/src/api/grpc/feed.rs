@@ -210,7 +210,7 @@ impl Feed {
         tell.rotate_left(place);
         let publisher = Publisher { handle, tell, newest: FeedState::default(), waits: None };
         let certified = signer.certified();
-        tokio::spawn(async move {
+        quorate_proto::task::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
                 ended = publisher.run(certified) => if let Err(error) = ended {

@@ -15,6 +15,7 @@ use super::{Context, caller};
 use crate::replica::error::malformed;
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Hosts for Context {
     async fn exchange_confirmations(
         &self,

@@ -38,6 +38,7 @@ pub(super) const BYTES_MAX: usize = 2 << 20;
 type ResponseStream<T> = ReceiverStream<Result<T, Status>>;
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Log for Context {
     async fn get_checkpoint(
         &self,

@@ -146,7 +146,7 @@ pub(crate) fn routes(
         };
     }
     let (reporter, health) = tonic_health::server::health_reporter();
-    tokio::spawn(report_health(context.clone(), reporter));
+    quorate_proto::task::spawn(report_health(context.clone(), reporter));
     let routes = routes
         .add_service(limited!(AgentsServer, AGENT_BYTES_MAX))
         .add_service(limited!(AutomationServer, SMALL_BYTES_MAX))

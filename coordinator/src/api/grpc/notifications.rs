@@ -24,6 +24,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(4);
 const PAGE_MAX: usize = 200;
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Notifications for Context {
     async fn list_drafts(
         &self,

@@ -35,6 +35,7 @@ enum Cursor {
 }
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Proposals for Context {
     async fn open_proposal(
         &self,

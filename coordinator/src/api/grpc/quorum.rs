@@ -29,6 +29,7 @@ const HAND_OVER: Duration = Duration::from_secs(4);
 const REACHABLE: Duration = Duration::from_secs(2);
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Quorum for Context {
     async fn list_coordinators(
         &self,

@@ -24,6 +24,7 @@ const PROBLEM_BYTES_MAX: usize = 600;
 const SECONDS_MAX: i64 = 253_402_300_799;
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Readings for Context {
     async fn check_in_with_reading(
         &self,

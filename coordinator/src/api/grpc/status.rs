@@ -23,6 +23,7 @@ use crate::tasks::timers;
 pub(crate) const UNACKNOWLEDGED_MAX: usize = 20;
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl StatusService for Context {
     async fn get_status(
         &self,

@@ -11,6 +11,7 @@ use super::{Context, caller, show};
 use crate::replica::verify;
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Votes for Context {
     async fn submit_vote(
         &self,

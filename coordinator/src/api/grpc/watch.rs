@@ -47,7 +47,7 @@ pub(super) fn spawn<T: Send + 'static>(
     events: mpsc::Sender<Result<T, Status>>,
     watch: impl Future<Output = Result<(), Status>> + Send + 'static,
 ) {
-    tokio::spawn(async move {
+    quorate_proto::task::spawn(async move {
         let _watching = watching;
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),

@@ -180,6 +180,7 @@ fn fatal(error: &dyn std::fmt::Display) -> Status {
 type Messages = Pin<Box<dyn Stream<Item = Result<Message, Status>> + Send>>;
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl raft_server::Raft for RaftServer {
     type StreamAppendStream = Messages;
 

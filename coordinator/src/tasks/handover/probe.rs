@@ -68,6 +68,7 @@ impl Prober {
 }
 
 #[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Reachability for Prober {
     async fn check(
         &self,

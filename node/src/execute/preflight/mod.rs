@@ -136,7 +136,7 @@ impl Preflighter {
                     for id in listed {
                         streams.entry(id).or_insert_with(|| {
                             let stream = self.link.check_ins.clone().run(id, answered.clone());
-                            AbortOnDropHandle::new(tokio::spawn(stream))
+                            AbortOnDropHandle::new(quorate_proto::task::spawn(stream))
                         });
                     }
                 }

@@ -45,6 +45,7 @@ struct Answer {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl BanList for HttpBanList {
     fn about(&self) -> (String, Vec<String>) {
         let gap = "the agent cannot check that the member really refuses a listed peer";

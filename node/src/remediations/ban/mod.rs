@@ -308,6 +308,7 @@ fn inconclusive(after: Witness, difference: String) -> Verdict {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl<L: BanList> Adapter for BanAdapter<L> {
     fn describe(&self) -> Description {
         let (system, gaps) = self.list.about();
@@ -402,6 +403,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl<L: BanList> Detector for BanAdapter<L> {
     /// The proven forgers who are not listed yet.
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
@@ -424,6 +426,7 @@ impl<L: BanList> Detector for BanAdapter<L> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl<L: BanList> Bans for BanAdapter<L> {
     async fn evidence(
         &self,

@@ -187,6 +187,7 @@ fn banned(element: &Value) -> Option<(IpAddr, Option<String>)> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Blocker for Nftables {
     fn about(&self) -> (String, Vec<String>) {
         let gap = "it blocks addresses, not keys: the peer can move, and others can relay for it";

@@ -49,6 +49,7 @@ fn witness(backup: Option<&Backup>) -> Witness {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for TestRestore {
     fn describe(&self) -> Description {
         let kinds = PARAMETERS.kinds.to_vec();

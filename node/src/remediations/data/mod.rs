@@ -112,6 +112,7 @@ impl Data {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for Data {
     fn describe(&self) -> Description {
         let (system, kinds) = (NAME.to_owned(), self.kinds.clone());
@@ -182,6 +183,7 @@ impl Adapter for Data {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl ClusterView for Data {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         self.system.position(deadline).await
@@ -194,6 +196,7 @@ impl ClusterView for Data {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for Data {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         self.system.read(deadline).await

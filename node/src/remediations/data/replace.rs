@@ -346,5 +346,5 @@ fn expected(witness: &Witness) -> Reading {
 }
 
 async fn discard(swap: Swap) {
-    drop(tokio::task::spawn_blocking(move || swap.discard()).await);
+    drop(quorate_proto::blocking::on_a_thread(move || swap.discard()).await);
 }

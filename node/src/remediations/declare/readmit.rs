@@ -210,6 +210,7 @@ pub(crate) fn has_opened_gate(config: &GateConfig, prepared: &Prepared) -> bool 
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for ReadmitAdapter {
     fn describe(&self) -> Description {
         Description {

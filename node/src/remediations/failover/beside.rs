@@ -39,6 +39,7 @@ impl FenceBeside {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for FenceBeside {
     fn describe(&self) -> Description {
         let (mut both, system) = (self.fence.describe(), self.system.describe());

@@ -75,6 +75,7 @@ impl Commands {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for Commands {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         Ok(self.status(&self.own, deadline).await?.reading)
@@ -82,6 +83,7 @@ impl MemberReader for Commands {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Replication for Commands {
     fn name(&self) -> &'static str {
         "failover"

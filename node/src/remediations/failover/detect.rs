@@ -75,6 +75,7 @@ impl Promote {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Detector for Promote {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind != Kind::Failover {

@@ -246,6 +246,7 @@ impl Isolate {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for Isolate {
     fn describe(&self) -> Description {
         Description {

@@ -315,6 +315,7 @@ fn prepared(
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for Promote {
     fn describe(&self) -> Description {
         Description {

@@ -17,6 +17,7 @@ impl ClusterView for Group {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl RestartJudge for Group {
     async fn before(&self, _deadline: Duration) -> (Witness, Vec<Precondition>) {
         let lack = self.driver.can_start().await.err();

@@ -81,6 +81,7 @@ fn missing(action: &Action, now: &Witness) -> Option<&'static str> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for RevokeKey {
     fn describe(&self) -> Description {
         Description {

@@ -63,6 +63,7 @@ impl Dependency {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Remedy for Dependency {
     async fn measure(
         &self,

@@ -130,6 +130,7 @@ fn describe(mut witness: Witness, name: &str, found: &Selection) -> Witness {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Remedy for Disk {
     async fn measure(
         &self,

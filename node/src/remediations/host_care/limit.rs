@@ -75,6 +75,7 @@ impl Limit {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Remedy for Limit {
     async fn measure(
         &self,

@@ -265,6 +265,7 @@ impl HostCare {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for HostCare {
     fn describe(&self) -> Description {
         let configured = [

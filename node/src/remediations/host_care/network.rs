@@ -94,6 +94,7 @@ impl Network {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Remedy for Network {
     async fn measure(
         &self,

@@ -34,6 +34,7 @@ const JUDGING_MIN: Duration = Duration::from_secs(2);
 const RECHECK: Duration = Duration::from_secs(2);
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for JudgedRestart {
     fn describe(&self) -> Description {
         self.restarter.describe()

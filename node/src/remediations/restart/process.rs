@@ -255,6 +255,7 @@ impl ProcessAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for ProcessAdapter {
     fn describe(&self) -> Description {
         Description {
@@ -328,6 +329,7 @@ impl Adapter for ProcessAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberControl for ProcessAdapter {
     fn note_answer(&self) {
         self.startup.note_answer();

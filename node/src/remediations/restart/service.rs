@@ -223,6 +223,7 @@ impl ServiceAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for ServiceAdapter {
     fn describe(&self) -> Description {
         Description {
@@ -311,6 +312,7 @@ impl Adapter for ServiceAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberControl for ServiceAdapter {
     /// Asks which run has answered, once for each run.
     fn note_answer(&self) {
@@ -318,7 +320,7 @@ impl MemberControl for ServiceAdapter {
             return;
         }
         let adapter = self.clone();
-        drop(tokio::spawn(async move {
+        drop(quorate_proto::task::spawn(async move {
             if adapter.follow().await.is_ok() {
                 adapter.mark_answered();
             }

@@ -304,6 +304,7 @@ impl SystemdAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for SystemdAdapter {
     fn describe(&self) -> Description {
         let has = |prefix: &str| self.units.keys().any(|target| target.starts_with(prefix));
@@ -379,6 +380,7 @@ impl Adapter for SystemdAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberControl for SystemdAdapter {
     fn note_answer(&self) {
         self.startup.note_answer();

@@ -124,6 +124,7 @@ fn single(entry: &str) -> Option<IpAddr> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Blocker for Node {
     fn about(&self) -> (String, Vec<String>) {
         let gap = "the node exempts its manual (addnode) and allow-listed (noban) peers from bans";

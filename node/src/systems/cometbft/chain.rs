@@ -14,6 +14,7 @@ use super::{CometAdapter, OTHERS};
 use crate::action::chain::{Chain, ChainState, Conflict, Peer, Validator, ValidatorName};
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Chain for CometAdapter {
     async fn state(&self, deadline: Duration) -> Result<ChainState, String> {
         let Look::Following(now) = self.look(deadline).await? else {

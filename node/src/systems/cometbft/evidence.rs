@@ -29,6 +29,7 @@ const DUPLICATE_VOTE: &str = "tendermint/DuplicateVoteEvidence";
 pub(crate) struct CometBft;
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Protocol for CometBft {
     type Key = VerifyingKey;
     type ChainId = String;

@@ -183,6 +183,7 @@ fn measure(value: Option<impl ToString>) -> Measure {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for CometAdapter {
     fn describe(&self) -> Description {
         let (kinds, judges, gaps) = Default::default();
@@ -224,6 +225,7 @@ impl Adapter for CometAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl ClusterView for CometAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         within(deadline, self.own.status()).await.ok().map(|status| status.height)

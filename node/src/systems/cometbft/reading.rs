@@ -27,6 +27,7 @@ pub(super) enum Standing {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for CometAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let look = self.look(deadline * 2 / 3).await.map_err(|why| {

@@ -21,6 +21,7 @@ const POLL: Duration = Duration::from_millis(250);
 const ASK: Duration = Duration::from_secs(3);
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl RestartJudge for CometAdapter {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
         // A node that hangs must leave time for the restarting adapter's own checks.

@@ -249,7 +249,7 @@ impl Client {
         let begin = |session: &mut Session| !std::mem::replace(&mut session.is_logging_in, true);
         if self.session.send_if_modified(begin) {
             let client = self.clone();
-            drop(tokio::spawn(async move {
+            drop(quorate_proto::task::spawn(async move {
                 let failed = client.authenticate(Instant::now() + LOGIN).await.err();
                 client.session.send_modify(|session| {
                     session.is_logging_in = false;

@@ -268,6 +268,7 @@ impl Liveness {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for EtcdAdapter {
     fn describe(&self) -> Description {
         Description {
@@ -449,6 +450,7 @@ impl Adapter for EtcdAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl ClusterView for EtcdAdapter {
     /// Unlike a probe, it does not hash the keys.
     async fn signals(&self, _action: &Action, deadline: Duration) -> Option<Observation> {

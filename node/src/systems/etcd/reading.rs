@@ -34,6 +34,7 @@ pub(super) fn history(id: u64) -> Option<Word> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for EtcdAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let end = Instant::now() + deadline.mul_f32(0.9);

@@ -64,6 +64,7 @@ impl EtcdAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl RestartJudge for EtcdAdapter {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
         let each = ASK.min(deadline);

@@ -18,6 +18,7 @@ const VOTER: &str = "voter:";
 pub(super) const AUTH: &str = "auth";
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Snapshots for EtcdAdapter {
     async fn snapshot(&self, folder: &Path, deadline: Duration) -> Result<(), String> {
         let path = folder.join(DB);

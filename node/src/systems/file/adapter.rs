@@ -180,6 +180,7 @@ impl FileAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for FileAdapter {
     fn describe(&self) -> Description {
         let kinds = vec![Kind::DeclareDead];
@@ -274,6 +275,7 @@ impl Adapter for FileAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl ClusterView for FileAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         self.read_running(deadline).await.ok()?.position

@@ -108,6 +108,7 @@ impl FileAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Starts for FileAdapter {
     fn needs(&self, start: StartKind) -> bool {
         let file = &self.here.file;
@@ -253,6 +254,7 @@ impl Joiner {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for Joiner {
     fn describe(&self) -> Description {
         Description { kinds: vec![Kind::Readmit], judges: Vec::new(), ..self.0.describe() }

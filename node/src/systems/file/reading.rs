@@ -20,6 +20,7 @@ use crate::action::MemberReader;
 const KEYS: [&str; 5] = ["participating", "serving", "role", "history", "position"];
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for FileAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         // The command that reads the disk may start the program, whose answers are not the member's.

@@ -135,6 +135,7 @@ impl FileAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl RestartJudge for FileAdapter {
     async fn before(&self, _deadline: Duration) -> (Witness, Vec<Precondition>) {
         if self.is_restarting() {

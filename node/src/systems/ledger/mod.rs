@@ -302,6 +302,7 @@ fn answer(said: Result<(bool, String), String>) -> Execution {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for LedgerAdapter {
     fn describe(&self) -> Description {
         let mut kinds = vec![Kind::AddMember, Kind::RemoveMember];
@@ -454,6 +455,7 @@ impl Adapter for LedgerAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl ClusterView for LedgerAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         self.own_position(deadline).await

@@ -20,6 +20,7 @@ use crate::host::{patience, place};
 const OTHERS: Duration = Duration::from_secs(1);
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for LedgerAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let own = self.own_status(deadline.mul_f32(0.7)).await.map_err(|why| {

@@ -13,6 +13,7 @@ use crate::action::{Precondition, RestartJudge, Verdict, Witness};
 use crate::toolkit::wait::Wait;
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl RestartJudge for LedgerAdapter {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
         let now = self.ask(deadline).await;

@@ -24,6 +24,7 @@ use crate::transport::HttpAddress;
 pub(crate) struct Neo;
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Protocol for Neo {
     type Key = VerifyingKey;
     /// The network magic.

@@ -265,6 +265,7 @@ fn move_away(store: &std::path::Path) -> std::io::Result<()> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for NeoAdapter {
     fn describe(&self) -> Description {
         let kinds = vec![Kind::ForceViewChange, Kind::ResetPeers, Kind::Restart];
@@ -356,6 +357,7 @@ impl Adapter for NeoAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl ClusterView for NeoAdapter {
     async fn signals(&self, action: &Action, deadline: Duration) -> Option<Observation> {
         let (mut chain, process) =
@@ -366,6 +368,7 @@ impl ClusterView for NeoAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Detector for NeoAdapter {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind == Kind::ResetPeers {

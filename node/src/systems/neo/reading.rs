@@ -26,6 +26,7 @@ const NOT_SIGNING: &str = "it follows the chain, but has not been seen voting fo
                            primary; check its consensus service, its wallet and its log";
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for NeoAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let tip = patience::timeout(deadline / 2, self.own.tip()).await;

@@ -27,6 +27,7 @@ use crate::host::patience;
 const LOOKUP: Duration = Duration::from_millis(500);
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Chain for NeoAdapter {
     async fn state(&self, deadline: Duration) -> Result<ChainState, String> {
         let state = patience::timeout(deadline, Box::pin(self.read_state())).await.ok().flatten();

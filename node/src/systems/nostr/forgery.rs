@@ -127,7 +127,7 @@ impl Evidence {
 /// The event in a file; none if there is no such file.
 async fn read(file: &Path) -> Result<Option<Value>, String> {
     let path = file.to_owned();
-    let read = tokio::task::spawn_blocking(|| read_optional(path, EVENT_BYTES_MAX)).await;
+    let read = quorate_proto::blocking::on_a_thread(|| read_optional(path, EVENT_BYTES_MAX)).await;
     let read = read.unwrap_or_else(|failure| Err(failure.into()));
     let read = read.map_err(|error| format!("{}: {error}", file.display()))?;
     let Some(bytes) = read else { return Ok(None) };

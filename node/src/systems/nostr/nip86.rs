@@ -152,6 +152,7 @@ impl Nip86 {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl BanList for Nip86 {
     fn about(&self) -> (String, Vec<String>) {
         let mut gaps = vec![

@@ -193,6 +193,7 @@ fn blacklist(answer: &Value) -> Result<BTreeSet<String>, String> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl BanList for Nostream {
     fn about(&self) -> (String, Vec<String>) {
         let mut gaps = vec![

@@ -38,6 +38,7 @@ pub(super) fn names(folder: &Path) -> io::Result<Vec<std::ffi::OsString>> {
 struct Folder(PathBuf);
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl WalFiles for Folder {
     async fn names(&mut self) -> Result<Vec<String>, String> {
         let names = at(&self.0, names).await?;
@@ -109,6 +110,7 @@ pub(super) struct DirectoryReader {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for DirectoryReader {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         if self.probe.presence(deadline).await != Presence::Somebody {

@@ -48,6 +48,7 @@ impl Postgres {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for Postgres {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let members = self.client.members();
@@ -85,6 +86,7 @@ impl MemberReader for Postgres {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Replication for Postgres {
     fn name(&self) -> &'static str {
         "postgres"

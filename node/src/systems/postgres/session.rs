@@ -69,6 +69,7 @@ impl Session {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl WalFiles for Session {
     async fn names(&mut self) -> Result<Vec<String>, String> {
         self.ask("SELECT to_json(ARRAY(SELECT pg_ls_dir('pg_wal')))").await

@@ -189,6 +189,7 @@ impl QfsAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for QfsAdapter {
     fn describe(&self) -> Description {
         let gaps = vec![

@@ -103,6 +103,7 @@ impl QfsAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for QfsAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let last = self.own.last.borrow().clone();

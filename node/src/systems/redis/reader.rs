@@ -230,6 +230,7 @@ impl Reader {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for Reader {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let unset = "the probe has no address of Redis; set [probe] address to redis://HOST:PORT";

@@ -190,6 +190,7 @@ impl<B: Blocker> AddressBan<B> {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl<B: Blocker> Adapter for AddressBan<B> {
     fn describe(&self) -> Description {
         let (system, gaps) = self.blocker.about();

@@ -285,6 +285,7 @@ pub struct UnknownKind {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for ExecAdapter {
     fn describe(&self) -> Description {
         let system = self.caller.name();
@@ -369,6 +370,7 @@ impl Adapter for ExecAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl ClusterView for ExecAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
         if !self.has_position {
@@ -380,6 +382,7 @@ impl ClusterView for ExecAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Detector for ExecAdapter {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if !self.finds.contains(&kind) {

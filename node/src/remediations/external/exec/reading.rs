@@ -75,6 +75,7 @@ impl ExecAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl MemberReader for ExecAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         self.read("read", deadline).await

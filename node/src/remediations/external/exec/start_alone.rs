@@ -192,6 +192,7 @@ impl StartAlone {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Starts for StartAlone {
     fn needs(&self, start: StartKind) -> bool {
         self.starts.contains(&start)
@@ -211,6 +212,7 @@ impl Starts for StartAlone {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for StartAlone {
     fn describe(&self) -> Description {
         self.program.describe()

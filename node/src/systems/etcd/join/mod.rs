@@ -37,6 +37,7 @@ pub(super) struct Joiner {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for Joiner {
     fn describe(&self) -> Description {
         Description { kinds: vec![Kind::Readmit], judges: Vec::new(), ..self.etcd.describe() }

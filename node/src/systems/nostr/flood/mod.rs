@@ -143,6 +143,7 @@ impl FloodAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Adapter for FloodAdapter {
     fn describe(&self) -> Description {
         let mut description = self.inner.describe();
@@ -194,6 +195,7 @@ impl Adapter for FloodAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Detector for FloodAdapter {
     async fn find(&self, kind: Kind, deadline: Duration) -> Vec<Finding> {
         if kind != Kind::BanPeer {
@@ -209,6 +211,7 @@ impl Detector for FloodAdapter {
 }
 
 #[async_trait]
+#[quorate_macros::cache_send_proofs]
 impl Bans for FloodAdapter {
     async fn evidence(
         &self,
