@@ -35,23 +35,35 @@ fn every_golden_script_produces_its_expected_output() {
     collect(&root, &mut scripts);
     scripts.sort();
     assert!(scripts.len() >= 40, "only {} scripts", scripts.len());
+    let failed: Vec<String> = std::thread::scope(|scope| {
+        let shares = scripts.chunks(scripts.len().div_ceil(8));
+        let threads: Vec<_> =
+            shares.map(|share| scope.spawn(|| differences(&root, share))).collect();
+        threads.into_iter().flat_map(|thread| thread.join().expect("the scripts run")).collect()
+    });
+    assert!(failed.is_empty(), "{}", failed.join("\n"));
+}
+
+/// Runs `scripts`, and returns the first difference of each that has one.
+fn differences(root: &Path, scripts: &[PathBuf]) -> Vec<String> {
     let update = std::env::var_os("UPDATE_GOLDENFILES").is_some();
     let mut failed = Vec::new();
     for path in scripts {
-        let text = fs::read_to_string(&path).expect("a script");
-        let name = path.strip_prefix(&root).expect("inside").display().to_string();
-        let answered = run(&name, &text);
+        let text = fs::read_to_string(path).expect("a script");
+        let name = path.strip_prefix(root).expect("inside").display().to_string();
+        let answered = std::panic::catch_unwind(|| run(&name, &text));
+        let answered = answered.unwrap_or_else(|_| panic!("{name} failed at its last event above"));
         if answered == text {
             continue;
         }
         if update {
             #[expect(clippy::disallowed_methods, reason = "the test rewrites its own scripts")]
-            fs::write(&path, answered).expect("rewritten");
+            fs::write(path, answered).expect("rewritten");
         } else {
             failed.push(format!("--- {name}\n{}", first_difference(&text, &answered)));
         }
     }
-    assert!(failed.is_empty(), "{}", failed.join("\n"));
+    failed
 }
 
 fn collect(folder: &Path, found: &mut Vec<PathBuf>) {
@@ -83,7 +95,7 @@ fn run(name: &str, text: &str) -> String {
     let mut out = String::new();
     for line in text.lines() {
         if let Some(event) = line.strip_prefix("> ") {
-            // Shown only if the test fails, with what went wrong below it.
+            // Shown only if the test fails.
             eprintln!("{name}: {event}");
             let answer = script.event(name, event);
             writeln!(out, "> {event}").expect("text");

@@ -1,5 +1,6 @@
 //! Reads of things that do not exist.
 
+use futures::StreamExt as _;
 use quorate_proto::identity::Role;
 use quorate_proto::pb::v1::agents_client::AgentsClient;
 use quorate_proto::pb::v1::log_client::LogClient;
@@ -155,8 +156,9 @@ async fn a_caller_is_limited_to_a_hundred_watches() {
     };
     let mut open = Vec::new();
     let mut refused = 0;
-    for at in 0..10_000 {
-        match watch(at).await {
+    let mut answers = futures::stream::iter(0..10_000).map(&watch).buffered(connections.len());
+    while let Some(answer) = answers.next().await {
+        match answer {
             Ok(stream) => open.push(stream),
             Err(status) => {
                 expected.check("one watch too many", &status);
@@ -164,6 +166,7 @@ async fn a_caller_is_limited_to_a_hundred_watches() {
             }
         }
     }
+    drop(answers);
     assert_eq!((open.len(), refused), (100, 9_900), "the limit of the configuration");
     // Closing one allows another to be opened.
     drop(open);

@@ -274,6 +274,8 @@ async fn a_replayed_vote_counts_once() {
 async fn ten_thousand_repetitions_of_a_vote_count_once() {
     // Not the first operator, who asks afterwards whether all is well, and must not be told to wait.
     const CALLERS: std::ops::RangeInclusive<usize> = 1..=3;
+    // Concurrent calls share a round of Raft. A caller may have four under way.
+    const CALLS_AT_ONCE: usize = 3;
     let mut site = Site::begin().await;
     let proposal = site.halt("service:a");
     site.open(&proposal).await;
@@ -281,13 +283,13 @@ async fn ten_thousand_repetitions_of_a_vote_count_once() {
     let first = submit(&site, note.clone()).await.expect("a vote").into_inner();
     let before = site.status().await;
     let mut calls = tokio::task::JoinSet::new();
-    for connection in CALLERS {
+    for connection in CALLERS.flat_map(|caller| [caller; CALLS_AT_ONCE]) {
         let votes = VotesClient::new(site.operator(connection));
         let note = note.clone();
         calls.spawn(async move {
             let mut repeated = 0;
             let mut limited = Vec::new();
-            for _ in 0..10_000 / CALLERS.count() {
+            for _ in 0..10_000_usize.div_ceil(CALLERS.count() * CALLS_AT_ONCE) {
                 let request = SubmitVoteRequest { note: note.clone(), ..Default::default() };
                 match votes.clone().submit_vote(request).await {
                     Ok(answer) if answer.get_ref().tally.as_ref().is_some_and(|t| t.have == 1) => {
