@@ -1,7 +1,9 @@
 //! Runs the commands of a manual page as a reader pastes them: every block, in order, in one shell.
 
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
+
+use quorate_harness::process::isolated;
 
 use crate::{binary, ports};
 
@@ -69,11 +71,10 @@ fn run_within(commands: &[String], limit: &str) -> Output {
     let path = format!("{}:{}", programs.display(), std::env::var("PATH").expect("PATH"));
     // With pipes, a daemon that outlives the shell would block the test for ever.
     let [stdout, stderr] = [(); 2].map(|()| tempfile::NamedTempFile::new().expect("a file"));
-    let status = Command::new("timeout")
+    let status = isolated("timeout")
         .args(["--kill-after=1m", limit, "bash", "-c", &script])
         .current_dir(place.path())
         .env("PATH", path)
-        .env_remove("QUORATE_CONFIG")
         .stdin(Stdio::null())
         .stdout(stdout.reopen().expect("a file"))
         .stderr(stderr.reopen().expect("a file"))

@@ -4,11 +4,11 @@
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitStatus};
+use std::process::ExitStatus;
 use std::time::Duration;
 
 use quorate_harness::launcher::Launcher;
-use quorate_harness::process::{Daemon, stat_field};
+use quorate_harness::process::{Daemon, isolated, stat_field};
 pub use quorate_harness::process::{Memory, cpu_time, write_executable};
 use rustix::process::Signal;
 
@@ -78,7 +78,7 @@ impl Process {
     pub fn start(&mut self) {
         assert!(!self.is_running(), "{} runs already", self.name);
         self.forget();
-        let mut command = Command::new(&self.program);
+        let mut command = isolated(&self.program);
         command.args(&self.arguments).envs(self.environment.iter().cloned());
         let child = Daemon::spawn_group(&mut command, &self.log);
         self.child = Some(child.unwrap_or_else(|error| panic!("{}: {error}", self.name)));

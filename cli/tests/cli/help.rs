@@ -4,14 +4,21 @@
 
 use std::process::Command;
 
+use quorate_harness::process::write_executable;
+
 #[test]
 fn help_and_errors_match_the_recorded_output() {
+    // trycmd cannot remove an inherited variable, such as the user's QUORATE_CONFIG.
+    let directory = tempfile::tempdir().expect("a directory");
+    let program = directory.path().join("quorate");
+    write_executable(
+        &program,
+        "#!/bin/sh\nexec env -i COLUMNS=100 NO_COLOR=1 \"$PROGRAM\" \"$@\"\n",
+    );
     trycmd::TestCases::new()
+        .register_bin("quorate", program)
         .case("tests/cmd/*.trycmd")
-        .env("COLUMNS", "100")
-        .env("NO_COLOR", "1")
-        .env("XDG_CONFIG_HOME", "/nonexistent")
-        .env("QUORATE_OUTPUT", "table");
+        .env("PROGRAM", env!("CARGO_BIN_EXE_quorate"));
 }
 
 /// Appends the help of the command at `path`, and of its subcommands, to `page`.

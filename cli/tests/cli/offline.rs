@@ -5,12 +5,21 @@ mod start;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use quorate_harness::ports;
+
 use crate::support::{command, example, quorate, text};
 
 fn init(directory: &Path) -> PathBuf {
+    init_at(directory, ports::block(14))
+}
+
+/// Writes a deployment that uses only the 14 ports from `port` on. The default ports may be in use.
+fn init_at(directory: &Path, port: u16) -> PathBuf {
+    let members = [1, 2, 3, 4].map(|n| format!("n{n}=127.0.0.1:{}", port + 9 + n)).join(",");
     let prod = directory.join("prod");
     let arguments = ["init", text(&prod), "--network", "example.org/prod", "--cluster", "shop"];
-    quorate(&[&arguments[..], &["--members", "n1,n2,n3,n4"]].concat()).good();
+    quorate(&[&arguments[..], &["--members", &members, "--port", &port.to_string()]].concat())
+        .good();
     prod
 }
 
@@ -265,12 +274,12 @@ fn without_a_quorum_the_exit_code_is_4_and_nothing_hangs() {
 #[test]
 fn a_silent_coordinator_leaves_a_short_timeout_time_for_the_others() {
     let directory = tempfile::tempdir().expect("a directory");
-    let config = init(directory.path()).join("config.toml");
-    let silent = std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
-    let address = silent.local_addr().expect("an address").to_string();
+    let port = ports::block(14);
+    let config = init_at(directory.path(), port).join("config.toml");
+    let first = format!("127.0.0.1:{port}");
+    let _silent = std::net::TcpListener::bind(&first).expect("a port");
     let written = fs::read_to_string(&config).expect("the configuration");
-    assert!(written.contains("127.0.0.1:7700"), "{written}");
-    fs::write(&config, written.replace("127.0.0.1:7700", &address)).expect("written");
+    assert!(written.contains(&first), "{written}");
     let status = ["--client-config", text(&config), "--timeout", "3s", "-o", "json", "status"];
     let error = quorate(&status).refused(4, "NO_QUORUM");
     let words = error["message"].as_str().unwrap_or_default();

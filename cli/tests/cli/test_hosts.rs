@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use quorate_harness::process::isolated;
 use quorate_harness::wait_until;
 use rustix::process::{Pid, Signal, geteuid, kill_process_group};
 use tempfile::TempDir;
@@ -214,7 +215,7 @@ fn steps_that_do_not_suit_the_system_are_refused_before_any_host_is_made() {
         ("neo", "lose n1", "the steps are four, "),
         ("neo-go", "crash n5", "begin with seven"),
     ] {
-        let mut test = Command::new(env!("CARGO_BIN_EXE_quorate"));
+        let mut test = isolated(env!("CARGO_BIN_EXE_quorate"));
         let run = RunOutput::from(
             test.args(["system", "test", system, "--steps", steps]).output().unwrap(),
         );

@@ -1,14 +1,13 @@
 //! A running `quorate board`.
 
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
 use serde_json::Value;
 
 use crate::launcher::set_context;
 use crate::poll;
-use crate::process::Daemon;
+use crate::process::{Daemon, isolated};
 
 /// `quorate board` on a free port. It ends when dropped.
 #[derive(Debug)]
@@ -23,7 +22,7 @@ impl Board {
     /// must be a new file. A `--listen` among the `arguments` replaces the free port.
     #[must_use]
     pub fn serve(quorate: &Path, config: &Path, arguments: &[&str], log: &Path) -> Self {
-        let mut command = Command::new(quorate);
+        let mut command = isolated(quorate);
         command.args(["board", "-o", "jsonl"]).args(arguments);
         if !arguments.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);

@@ -4,6 +4,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+pub use crate::process::hide_variables;
 use crate::process::{self, Daemon};
 
 /// A `quorate` program and a deployment's folder. It owns no process.
@@ -19,7 +20,7 @@ pub struct Launcher {
     pub logs: PathBuf,
     /// The working directory of `init` and the command line, by default this process's.
     pub directory: Option<PathBuf>,
-    /// `QUORATE_LOG` for the daemons, by default this process's.
+    /// `QUORATE_LOG` for the daemons.
     pub log_filter: Option<String>,
     /// Changes the environment that every process inherits.
     pub environment: fn(&mut Command),
@@ -106,13 +107,6 @@ impl Launcher {
 pub fn set_context(command: &mut Command, config: &Path, operator: Option<&str>) {
     command.env("QUORATE_CONFIG", config).env_remove("QUORATE_CONTEXT");
     command.envs(operator.map(|operator| ("QUORATE_CONTEXT", operator)));
-}
-
-/// Keeps a command from inheriting the variables whose names `is_hidden` accepts.
-pub fn hide_variables(command: &mut Command, is_hidden: impl Fn(&str) -> bool) {
-    for (name, _) in std::env::vars_os().filter(|(name, _)| is_hidden(&name.to_string_lossy())) {
-        command.env_remove(name);
-    }
 }
 
 /// Returns the standard output of a `quorate` that succeeded, or an error with all its output.

@@ -88,10 +88,32 @@ impl Drop for Daemon {
     }
 }
 
-/// Returns the command for a program and its arguments, behind a `prefix` that replaces itself with it.
+/// Returns whether an inherited variable would apply this host's own settings to a test's process.
+fn is_host_setting(name: &str) -> bool {
+    const PREFIXES: [&str; 5] = ["QUORATE_", "ETCD", "WATCHDOG_", "NOTIFY_SOCKET", "SSH_AUTH_SOCK"];
+    PREFIXES.iter().any(|prefix| name.starts_with(prefix))
+        || name.to_ascii_lowercase().ends_with("_proxy")
+}
+
+/// Returns a command that sees neither this host's variables for Quorate nor the user's client configuration.
+pub fn isolated(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
+    hide_variables(&mut command, is_host_setting);
+    command.env("XDG_CONFIG_HOME", "/nonexistent");
+    command
+}
+
+/// Keeps a command from inheriting the variables whose names `is_hidden` accepts.
+pub fn hide_variables(command: &mut Command, is_hidden: impl Fn(&str) -> bool) {
+    for (name, _) in std::env::vars_os().filter(|(name, _)| is_hidden(&name.to_string_lossy())) {
+        command.env_remove(name);
+    }
+}
+
+/// Returns the [`isolated`] command for a program and its arguments, behind a `prefix` that replaces itself with it.
 pub fn command(prefix: &[String], words: &[impl AsRef<OsStr>]) -> Command {
     let mut words = prefix.iter().map(OsStr::new).chain(words.iter().map(AsRef::as_ref));
-    let mut command = Command::new(words.next().expect("a program"));
+    let mut command = isolated(words.next().expect("a program"));
     command.args(words).stdin(Stdio::null());
     command
 }

@@ -3,10 +3,9 @@
 
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use std::process::Command;
 use std::time::Duration;
 
-use quorate_harness::process::Daemon;
+use quorate_harness::process::{Daemon, isolated};
 use quorate_harness::{ports, wait_until};
 use quorate_tests::binary;
 use rustix::process::Signal;
@@ -24,10 +23,9 @@ impl Unit {
         let address = folder.with_extension("socket");
         let socket = UnixDatagram::bind(&address).expect("a socket");
         socket.set_read_timeout(Some(TIMEOUT)).expect("a timeout");
-        let mut command = Command::new(binary::quorate());
+        let mut command = isolated(binary::quorate());
         command.args([role, "run", "--config"]).arg(folder.join(format!("{role}.toml")));
         command.env("NOTIFY_SOCKET", address).env("WATCHDOG_USEC", "4000000");
-        command.env_remove("WATCHDOG_PID");
         let daemon = Daemon::spawn(&mut command, &folder.with_extension("log")).expect("it starts");
         Self { daemon, socket }
     }
@@ -94,6 +92,6 @@ fn each_command_has_a_man_page_with_its_options_and_examples() {
 fn bash_completes_a_subcommand() {
     let script = r#"source <("$0" completions bash)
         COMP_WORDS=(quorate agent sta) COMP_CWORD=2; _quorate quorate sta agent; echo "${COMPREPLY[@]}""#;
-    let output = Command::new("bash").args(["-c", script]).arg(binary::quorate()).output();
+    let output = isolated("bash").args(["-c", script]).arg(binary::quorate()).output();
     assert_eq!(String::from_utf8_lossy(&output.expect("bash runs").stdout), "start-member\n");
 }

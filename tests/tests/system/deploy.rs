@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
+use quorate_harness::process::isolated;
+
 /// Highest exposure that `systemd-analyze security` may say, of 10.
 const EXPOSURE_MAX: &[(&str, f64)] = &[("coordinator", 1.5), ("agent", 4.0)];
 
@@ -23,7 +25,11 @@ fn setting(file: &str, key: &str) -> Option<String> {
 
 /// The standard output and error of `program`, or nothing where this machine does not have it.
 fn run(program: &str, arguments: &[&str]) -> Option<(bool, String)> {
-    match Command::new(program).args(arguments).output() {
+    // systemd would otherwise read this host's units and drop-ins, and judge them too.
+    let units = tempfile::tempdir().expect("a directory");
+    // Every service requires this target.
+    std::fs::write(units.path().join("sysinit.target"), "[Unit]\n").expect("written");
+    match isolated(program).env("SYSTEMD_UNIT_PATH", units.path()).args(arguments).output() {
         Ok(output) => {
             let text = [output.stdout, output.stderr].concat();
             Some((output.status.success(), String::from_utf8_lossy(&text).into_owned()))
@@ -35,17 +41,32 @@ fn run(program: &str, arguments: &[&str]) -> Option<(bool, String)> {
     }
 }
 
+/// Returns systemd's complaints about the unit at `path`.
+fn complaints(path: &Path) -> Option<Vec<String>> {
+    let (_, said) = run("systemd-analyze", &["verify", &path.to_string_lossy()])?;
+    // The binary itself is not installed on a build machine.
+    Some(
+        said.lines()
+            .filter(|line| !line.contains("is not executable"))
+            .map(str::to_owned)
+            .collect(),
+    )
+}
+
 #[test]
 fn each_unit_is_known_to_systemd_in_every_line() {
-    for name in ["quorate-coordinator.service", "quorate-agent.service", "quorate.slice"] {
+    let folder = tempfile::tempdir().expect("a directory");
+    for name in ["quorate.slice", "quorate-coordinator.service", "quorate-agent.service"] {
         let path = deploy().join("systemd").join(name);
-        let Some((_, said)) = run("systemd-analyze", &["verify", &path.to_string_lossy()]) else {
-            return;
-        };
-        // The binary itself is not installed on a build machine.
-        let complaints: Vec<&str> =
-            said.lines().filter(|line| !line.contains("is not executable")).collect();
-        assert!(complaints.is_empty(), "{name}: {complaints:?}");
+        let Some(found) = complaints(&path) else { return };
+        assert!(found.is_empty(), "{name}: {found:?}");
+
+        let misspelt = folder.path().join(name);
+        let text = std::fs::read_to_string(&path).expect("the unit");
+        std::fs::write(&misspelt, text.replace("CPUWeight=", "CPUWieght=")).expect("written");
+        let found = complaints(&misspelt).expect("it ran before");
+        assert!(found.iter().any(|line| line.contains("CPUWieght")), "{name}: {found:?}");
+        std::fs::remove_file(misspelt).expect("removed");
     }
 }
 
@@ -118,7 +139,7 @@ fn each_unit_starts_a_command_that_exists() {
         assert_eq!(words, [*name, "run"], "{start}");
         words.push("--help");
         let binary = quorate_tests::binary::quorate();
-        let output = Command::new(binary).args(&words).output().expect("the binary runs");
+        let output = isolated(binary).args(&words).output().expect("the binary runs");
         assert!(output.status.success(), "{words:?}");
         assert!(String::from_utf8_lossy(&output.stdout).contains("--config"), "{start}");
     }
@@ -270,7 +291,7 @@ fn a_system_files_unit_gets_the_gate_and_its_agent_the_units_user() {
         ("files", "command = '''\nstored --peers {hosts}'''\n", "--system-command --"),
     ] {
         std::fs::write(at("store.toml"), format!("{more}{file}")).expect("the file");
-        let mut init = Command::new(quorate_tests::binary::quorate());
+        let mut init = isolated(quorate_tests::binary::quorate());
         init.args(["init", name, "--network", "example.org/prod", "--cluster", "kv"]);
         init.args(["--system", "store.toml", "--members", "n1=a:70,n2=b:70,n3=c:70"]);
         let written = init.current_dir(folder.path()).output().expect("init runs");

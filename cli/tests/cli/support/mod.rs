@@ -5,7 +5,7 @@ pub(crate) mod site;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-use quorate_harness::launcher::{Launcher, hide_variables};
+use quorate_harness::launcher::Launcher;
 
 pub(crate) struct RunOutput {
     /// Exit code; `None` if a signal ended it.
@@ -47,8 +47,7 @@ impl RunOutput {
 /// Returns a launcher whose processes inherit no variable that the binary reads.
 fn launcher(root: &Path) -> Launcher {
     let environment = |command: &mut Command| {
-        hide_variables(command, |name| name.starts_with("QUORATE"));
-        command.env("XDG_CONFIG_HOME", "/nonexistent").env("NO_COLOR", "1");
+        command.env("NO_COLOR", "1");
     };
     Launcher { environment, ..Launcher::new(env!("CARGO_BIN_EXE_quorate").as_ref(), root) }
 }

@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::Digest;
 use quorate_coordinator::records;
+use quorate_harness::process::isolated;
 use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::log::WholeLog;
 use quorate_tests::process::code_of;
@@ -29,7 +30,7 @@ fn follow_page(deployment: &Deployment, heading: &str) -> String {
         std::os::unix::fs::symlink(&deployment.root, place.join("prod")).expect("a link");
     }
     let script = format!("set -exo pipefail\nquorate() {{ \"$PROGRAM\" \"$@\"; }}\n{script}");
-    let mut shell = Command::new("bash");
+    let mut shell = isolated("bash");
     shell.args(["-c", &script]).current_dir(place).env("PROGRAM", binary::quorate());
     shell.env("QUORATE_CONFIG", "prod/config.toml").env_remove("QUORATE_CONTEXT");
     let output = shell.output().expect("bash runs");
@@ -84,7 +85,7 @@ async fn the_how_to_restores_after_every_coordinators_host_is_lost() {
 
 /// Restores `backup` on a host whose files are all in the folder `host`.
 fn restore(backup: &str, charter: &str, host: &Path) -> Command {
-    let mut command = Command::new(binary::quorate());
+    let mut command = isolated(binary::quorate());
     command.args(["restore", backup, "--charter", charter]).env("QUORATE_CONFIG", "/dev/null");
     command.arg("--config").arg(host.join("coordinator/coordinator.toml"));
     command.arg("--out").arg(host.join("collection")).env_remove("QUORATE_CONTEXT");

@@ -7,6 +7,7 @@ use std::process::{Command, Output};
 use std::time::Duration;
 
 use quorate_attest::log_time::Span;
+use quorate_harness::process::isolated;
 use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::settings;
 use quorate_tests::wall_clock::WallClock;
@@ -319,7 +320,7 @@ async fn wrong_clocks_and_an_expired_certificate_are_found() {
     .await;
 
     let next_year = || {
-        let mut command = Command::new("faketime");
+        let mut command = isolated("faketime");
         command.args(["-f", "+366d"]).arg(binary::of_this_build()).args(["doctor", "-o", "json"]);
         command
             .env("QUORATE_CONFIG", deployment.root.join("config.toml"))

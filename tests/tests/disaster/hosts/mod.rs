@@ -5,9 +5,10 @@ mod formats;
 mod restarts;
 mod returning;
 
-use std::process::{Command, Output};
+use std::process::Output;
 use std::time::Duration;
 
+use quorate_harness::process::isolated;
 use quorate_tests::deployment::{Deployment, Options, SafetyWaits};
 use quorate_tests::process::{Process, code_of};
 use quorate_tests::wait::poll;
@@ -108,7 +109,7 @@ impl Site {
     /// Returns the page `/readyz` of a coordinator, followed by its status code.
     fn readiness(&self, id: u64, query: &str) -> String {
         let url = format!("https://{}/readyz?{query}", self.0.coordinators[&id].endpoint.address);
-        let mut curl = Command::new("curl");
+        let mut curl = isolated("curl");
         curl.args([
             "--silent",
             "--insecure",

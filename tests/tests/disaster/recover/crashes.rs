@@ -1,8 +1,8 @@
 //! `recover` is killed at each of its failpoints, and run again.
 
 use std::fs;
-use std::process::Command;
 
+use quorate_harness::process::isolated;
 use quorate_tests::binary;
 use quorate_tests::scenario::{copy_folder, restore_folder};
 use quorate_tests::working_copy::WorkingCopy;
@@ -14,7 +14,7 @@ use super::{Console, REFUSED, config};
 fn is_killed(console: &Console, line: &str, point: &str, time: u32) -> bool {
     let orders = tempfile::tempdir().expect("a directory");
     fs::write(orders.path().join("order"), format!("{point} kill {time}")).expect("an order");
-    let output = Command::new(binary::quorate())
+    let output = isolated(binary::quorate())
         .args(console.words(line))
         .env("QUORATE_CONFIG", "/dev/null")
         .env("QUORATE_FAILPOINTS", orders.path())

@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output};
+use std::process::Output;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, KeyName, ProposalId};
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
+use quorate_harness::process::isolated;
 use quorate_proto::client::Endpoint;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::DecisionState;
@@ -208,7 +209,7 @@ async fn a_deployment_moves_to_an_rsa_authority_with_an_intermediate() {
 
 /// Runs the command line as the first operator, with a clock that is 366 days behind.
 fn a_year_ago(deployment: &Deployment, arguments: &[&str]) -> Output {
-    Command::new(binary::of_this_build())
+    isolated(binary::of_this_build())
         .args(arguments)
         .current_dir(&deployment.root)
         .env("QUORATE_CONFIG", "config.toml")

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::{Command, Output};
 
+use quorate_harness::process::isolated;
 use quorate_proto::authority::{Request, RequestError};
 use quorate_proto::tls::{TlsMaterial, private_key};
 use quorate_tests::binary;
@@ -29,7 +30,7 @@ impl Files {
     }
 
     fn command(&self, line: &str) -> Command {
-        let mut command = Command::new(binary::of_this_build());
+        let mut command = isolated(binary::of_this_build());
         command.args(line.split_whitespace()).current_dir(self.0.path());
         command
     }

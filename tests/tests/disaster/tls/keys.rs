@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::proposal::Proposal;
@@ -10,6 +10,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
+use quorate_harness::process::isolated;
 use quorate_proto::error_code::ErrorCode;
 use quorate_tests::client::{Draft, Party, reason};
 use quorate_tests::deployment::{Deployment, Options};
@@ -35,7 +36,7 @@ async fn ssh_agent(deployment: &Deployment) -> Process {
 /// Runs the command line with the home and the `ssh-agent` of [`shell`].
 fn quorate(deployment: &Deployment, line: &str) -> Output {
     let home = home(deployment);
-    Command::new(binary::quorate())
+    isolated(binary::quorate())
         .args(line.split_whitespace())
         .current_dir(home)
         .env("HOME", home)

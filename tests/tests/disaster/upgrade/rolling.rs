@@ -2,9 +2,10 @@
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
-use std::process::{Command, Output};
+use std::process::Output;
 
 use quorate_attest::charter::Version;
+use quorate_harness::process::isolated;
 use quorate_proto::pb::v1::TransferLeaderRequest;
 use quorate_tests::deployment::Deployment;
 use quorate_tests::log::WholeLog;
@@ -23,7 +24,7 @@ fn follow_page(deployment: &Deployment, words: &str) -> Output {
     let script = commands.join("\n").replace("example.org/prod", deployment.network.as_str());
     let script = script.replace("/ana/", "/o1/").replace("/ben/", "/o2/");
     let script = format!("set -e\nquorate() {{ \"$PROGRAM\" \"$@\"; }}\n{script}");
-    let mut shell = Command::new("bash");
+    let mut shell = isolated("bash");
     shell.args(["-c", &script]).current_dir(&deployment.root).env("PROGRAM", binary::quorate());
     shell.env("QUORATE_CONFIG", "config.toml").env_remove("QUORATE_CONTEXT");
     shell.output().expect("bash runs")

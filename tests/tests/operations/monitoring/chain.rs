@@ -10,7 +10,7 @@ use quorate_harness::board::Board;
 use quorate_harness::browser::Browser;
 use quorate_harness::deployment::Deployment;
 use quorate_harness::ports;
-use quorate_harness::process::Daemon;
+use quorate_harness::process::{Daemon, isolated};
 use quorate_harness::redis::Guarded;
 use quorate_tests::binary;
 use serde_json::Value;
@@ -121,7 +121,7 @@ fn a_dead_member_is_restarted_through_an_alert_although_the_leader_dies() {
 
     let command = opened["data"]["command"].as_str().expect("a command");
     let config = redis.deployment.path("config.toml");
-    let mut shell = Command::new("sh");
+    let mut shell = isolated("sh");
     shell.args(["-c", &format!("quorate() {{ \"$PROGRAM\" \"$@\"; }}; {command}")]);
     shell.env("PROGRAM", &quorate).env("QUORATE_CONFIG", &config).env_remove("QUORATE_CONTEXT");
     stdout(shell.stdin(Stdio::null()));

@@ -2,7 +2,7 @@
 
 use std::process::Command;
 
-use quorate_harness::process::Daemon;
+use quorate_harness::process::{Daemon, isolated};
 
 use super::{Site, eventually, read, shipped, stdout};
 
@@ -42,7 +42,7 @@ fn two_operators_vote(site: &Site, validator: impl Fn(&str, &str, u16) -> Comman
 fn the_rust_example_votes_queries_and_watches() {
     let site = Site::start();
     two_operators_vote(&site, |identity, proposal, id| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_example-validator"));
+        let mut command = isolated(env!("CARGO_BIN_EXE_example-validator"));
         command.args([identity, proposal, &format!("{id}=127.0.0.1:{}", site.coordinator(id))]);
         command
     });

@@ -11,9 +11,10 @@ mod settings;
 mod sinks;
 
 use std::path::{Path, PathBuf};
-use std::process::{Command, Output, Stdio};
+use std::process::{Output, Stdio};
 use std::time::Duration;
 
+use quorate_harness::process::isolated;
 use quorate_tests::binary;
 use quorate_tests::deployment::Deployment;
 use serde_json::{Value, json};
@@ -67,7 +68,7 @@ fn by_hand(folder: &Path, more: &str) -> PathBuf {
 /// Pastes `line` into an operator's shell.
 fn paste(deployment: &Deployment, operator: &str, line: &str) -> Output {
     let script = format!("quorate() {{ \"$PROGRAM\" \"$@\"; }}; {line}");
-    Command::new("sh")
+    isolated("sh")
         .args(["-c", &script])
         .env("PROGRAM", binary::quorate())
         .env("QUORATE_CONFIG", deployment.root.join("config.toml"))

@@ -3,6 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
+use quorate_harness::process::isolated;
 use quorate_tests::binary;
 use quorate_tests::process::write_executable;
 
@@ -34,7 +35,7 @@ async fn gate_with(
     variable: (&str, &str),
     command: &[&str],
 ) -> (Option<i32>, String) {
-    let mut gate = tokio::process::Command::new(binary::quorate());
+    let mut gate = tokio::process::Command::from(isolated(binary::quorate()));
     gate.args(agent.words(&["--alone-argument=--force-new-cluster"], command));
     let output = gate.env(variable.0, variable.1).output().await.expect("the gate");
     (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())

@@ -1,9 +1,8 @@
 //! A ban does not stop the chain, says when it is relayed, and can be lifted.
 
-use std::process::Command;
-
 use quorate_harness::board::Board;
 use quorate_harness::neo::Options;
+use quorate_harness::process::isolated;
 use quorate_tests::{binary, manual};
 use serde_json::Value;
 
@@ -23,7 +22,7 @@ fn entry(list: &Value, fields: &[(&str, &str)]) -> Option<Value> {
 
 /// Returns the board's first page, or `None` if the board answers with an error.
 fn overview(board: &Board) -> Option<String> {
-    let mut curl = Command::new("curl");
+    let mut curl = isolated("curl");
     curl.args(["--silent", "--fail", "--noproxy", "*", "--max-time", "30"]);
     let output = curl.arg(board.url("/")).output().expect("curl runs");
     output.status.success().then(|| String::from_utf8_lossy(&output.stdout).into_owned())
