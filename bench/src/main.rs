@@ -317,7 +317,10 @@ fn draw(results: &Results, directory: &Path, stem: &str) -> Result<Vec<String>> 
 }
 
 fn instructions(args: &InstructionsArgs) -> Result<()> {
-    ensure!(cfg!(debug_assertions), "the baseline is of the build that CI makes: no --release");
+    ensure!(
+        cfg!(debug_assertions),
+        "the baseline is of the development build: omit --release and --profile"
+    );
     let directory = tempfile::tempdir()?;
     let counted = Instructions::count(&std::env::current_exe()?, directory.path())?;
     let baseline = if args.baseline.exists() {

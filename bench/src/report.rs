@@ -133,7 +133,7 @@ impl Machine {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             processors: std::thread::available_parallelism().map_or(1, usize::from),
             model: model.map_or("unknown", |(_, model)| model).to_owned(),
-            is_optimised: !cfg!(debug_assertions),
+            is_optimised: crate::binary::profile() == "dist",
             load,
         }
     }
