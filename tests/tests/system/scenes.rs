@@ -27,13 +27,21 @@ const FRESH: u64 = 2;
 #[test]
 fn no_scene_breaks_a_guarantee() {
     let first = Seed::of_this_run("scenes").number() >> 32;
-    for seed in (0..=FRESH).map(|offset| if offset == 0 { 1 } else { first + offset }) {
-        for scene in scenes::ALL {
-            let name = scene.name;
-            println!("REPRODUCE WITH: sim --scene {name} --reproduce {seed}");
-            assert_eq!(scene.play(seed), Vec::<String>::new(), "{name}, seed {seed}");
+    let seeds = (0..=FRESH).map(|offset| if offset == 0 { 1 } else { first + offset });
+    // One thread would still be playing minutes after all other tests have ended.
+    std::thread::scope(|scope| {
+        for seed in seeds {
+            scope.spawn(move || scenes::ALL.iter().for_each(|scene| assert_holds(scene, seed)));
         }
-    }
+    });
+}
+
+fn assert_holds(scene: &Scene, seed: u64) {
+    let reproduce = format!("REPRODUCE WITH: sim --scene {} --reproduce {seed}", scene.name);
+    let Ok(violations) = std::panic::catch_unwind(|| scene.play(seed)) else {
+        panic!("{reproduce}")
+    };
+    assert_eq!(violations, Vec::<String>::new(), "{reproduce}");
 }
 
 #[test]
