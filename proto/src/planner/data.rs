@@ -58,15 +58,23 @@ impl ClusterState {
         self.beside_each_writer(member, |own, other| is_foreign(own, other, self.id.as_str()))
     }
 
+    /// A declaration may have ended either history, so both directions count.
+    fn are_of_two_clusters(&self, own: &Reading, other: &Reading) -> bool {
+        is_foreign(own, other, self.id.as_str()) && is_foreign(other, own, self.id.as_str())
+    }
+
+    /// Counts the members that hold the data of another cluster than `member` does.
+    pub(super) fn foreign_members(&self, member: &Member) -> usize {
+        let holders = self.data_beside(member).filter(|other| other.position > Some(0));
+        holders.filter(|other| self.are_of_two_clusters(&member.data, other)).count()
+    }
+
     /// Returns whether `member` is stopped on foreign data while no member takes writes. At least two
     /// other voters must agree on the cluster's history.
     pub(super) fn is_outsider(&self, member: &Member) -> bool {
-        let (own, cluster) = (&member.data, self.id.as_str());
         let others = self.select(|it| it.is_voter() && it.id != member.id && it.has_data());
         let [first, _, ..] = others.as_slice() else { return false };
-        // A declaration may have ended either history.
-        let is_apart =
-            |other: &Reading| is_foreign(own, other, cluster) && is_foreign(other, own, cluster);
+        let is_apart = |other: &Reading| self.are_of_two_clusters(&member.data, other);
         !member.is_up()
             && member.has_readable_data()
             && others.iter().all(|it| it.data.is_related_to(&first.data) && is_apart(&it.data))

@@ -177,6 +177,11 @@ impl Member {
         self.note.as_ref().filter(|_| self.is_fresh)
     }
 
+    /// Returns the position in the member's last reading.
+    pub(super) fn position(&self) -> Option<u64> {
+        self.note.as_ref()?.reading.position
+    }
+
     pub(super) fn role(&self) -> Option<Role> {
         self.note.as_ref()?.reading.role
     }

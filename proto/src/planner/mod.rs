@@ -8,7 +8,8 @@
 //! The planner is pure: it makes no call, and reads no clock or file. It authorises nothing, because
 //! the rules, the preflights and the gates check every step again when it runs.
 //!
-//! A new situation is a branch in `plan`, with its [`Reason`] and a golden script.
+//! A new situation is a branch in `plan`, with its [`Reason`] and a golden script in
+//! `cli/ops/tests/scripts`.
 
 mod agenda;
 mod answers;

@@ -52,9 +52,14 @@ impl ClusterState {
 
     fn rank(&self, member: &Member, log: Option<&VerifiedLog>) -> Rank {
         let is_left_behind = log.is_some_and(|log| self.is_left_behind(member, log));
-        // An older coordinator sends positions, but no readings.
-        let is_read = member.note.as_ref().is_some_and(|note| note.reading.position.is_some());
-        let loss = if is_read { self.loss(member, log).known } else { self.behind(member) };
+        // The agents' measure sees only readings, and the status may have a position without one.
+        let are_read = self.members.iter().all(|other| other.position() == other.data.position);
+        let loss = if are_read { self.loss(member, log).known } else { self.behind(member) };
+        // The log tells which branch of the cluster's own history goes on. Without it, the forks must.
+        let unrelated = match log {
+            Some(_) => self.foreign_members(member),
+            None => self.unrelated_members(member),
+        };
         let ahead = self.select(|other| other.data.ahead_of(&member.data) != Loss::NONE);
         Rank {
             can_reseat: self.answers.system.reseats && member.is_up(),
@@ -63,7 +68,7 @@ impl ClusterState {
             has_readable_data: member.has_readable_data(),
             has_data: member.has_data(),
             is_not_superseded: log.is_none_or(|log| !self.is_superseded(member, log)),
-            unrelated_members: Reverse(self.unrelated_members(member)),
+            unrelated_members: Reverse(unrelated),
             loss: Reverse(loss),
             members_ahead: Reverse(ahead.len()),
             was_chosen: log.is_some_and(|log| self.was_chosen(member, log)),

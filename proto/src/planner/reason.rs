@@ -73,6 +73,8 @@ pub enum Reason {
     ProbesLag(MemberId),
     NoMajority,
     NoneParticipates,
+    NotServing,
+    Isolated,
     HoldsMore { is_foreign: bool },
     ComesBack { joins: bool },
 

@@ -116,11 +116,6 @@ pub enum StartRefusal {
 }
 
 impl Member {
-    /// Returns the position in the member's last reading.
-    fn position(&self) -> Option<u64> {
-        self.note.as_ref()?.reading.position
-    }
-
     /// Returns whether the member is stopped, and its disk has been read or has proved unreadable.
     fn is_read(&self) -> bool {
         self.fresh_note().is_some_and(|note| {

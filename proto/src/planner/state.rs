@@ -128,7 +128,10 @@ impl ClusterState {
     /// Returns whether the status, the readings and the verdict leave nothing to plan. The other answers
     /// need not be fetched then.
     pub fn is_untroubled(&self) -> bool {
-        let is_unread = !self.answers.system.fails_over && self.cause() == Some(Cause::NoReports);
+        // The oldest coordinators report no health at all, which is no sign of trouble.
+        let is_unread = self.answers.verdict.is_some()
+            && !self.answers.system.fails_over
+            && self.cause() == Some(Cause::NoReports);
         !(self.members.iter().any(Member::is_missing)
             || self.answers.readings.serves() == Some(false)
             || self.has_idle_reading()

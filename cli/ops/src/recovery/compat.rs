@@ -155,7 +155,7 @@ pub struct Survey {
 /// A cluster's past, according to the log. It changes only with a decision or its outcome.
 #[derive(Debug)]
 pub struct Past {
-    log: VerifiedLog,
+    pub(super) log: VerifiedLog,
 }
 
 /// The start that a cluster needs, if any.
@@ -180,8 +180,16 @@ impl Past {
 impl Survey {
     /// Asks the coordinators.
     pub async fn take(session: &Session, cluster: &ClusterId) -> Result<Self, Failure> {
-        let state = Box::pin(read::state(session, &session.charter().await?, cluster)).await?;
-        Ok(Self { open: state.open_starts(), state: Box::new(state) })
+        let charter = session.charter().await?;
+        charter.cluster(cluster).ok_or_else(|| {
+            Failure::usage(format!("the charter has no cluster {cluster}")).help("quorate status")
+        })?;
+        let state = Box::pin(read::state(session, &charter, cluster)).await?;
+        Ok(Self::of(state))
+    }
+
+    pub(super) fn of(state: ClusterState) -> Self {
+        Self { open: state.open_starts(), state: Box::new(state) }
     }
 
     /// Returns the open starts with their texts, newest first.

@@ -62,6 +62,14 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     for member in state.select(|member| state.is_isolated(member)) {
         plan.steps.retain(|step| step.operation != Operation::StartMember(member.id.clone()));
     }
+    if plan.is_outage && plan.steps.is_empty() {
+        let isolated = if let Situation::PrimaryLost { primary, .. } = &plan.situation {
+            state.member(primary.as_str())
+        } else {
+            state.members.iter().find(|member| state.is_isolated(member))
+        };
+        plan.steps.extend(isolated.map(|member| look_again(Some(member), Reason::Isolated)));
+    }
     plan.steps.splice(0..0, state.free_slot());
     if !state.answers.has_leader {
         plan.steps.retain(|step| {

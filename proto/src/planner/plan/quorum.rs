@@ -110,7 +110,7 @@ impl ClusterState {
         held.into_iter().map(release).collect()
     }
 
-    fn warn_of_outsiders(&self, steps: &mut [PlannedStep]) {
+    pub(super) fn warn_of_outsiders(&self, steps: &mut [PlannedStep]) {
         let Some(first) = steps.first_mut() else { return };
         for member in self.select(|member| member.is_voter() && self.is_outsider(member)) {
             first.warn(Caution::ForeignData(member.id.clone()));

@@ -6,7 +6,8 @@ use quorate_attest::remediation::Kind;
 use super::decisions::{follow, inspect, votes};
 use super::{RecoveryPlan, look_again, run_agent, start};
 use crate::planner::member::{Member, ids};
-use crate::planner::reason::{Reason, Situation};
+use crate::planner::reason::{Caution, Reason, Situation};
+use crate::planner::service::Service;
 use crate::planner::state::ClusterState;
 use crate::planner::step::{Operation, PlannedStep, Symptom, When};
 
@@ -75,8 +76,11 @@ impl ClusterState {
             return vec![step];
         }
         let system = self.answers.system;
-        let needs_rejoin =
-            member.is_tombstoned() || system.reseats || system.rejoins && self.is_foreign(member);
+        // While no member takes writes, the other voters' data tells what is foreign.
+        let is_outsider = member.is_voter() && !self.takes_writes() && self.is_outsider(member);
+        let needs_rejoin = member.is_tombstoned()
+            || system.reseats
+            || system.rejoins && (is_outsider || self.is_foreign(member));
         let mut steps = Vec::new();
         if !member.has_agent() {
             let agent = member.status.agent.clone();
@@ -90,6 +94,9 @@ impl ClusterState {
         match open {
             Some(open) => steps.extend(votes(open, Some(member))),
             None => steps.extend(self.rejoin(member)),
+        }
+        if let Some(first) = steps.first_mut().filter(|_| is_outsider && needs_rejoin) {
+            first.warn(Caution::ForeignData(member.id.clone()));
         }
         steps
     }
@@ -113,6 +120,8 @@ impl ClusterState {
             return None;
         } else if has_own_data && self.holds_more(member) {
             self.keep_data(member)
+        } else if !matches!(self.service(), Service::Serves | Service::Unknown) {
+            look_again(None, Reason::NotServing)
         } else {
             let operation = if system.rejoins { Operation::Rejoin } else { Operation::Readmit };
             let when = if system.keeps_old_data { When::Otherwise } else { When::AfterDataMoved };

@@ -10,7 +10,7 @@ use crate::pb::v1::{Decision, DecisionState, Proposal};
 use crate::planner::member::{Member, ids};
 use crate::planner::reason::{Reason, Situation};
 use crate::planner::service::Service;
-use crate::planner::state::{ClusterState, is_start};
+use crate::planner::state::{ClusterState, Strategy, is_start};
 use crate::planner::step::{Operation, PlannedStep, When};
 
 /// The time after a start in which a member that runs is taken to be joining.
@@ -32,12 +32,20 @@ impl ClusterState {
     pub fn start_members(&self) -> Vec<PlannedStep> {
         let own_advice = self.answers.system.start_advice;
         let mut steps = Vec::new();
-        for member in self.select(|it| !it.is_up() && !it.is_tombstoned() && !it.status.removed) {
+        let stopped = self.select(|it| !it.is_up() && !it.is_tombstoned() && !it.status.removed);
+        // Where a standby simply copies its primary, another history need not be another cluster.
+        let declares = self.strategy() == Some(Strategy::Declaration);
+        let is_outsider =
+            |member: &Member| declares && member.is_voter() && self.is_outsider(member);
+        for member in stopped.into_iter().filter(|member| !is_outsider(member)) {
             steps
                 .extend((!member.has_agent()).then(|| run_agent(Some(member), Reason::NotRunning)));
             steps.extend(own_advice.is_none().then(|| start(member, Reason::NotRunning)));
         }
         steps.extend(own_advice.map(|advice| look_again(None, Reason::OwnStart(advice))));
+        if declares {
+            self.warn_of_outsiders(&mut steps);
+        }
         steps
     }
 

@@ -288,6 +288,14 @@ impl Renderer {
                 "No member participates right now, so keep every data directory as it is, and \
                  look again:",
             ),
+            Reason::NotServing => String::from(
+                "The cluster does not serve right now, so keep every data directory as it is. \
+                 Remove the cause that `quorate doctor` names, and look again:",
+            ),
+            Reason::Isolated => format!(
+                "{name} is isolated, and no other member can take its place. The status page has \
+                 the command that ends the isolation:"
+            ),
             Reason::HoldsMore { is_foreign } => {
                 let rejoin = quorate("proposal create rejoin")
                     .argument(format_args!("member:{name}"))
