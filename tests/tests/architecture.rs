@@ -318,6 +318,34 @@ fn modules_import_only_from_lower_layers() {
     assert!(wrong.is_empty(), "{}", wrong.join("\n"));
 }
 
+/// Returns the names in `text` by which code could reach a coordinator, a clock, a file or randomness.
+fn impure_names(text: &str) -> Vec<&str> {
+    const IMPURE: &str = "async await tokio tonic net process thread env io fs File Instant SystemTime \
+        UNIX_EPOCH exists is_file is_dir metadata read_dir canonicalize rand fastrand getrandom \
+        HashMap HashSet RandomState";
+    let code = text.lines().filter_map(|line| line.split("//").next());
+    let words = code.flat_map(|line| line.split(|c: char| !c.is_alphanumeric() && c != '_'));
+    words.filter(|word| IMPURE.split(' ').any(|name| name == *word)).collect()
+}
+
+#[test]
+fn the_planner_uses_no_client_clock_file_or_randomness() {
+    assert_eq!(impure_names("use std::{fs, time::Instant}; // rand"), ["fs", "Instant"]);
+    let (folder, mut found) = (root().join("proto/src"), Vec::new());
+    sources(&folder.join("planner"), &mut found);
+    found.push(folder.join("names.rs"));
+    for path in found {
+        let file = path.strip_prefix(&folder).expect("inside").to_string_lossy();
+        let text = std::fs::read_to_string(&path).expect("source");
+        // The crate's other modules hold its client and its helpers for files and time.
+        let depth = file.trim_end_matches("/mod.rs").split('/').count();
+        let mut names = names_from_the_root(&text, depth);
+        names.retain(|name| !["names", "pb", "planner"].contains(&name.as_str()));
+        names.extend(impure_names(&text).into_iter().map(str::to_owned));
+        assert!(names.is_empty(), "{file} uses {names:?}: pass the value in `Answers` instead");
+    }
+}
+
 #[test]
 fn no_system_imports_another() {
     let (folder, mut found) = (root().join("node/src/systems"), Vec::new());

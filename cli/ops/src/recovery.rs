@@ -52,3 +52,6 @@ pub async fn advise_by(
         Some(Recovery::of(&state, &plan(&state)?, &read::renderer(session, &state, context)))
     }))
 }
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,108 @@
+//! The planner's golden scripts, in `cli/ops/tests/scripts`.
+//!
+//! A line `> STATE` describes a cluster in the language of [`scene`]. A line `+ CHANGES` varies the last
+//! such state. The indented lines below each are what the commands conclude, and `UPDATE_GOLDENFILES=1`
+//! rewrites them.
+
+mod generated;
+mod member;
+mod report;
+mod scene;
+
+use std::collections::BTreeSet;
+use std::fmt::Debug;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use quorate_proto::planner::plan;
+
+use self::scene::Scene;
+
+// One adapter for each way of recovery.
+const DECLARES: &str = "etcd";
+const RESEATS: &str = "inferadb-ledger";
+const FAILS_OVER: &str = "postgres";
+const CHAIN: &str = "neo";
+
+fn in_package(path: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(path)
+}
+
+fn scripts() -> Vec<(PathBuf, String)> {
+    let paths = fs::read_dir(in_package("tests/scripts")).unwrap().map(|it| it.unwrap().path());
+    paths.map(|path| (path.clone(), fs::read_to_string(path).unwrap())).collect()
+}
+
+/// Returns the lines of `script` without its answers, each with the state that it describes.
+fn questions(script: &str) -> Vec<(&str, Option<Scene>)> {
+    let (mut base, mut questions) = ("", Vec::new());
+    for line in script.lines().filter(|line| !line.starts_with("  ")) {
+        let scene = if let Some(state) = line.strip_prefix("> ") {
+            base = state;
+            Some(Scene::parse(state))
+        } else if let Some(changes) = line.strip_prefix("+ ") {
+            Some(Scene::parse(&format!("{base}; {changes}")))
+        } else {
+            assert!(line.is_empty() || line.starts_with('#'), "neither state nor comment: {line}");
+            None
+        };
+        questions.push((line, scene));
+    }
+    questions
+}
+
+#[test]
+fn the_commands_conclude_what_the_golden_scripts_say() {
+    for (path, script) in scripts() {
+        let mut lines = Vec::new();
+        for (line, scene) in questions(&script) {
+            lines.push(line.to_owned());
+            lines.extend(scene.iter().flat_map(report::of).map(|answer| format!("  {answer}")));
+        }
+        if std::env::var_os("UPDATE_GOLDENFILES").is_some() {
+            fs::write(&path, lines.join("\n") + "\n").unwrap();
+            continue;
+        }
+        let golden = Vec::from_iter(script.lines());
+        for at in 0..lines.len().max(golden.len()) {
+            assert_eq!(
+                lines.get(at).map(String::as_str),
+                golden.get(at).copied(),
+                "{}:{}: if the change is meant, set UPDATE_GOLDENFILES=1 and review the diff",
+                path.display(),
+                at + 1
+            );
+        }
+    }
+}
+
+/// Returns the identifier with which `text` begins.
+fn identifier(text: &str) -> &str {
+    text.split(|letter: char| !letter.is_alphanumeric()).next().unwrap()
+}
+
+#[test]
+fn every_situation_reason_and_caution_has_a_golden_script() {
+    let mut shown = BTreeSet::new();
+    let mut note = |name: &str, value: &dyn Debug| {
+        shown.insert(format!("{name}::{}", identifier(&format!("{value:?}"))));
+    };
+    for (_, script) in scripts() {
+        for plan in questions(&script).into_iter().filter_map(|(_, scene)| plan(&scene?.state())) {
+            note("Situation", &plan.situation);
+            for step in &plan.steps {
+                note("Reason", &step.reason);
+                step.cautions.iter().for_each(|caution| note("Caution", caution));
+            }
+        }
+    }
+    let source = fs::read_to_string(in_package("../../proto/src/planner/reason.rs")).unwrap();
+    let mut defined = BTreeSet::new();
+    for body in source.split("pub enum ").skip(1) {
+        let variants = body.lines().filter_map(|line| line.strip_prefix("    ")).map(identifier);
+        let variants = variants.filter(|variant| !variant.is_empty());
+        defined.extend(variants.map(|variant| format!("{}::{variant}", identifier(body))));
+    }
+    let missing = Vec::from_iter(defined.symmetric_difference(&shown));
+    assert!(!defined.is_empty() && missing.is_empty(), "no script shows {missing:?}");
+}

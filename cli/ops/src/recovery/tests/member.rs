@@ -1,0 +1,152 @@
+//! The words that describe one member in a script. A later word overrides an earlier one.
+//!
+//! | subject | words |
+//! |---|---|
+//! | probes | `up`, `down`, `unreachable`, `unknown`, `dead` (tombstoned), `lost` (unreachable and silent) |
+//! | agent | `live` (the default), `silent`, `unheard` (neither yet) |
+//! | position | a number |
+//! | reading | `read` (only the position), `serves`, `refuses` (writes), `participates`, `out` (neither serves nor participates), `idle` (out, and reported as lasting), `writer`, `follower`, `not-added`, `no-answer`, `stale`, `bare` (an older agent's position) |
+//! | stopped disk | `disk`, `pending`, `unreadable`, `data-gone` |
+//! | lineage | `history=ID`, `fork=ID@POSITION`, `decided=N`, `joined=N` |
+//! | facts | `held`, `gated` (stopped for its tombstone), `starting`, `proof`, `stale-proof` (of a fence, by n1) |
+//! | log and charter | `removed`, `enforcer`, `isolated`, `banned`, `replaced` (new key), `moved` (new address), `unstarted` |
+//!
+//! A member has a reading only if a word describes one.
+
+use quorate_attest::charter::MemberAddress;
+use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::log_time::Span;
+use quorate_attest::reading::{IDLE_FACT, Reading, ReadingNote, Role, Source};
+use quorate_attest::start::{FENCED_FACT, STARTING_FACT, STOPPED_FACT};
+use quorate_attest::wording::{DiskProblem, NOT_ADDED};
+use quorate_proto::pb::v1::{AgentState, Fact, MemberState, MemberStatus};
+use quorate_proto::planner::Answers;
+use quorate_world::{CLUSTER, NETWORK};
+
+pub(super) fn agent(member: &str) -> String {
+    format!("{NETWORK}/agent/{member}")
+}
+
+/// Returns a fresh fact of the agent of `member`.
+pub(super) fn fact(member: &str, key: &str, values: &[&str]) -> Fact {
+    let values = values.iter().map(ToString::to_string).collect();
+    Fact { agent: agent(member), key: key.to_owned(), values, fresh: true, ..Fact::default() }
+}
+
+/// Adds the member `id`, which `words` describe, to `answers`.
+pub(super) fn add(answers: &mut Answers, id: &MemberId, words: &str) {
+    let name = id.as_str();
+    let mut status =
+        MemberStatus { member: name.to_owned(), agent: agent(name), ..MemberStatus::default() };
+    status.set_agent_state(AgentState::Live);
+    let origin = answers.charter.as_ref().unwrap().origin.clone();
+    let names = (origin, CLUSTER.parse().unwrap(), status.agent.parse().unwrap());
+    let mut note = ReadingNote::new(names, answers.readings.now(), Reading::default());
+    let mut is_read = false;
+    for word in words.split_whitespace() {
+        let is_of_reading = set_reading(&mut note, word).is_some();
+        let other = set_status(&mut status, word).or_else(|| set_standing(answers, id, word));
+        assert!(is_of_reading || other.is_some(), "unknown word {word} in: {words}");
+        is_read |= is_of_reading;
+    }
+    if status.health() == MemberState::Dead {
+        status.tombstoned_by = "1.1".to_owned();
+        answers.status.survivor = "n1".to_owned();
+    }
+    if status.agent_state() == AgentState::Live {
+        // Every live agent signs some fact.
+        answers.facts.push(fact(name, "place", &[name, "/data"]));
+    }
+    if is_read {
+        note.reading.position = status.position;
+        answers.readings.insert(id, note);
+    }
+    answers.status.members.push(status);
+}
+
+fn set_status(status: &mut MemberStatus, word: &str) -> Option<()> {
+    match word {
+        "up" => status.set_health(MemberState::Up),
+        "down" => status.set_health(MemberState::Down),
+        "unreachable" => status.set_health(MemberState::Unreachable),
+        "unknown" => status.set_health(MemberState::Unspecified),
+        "dead" => status.set_health(MemberState::Dead),
+        "lost" => set_status(status, "unreachable").and(set_status(status, "silent"))?,
+        "live" => status.set_agent_state(AgentState::Live),
+        "silent" => status.set_agent_state(AgentState::Silent),
+        "unheard" => status.set_agent_state(AgentState::Unspecified),
+        "removed" => status.removed = true,
+        number => status.position = Some(number.parse().ok()?),
+    }
+    Some(())
+}
+
+fn set_reading(note: &mut ReadingNote, word: &str) -> Option<()> {
+    let mut set = |source, works: Option<bool>, problem: Option<String>| {
+        let reading = &mut note.reading;
+        (reading.participating, reading.serving, reading.problem) = (works, works, problem);
+        note.source = source;
+    };
+    let (key, value) = word.split_once('=').unwrap_or((word, ""));
+    match key {
+        "read" => set(Source::Running, None, None),
+        "serves" => set(Source::Running, Some(true), None),
+        "out" | "idle" => set(Source::Running, Some(false), None),
+        "not-added" => set(Source::Running, Some(false), Some(format!("{NOT_ADDED}; add it"))),
+        "no-answer" => set(Source::Memory, None, Some("it did not answer in time".to_owned())),
+        "disk" => set(Source::Disk, Some(false), None),
+        "pending" => set(Source::Memory, Some(false), Some(DiskProblem::Pending.to_string())),
+        "data-gone" => set(Source::Memory, Some(false), Some(DiskProblem::DataGone.to_string())),
+        "unreadable" => {
+            let problem = format!("{}: no node id", DiskProblem::Unreadable);
+            set(Source::Memory, Some(false), Some(problem));
+        }
+        "refuses" => note.reading.serving = Some(false),
+        "participates" => note.reading.participating = Some(true),
+        "writer" => note.reading.role = Some(Role::Writer),
+        "follower" => note.reading.role = Some(Role::Follower),
+        "history" => note.reading.history = Some(value.parse().ok()?),
+        "fork" => note.reading.forks.push(value.replace('@', " ").parse().ok()?),
+        "decided" => note.decided = value.parse().ok()?,
+        "joined" => note.joined = value.parse().ok()?,
+        "bare" => note.decided = u64::MAX,
+        "stale" => {
+            note.observed = note.observed.saturating_sub(Span::from_secs(60));
+            note.measured = note.observed;
+        }
+        _ => return None,
+    }
+    Some(())
+}
+
+/// Applies a word about the facts, the log or the charter.
+fn set_standing(answers: &mut Answers, id: &MemberId, word: &str) -> Option<()> {
+    let (name, cluster) = (id.as_str(), CLUSTER.parse().unwrap());
+    let digest = || Digest::of(name.as_bytes()).to_string();
+    let charter = answers.charter.as_mut()?;
+    match word {
+        "held" => answers.facts.push(fact(name, STOPPED_FACT, &[name, &digest()])),
+        "gated" => answers.facts.push(fact(name, STOPPED_FACT, &[name])),
+        "idle" => answers.facts.push(fact(name, IDLE_FACT, &[name])),
+        "starting" => answers.facts.push(fact(name, STARTING_FACT, &[name])),
+        "proof" | "stale-proof" => {
+            let proof = fact("n1", FENCED_FACT, &[name, &digest()]);
+            answers.facts.push(Fact { fresh: word == "proof", ..proof });
+        }
+        "banned" | "isolated" => {
+            answers.restricted.insert(format!("member:{name}"));
+            answers.isolated.extend((word == "isolated").then(|| format!("member:{name}")));
+        }
+        "replaced" => answers.replaced.extend([id.clone()]),
+        "unstarted" => answers.verdict.as_mut()?.unstarted.push(name.to_owned()),
+        "enforcer" => charter.set_enforcer(&cluster, id).unwrap(),
+        "moved" => {
+            let [client, agent] = [1, 2].map(|port| format!("new.example:{port}"));
+            let address = MemberAddress { client, agent, probes: Vec::new() };
+            charter.set_member_address(&cluster, id, &address).unwrap();
+            charter.epoch = charter.epoch.next().unwrap();
+        }
+        _ => return None,
+    }
+    Some(())
+}
