@@ -98,6 +98,7 @@ pub struct Observations {
     /// The log time until which some agent reported each member as up.
     up_until: MemberTimes,
     /// The last time each cluster was in a storm.
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     stormy: Shared<BTreeMap<ClusterId, LogTime>>,
 }
 

@@ -24,6 +24,7 @@ pub(crate) fn question(proposal: &Proposal) -> Question {
 /// The barred questions, each with the proposal that was turned down.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Bars {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     by: Shared<BTreeMap<Question, ProposalId>>,
 }
 

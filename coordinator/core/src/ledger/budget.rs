@@ -43,8 +43,10 @@ pub(crate) struct Payer {
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Budgets {
     /// One GCRA state per key. A missing entry is a full budget.
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     words: Shared<BTreeMap<BudgetKey, u64>>,
     /// The time until which each payer has paid for a key.
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     paid: Shared<BTreeMap<(Payer, BudgetKey), LogTime>>,
 }
 

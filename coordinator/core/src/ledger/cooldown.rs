@@ -28,6 +28,7 @@ pub(crate) struct Cooldown {
 /// cooldown on a shared key, so that one cluster's cannot end or hide another's (*budget*).
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Cooldowns {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     of: Shared<BTreeMap<(BudgetKey, Payer), Cooldown>>,
 }
 

@@ -21,6 +21,7 @@ pub(super) struct OperatorAccount {
     pub(super) budgets: Budgets,
     pub(super) cooldowns: Cooldowns,
     /// The units that each cluster's newest action took from here, for its refund.
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     pub(super) newest: Shared<BTreeMap<ClusterId, Vec<(BudgetKey, LogTime)>>>,
 }
 

@@ -52,6 +52,7 @@ impl Outage {
 /// All targets that may be out, by the kind that took them out.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Outages {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     of: Shared<BTreeMap<(ClusterId, Word, Kind), Outage>>,
 }
 

@@ -23,6 +23,7 @@ pub(crate) struct RetryCap {
 /// The attempts on one target.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 struct Attempts {
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     by_kind: BTreeMap<Kind, u64>,
     /// The end of the newest attempt, if it succeeded.
     ended_well: Option<LogTime>,
@@ -57,6 +58,7 @@ pub(crate) enum AttemptEnd {
 /// The attempts on all targets.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Retries {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     on: Shared<BTreeMap<(ClusterId, Word), Attempts>>,
 }
 

@@ -15,6 +15,7 @@ use quorate_attest::shared::Shared;
 /// The newest setback of each target.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Setbacks {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     last: Shared<BTreeMap<(ClusterId, Word), LogTime>>,
 }
 

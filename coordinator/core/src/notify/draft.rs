@@ -64,6 +64,7 @@ pub struct Draft {
     /// The first alert's name and summary, as untrusted text.
     pub summary: String,
     /// The starts of its firing alerts, by key.
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     pub alerts: BTreeMap<Digest, LogTime>,
     /// The operator who closed it. It is kept so that its alerts open no other.
     pub dismissed: Option<KeyName>,
@@ -90,6 +91,7 @@ pub struct AlertsTaken {
 pub struct Drafts {
     drafts: Vec<Shared<Draft>>,
     /// By key: the alert's start, and the time at which it was resolved.
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     resolved: BTreeMap<Digest, (LogTime, LogTime)>,
 }
 

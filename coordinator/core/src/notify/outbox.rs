@@ -46,6 +46,7 @@ pub struct Event {
     /// The command to run, quoted for a POSIX shell.
     pub command: String,
     /// Further facts, by name.
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     pub details: BTreeMap<String, String>,
 }
 
@@ -79,6 +80,7 @@ pub struct Delivery {
 pub struct Entry {
     pub event: Shared<Event>,
     pub queued: LogTime,
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     pub deliveries: BTreeMap<String, Delivery>,
 }
 
@@ -137,8 +139,11 @@ pub enum OutboxChange {
 pub struct Outbox {
     next: u64,
     cursor: Option<u64>,
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     open: BTreeMap<String, Shared<Event>>,
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     entries: BTreeMap<u64, Shared<Entry>>,
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     dropped: BTreeMap<String, Dropped>,
 }
 

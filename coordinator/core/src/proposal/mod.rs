@@ -45,6 +45,7 @@ pub struct OpenProposal {
     pub(crate) order: u64,
     votes: Votes,
     /// Keys that equivocated, each with its evidence leaf.
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     struck: BTreeMap<KeyName, LeafIndex>,
     approved: Option<LogTime>,
     pub(crate) need: ActionPurpose,

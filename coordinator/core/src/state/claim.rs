@@ -62,7 +62,9 @@ type ClaimKey = (ClusterId, DecisionNumber, KeyName);
 /// Invariant: a claim's instance is its agent's, and its sequence is not above the recorded one.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Claims {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     held: Shared<BTreeMap<ClaimKey, Claimant>>,
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     journals: Shared<BTreeMap<KeyName, Journal>>,
 }
 

@@ -25,6 +25,7 @@ use crate::state::State;
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct Preflights {
     /// At most one of each executor.
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     pub(crate) of_proposal: Shared<BTreeMap<ProposalId, Shared<Vec<Signed<Preflight>>>>>,
     pub(crate) positions: SharedMap<KeyName, Shared<Signed<Position>>>,
 }

@@ -17,6 +17,7 @@ use crate::message::outcome::Novelty;
 /// The causes of refusals, by leaf and coordinator, for decisions that still hold their slot.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Refusals {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     of: Shared<BTreeMap<LeafIndex, BTreeMap<KeyName, Cause>>>,
 }
 

@@ -16,6 +16,7 @@ use quorate_attest::shared::Shared;
 /// start window; the survivor's agent and gate count the wait from the amendment's certification.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub(crate) struct FormerAgeEnds {
+    #[borsh(deserialize_with = "crate::encoding::read_shared_map")]
     of: Shared<BTreeMap<ClusterId, LogTime>>,
 }
 

@@ -15,6 +15,7 @@ use crate::message::outcome::Novelty;
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
 pub struct Versions {
     in_force: MachineVersion,
+    #[borsh(deserialize_with = "crate::encoding::read_map")]
     supported: BTreeMap<u64, MachineVersion>,
 }
 
