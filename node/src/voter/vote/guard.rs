@@ -202,7 +202,7 @@ impl Guard {
         request: &StartRequest,
         other_log: Option<&History>,
     ) -> Result<Signed<Override>, GuardError> {
-        self.check_permit(request, other_log)?;
+        let _locked = self.check_permit(request, other_log)?;
         Ok(signer.signed(request.permit()))
     }
 
@@ -214,15 +214,16 @@ impl Guard {
         request: &StartRequest,
         other_log: Option<&History>,
     ) -> Result<KeyAnswer<Override>, GuardError> {
-        self.check_permit(request, other_log)?;
+        let _locked = self.check_permit(request, other_log)?;
         Ok(signer.try_signed(request.permit()))
     }
 
+    /// Returns the locked files. Keep them until the permit is signed, so that no approval comes between.
     fn check_permit(
         &self,
         request: &StartRequest,
         other_log: Option<&History>,
-    ) -> Result<(), GuardError> {
+    ) -> Result<Vec<GuardFile>, GuardError> {
         let files = self.locked()?;
         let entries = files.iter().flat_map(|one| one.entries.iter().map(move |it| (one, it)));
         for (one, (line, entry)) in entries {
@@ -241,7 +242,7 @@ impl Guard {
                 return Err(GuardError::DeclaredDead { member, proposal: proposal.id() });
             }
         }
-        Ok(())
+        Ok(files)
     }
 
     /// Signs an incarnation, unless another successor of the old origin was signed (*sign-once*).
