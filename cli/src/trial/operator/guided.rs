@@ -94,9 +94,10 @@ impl Operator<'_, '_> {
     ) -> Checked {
         let first = Next { command: format!("{command} --no-wait"), ..Next::default() };
         let (mut due, mut has_signed) = (VecDeque::from([first]), false);
+        let mut is_answered = false;
         while let Some(next) = due.pop_front().filter(|_| self.began.0.elapsed() < self.limit) {
             let host = survivor.filter(|_| next.on == Machine::Survivor);
-            let output = if host.is_some() || has_signed {
+            let output = if host.is_some() || is_answered {
                 self.answer(host.unwrap_or(Host::WORKSTATION), &next.command, &next.answers)?
             } else {
                 self.read_and_answer(&next.command, stays_off)?
@@ -116,8 +117,14 @@ impl Operator<'_, '_> {
             match report.stage {
                 Stage::NoQuorum if survivor.is_none() => return Ok(()),
                 Stage::NoQuorum | Stage::Collected => {}
-                Stage::SignPlan | Stage::Apply | Stage::Vote => has_signed = true,
-                Stage::Applied => host.map_or(Ok(()), |host| self.resume_coordinator(host))?,
+                Stage::SignPlan | Stage::Apply | Stage::Vote => {
+                    (has_signed, is_answered) = (true, true)
+                }
+                Stage::Applied => {
+                    // A plan without a declaration leaves that to the next run, which asks again.
+                    is_answered = false;
+                    host.map_or(Ok(()), |host| self.resume_coordinator(host))?;
+                }
                 Stage::Advice | Stage::Failed => {
                     self.setback = Some((report.summary, Some(Part::Alone)));
                     return Ok(());
