@@ -9,7 +9,7 @@ use std::process::Output;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
-use quorate_harness::launcher::{Launcher, hide_variables, stdout_of};
+use quorate_harness::launcher::{Launcher, stdout_of};
 use quorate_harness::ports;
 use quorate_harness::process::{Daemon, stat_field};
 use rustix::process::{Pid, Signal, kill_process};
@@ -82,7 +82,8 @@ impl Site {
         let members = members.iter().enumerate().map(|(at, port)| (topology.host(at), *port));
         let etcd = EtcdAccess::create(&root.join("pki"), members.collect())?;
         let receiver = Receiver::create(root)?;
-        let launcher = Launcher { environment, ..Launcher::inside(binary, root, "prod") };
+        let log_filter = std::env::var("QUORATE_LOG").ok();
+        let launcher = Launcher { log_filter, ..Launcher::inside(binary, root, "prod") };
         let (processes, root, created) = (RefCell::default(), root.to_owned(), Instant::now());
         let site = Self { processes, root, launcher, created, layout, topology, etcd, receiver };
         let etcd = &site.etcd;
@@ -354,11 +355,4 @@ impl Drop for Site {
     fn drop(&mut self) {
         (0..MEMBERS.len()).for_each(|at| self.power_off(at));
     }
-}
-
-/// Hides the caller's settings for Quorate and etcd, except for the log filter.
-fn environment(command: &mut std::process::Command) {
-    hide_variables(command, |name| {
-        name != "QUORATE_LOG" && (name.starts_with("QUORATE") || name.starts_with("ETCD"))
-    });
 }

@@ -159,7 +159,7 @@ impl<'a> Retries<'a> {
                 self.round.failed(at, answered);
                 self.is_in_doubt |= maybe && node.connected.load(Ordering::SeqCst);
                 pause = delay.unwrap_or(pause).min(client.options.backoff_max);
-                // Also for the next call: one that hangs may use up the whole self.deadline.
+                // Also for the next call: one that hangs may use up the whole deadline.
                 client.leave(at, route);
             }
         }

@@ -9,7 +9,7 @@ use quorate_attest::history::History;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement as _;
-use quorate_ops::failure::{Failure, chain};
+use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::join::{self, Cluster, Draft, Grant, Issuer, Query, Removal, Request, Standing};
 use quorate_ops::session::Session;
 use quorate_ops::signing::Signer;
@@ -269,7 +269,14 @@ async fn enrol(
     };
     for request in requests.iter().filter(|request| request.has_agent()) {
         let signer = Signer::of(key, &session.context).map_err(again)?;
-        join::enrol(session, charter, request, &signer).await.map_err(again)?;
+        join::enrol(session, charter, request, &signer).await.map_err(|failure| {
+            // A refusal of ssh-agent has its own next step.
+            if failure.reason == LocalReason::SshAgentFailed.word() {
+                failure
+            } else {
+                again(failure)
+            }
+        })?;
     }
     Ok(())
 }
