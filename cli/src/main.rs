@@ -20,8 +20,6 @@ mod view;
 
 use std::process::ExitCode;
 
-use quorate_ops::signing::catch_refusal;
-
 use crate::command::Cli;
 
 /// A coordinator makes many small allocations, on which glibc's allocator spent a tenth of its CPU
@@ -38,7 +36,7 @@ fn main() -> ExitCode {
     };
     quorate_proto::pace::start();
     let printer = cli.printer();
-    let done = catch_refusal(|| command::run(cli, printer)).map_err(command::with_retry_command);
+    let done = command::run(cli, printer).map_err(command::with_retry_command);
     let exit = done.as_ref().map_or_else(|failure| failure.kind.into(), |exit| *exit);
     service::finish(move || {
         if let Err(failure) = done {
