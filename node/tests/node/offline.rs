@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -564,4 +565,26 @@ fn a_declaration_blocks_permits_only_once_the_key_has_signed_it() {
     assert!(matches!(vote(&ana, Verdict::Reject), Err(GuardError::SignedOtherwise { .. })));
     assert!(matches!(vote(&ana, Verdict::Approve), Ok(Ok(_))));
     assert!(matches!(permit(&ana), Err(GuardError::DeclaredDead { .. })));
+}
+
+/// A fake key that checks, whenever it signs, that this file is locked.
+struct LockCheckingKey(PathBuf);
+
+impl ExternalKey for LockCheckingKey {
+    fn sign(&self, _: StatementText<'_>) -> [u8; 64] {
+        let locked = fs::File::open(&self.0).expect("the guard's file").try_lock();
+        assert!(matches!(locked, Err(fs::TryLockError::WouldBlock)), "{locked:?}");
+        [0; 64]
+    }
+}
+
+#[test]
+fn the_guard_stays_locked_while_a_permit_is_signed() {
+    let site = Site::new(Version::V2);
+    let ana = note_signer("operator", "ana").vkey().clone();
+    let key = Box::new(LockCheckingKey(site.directory.path().join("ana.pem.guard")));
+    let signer = NoteSigner::external(ana.name().clone(), ana.public().clone(), key);
+    let request = site.gate("n2", &[]).request_permit().expect("a request");
+    assert!(site.guard().sign_permit(&signer, &request, None).is_ok());
+    assert!(matches!(site.guard().try_sign_permit(&signer, &request, None), Ok(Ok(_))));
 }
