@@ -13,6 +13,16 @@ from pathlib import Path
 from rustdoc import document_workspace
 from surface import Facts, Surface
 
+# openraft's macro fills in these associated types of `TypeConfig`, and 0.10.2 spells them differently than the pre-release.
+CONFIG = "<quorate_store::TypeConfig>"
+NODES = f"{CONFIG}::NodeId, {CONFIG}::Node"
+RESPELLED = {
+    f"openraft.EntryPayload<{CONFIG}::D, {NODES}>": f"openraft.EntryPayload<{CONFIG}::D, {CONFIG}::Membership>",
+    "::NodeId>, Node = ": f"::NodeId>, Membership = openraft.Membership<{NODES}>, MembershipEdit = openraft.ChangeMembers<{NODES}>, Node = ",
+}
+# Other crates build protobuf messages as literals, so these stay exhaustive.
+GENERATED = "quorate_proto::pb::"
+
 
 def to_text(facts: Facts) -> str:
     """Writes one line for each path, with its facts after tabs."""
@@ -21,6 +31,13 @@ def to_text(facts: Facts) -> str:
 
 def from_text(text: str) -> Facts:
     return {path: set(facts) for path, *facts in (line.split("\t") for line in text.splitlines())}
+
+
+def read_release(file: Path) -> Facts:
+    text = file.read_text()
+    for old, new in RESPELLED.items():
+        text = text.replace(old, new)
+    return from_text(text)
 
 
 def main() -> int:
@@ -34,16 +51,19 @@ def main() -> int:
             file.write(to_text(surface.facts))
         return 0
 
-    releases = sorted(Path(__file__).parent.glob("*.txt"))
+    releases = {file.stem: read_release(file) for file in sorted(Path(__file__).parent.glob("*.txt"))}
     is_broken = not releases
-    for release in releases:
-        released = from_text(release.read_text())
+    for commit, released in releases.items():
         breaks = surface.breaks(released)
-        print(*breaks, f"{release.stem}: {len(breaks)} breaks in {len(released)} public items", sep="\n")
+        print(*breaks, f"{commit}: {len(breaks)} breaks in {len(released)} public items", sep="\n")
         is_broken |= bool(breaks)
     if is_broken:
         print("Restore these items, and put what is new into new types or default methods; see CONTRIBUTING.md.")
-    return int(is_broken)
+    exhaustive = surface.new_exhaustive_types({path for released in releases.values() for path in released})
+    exhaustive = [path for path in exhaustive if not path.startswith(GENERATED)]
+    for path in exhaustive:
+        print(f"{path}: a new type needs #[non_exhaustive], or #[doc(hidden)] if only our crates use it")
+    return int(is_broken or bool(exhaustive))
 
 
 if __name__ == "__main__":

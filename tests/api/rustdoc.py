@@ -16,10 +16,10 @@ Json = Any
 
 
 def document(source: Path, name: str, arguments: Iterable[str] = (), variables: Mapping[str, str] | None = None) -> Json:
-    """Returns rustdoc's description of one crate."""
+    """Returns rustdoc's description of one crate, with its hidden items."""
     with tempfile.TemporaryDirectory() as out:
         command = ["rustdoc", str(source), f"--crate-name={name}", "--crate-type=lib", "--edition=2024", "--cap-lints=allow"]
-        command += ["-Zunstable-options", "--output-format=json", f"--out-dir={out}", *arguments]
+        command += ["-Zunstable-options", "--output-format=json", "--document-hidden-items", f"--out-dir={out}", *arguments]
         subprocess.run(command, check=True, env={**os.environ, **(variables or {}), "RUSTC_BOOTSTRAP": "1"})
         return json.loads(Path(out, f"{name}.json").read_bytes())
 

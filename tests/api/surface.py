@@ -21,7 +21,7 @@ OWN_PATH = re.compile(r"\b\w+(?:::\w+)+")
 
 
 class Surface:
-    """The public API of several crates."""
+    """The public API of several crates, hidden or not."""
 
     def __init__(self, crates: list[Json]) -> None:
         self._crates = {crate["index"][str(crate["root"])]["name"]: crate for crate in crates}
@@ -32,6 +32,7 @@ class Surface:
             if summary["crate_id"] == 0 and id_ in crate["index"]
         }
         self.facts: Facts = defaultdict(set)
+        self._hidden: set[str] = set()
         found = [one for name, crate in self._crates.items() for one in self._walk(crate, crate["index"][str(crate["root"])], name)]
         self._names: dict[Definition, str] = {}
         self._aliases: dict[str, str] = {}
@@ -60,30 +61,41 @@ class Surface:
             found += [f"{path}: now {fact}" for fact in sorted(now - before) if fact.startswith("requires ")]
         return found
 
+    def new_exhaustive_types(self, released: set[str]) -> list[str]:
+        """Returns the documented types that could never grow, and that have none of the `released` paths."""
+        old = {self._aliases.get(path) for path in released}
+        new = (path for path, name in self._aliases.items() if name not in old and path not in self._hidden)
+        return sorted(path for path in new if any(fact.startswith("exactly ") for fact in self.facts[path]))
+
     def _walk(self, crate: Json, item: Json, path: str) -> Iterator[tuple[str, Json, Json]]:
         yield path, crate, item
         if "module" in item["inner"]:
-            for name, owner, child in self._children(crate, item):
+            for name, owner, child, is_use_hidden in self._children(crate, item):
                 if child is None:
                     self.facts[f"{path}::{name}"].add("re-export")
-                else:
-                    yield from self._walk(owner, child, f"{path}::{name}")
+                    continue
+                if path in self._hidden or is_use_hidden or is_hidden(child):
+                    self._hidden.add(f"{path}::{name}")
+                yield from self._walk(owner, child, f"{path}::{name}")
 
-    def _children(self, crate: Json, item: Json) -> Iterator[tuple[str, Json, Json]]:
-        """Yields the names in a module or an enum, each with its crate and item. A foreign item is `None`."""
+    def _children(self, crate: Json, item: Json, is_use_hidden: bool = False) -> Iterator[tuple[str, Json, Json, bool]]:
+        """Yields the names in a module or an enum, each with its crate, its item and whether a hidden `use` leads to it.
+
+        A foreign item is `None`.
+        """
         inner = tagged(item["inner"])[1]
         for child in items(crate, inner.get("items", inner.get("variants"))):
             tag, it = tagged(child["inner"])
             if tag != "use":
-                yield child["name"], crate, child
+                yield child["name"], crate, child, is_use_hidden
                 continue
             owner, target = crate, crate["index"].get(str(it["id"]))
             if target is None and (summary := crate["paths"].get(str(it["id"]))):
                 owner, target = self._defined.get((summary["kind"], *summary["path"]), (None, None))
             if it["is_glob"] and target:
-                yield from self._children(owner, target)
+                yield from self._children(owner, target, is_use_hidden or is_hidden(child))
             else:
-                yield it["name"], owner, target
+                yield it["name"], owner, target, is_use_hidden or is_hidden(child)
 
     def _name_of(self, crate: Json, path: Json) -> str:
         """Names our types by their shortest public path, and others so that a move within their crate changes nothing."""
@@ -145,6 +157,10 @@ def kind_of(fact: str) -> str:
 def items(crate: Json, ids: list[Json]) -> list[Json]:
     """Returns the public ones of these items."""
     return [crate["index"][str(id_)] for id_ in ids if str(id_) in crate["index"]]
+
+
+def is_hidden(item: Json) -> bool:
+    return {"other": "#[doc(hidden)]"} in item["attrs"]
 
 
 def is_exhaustive(item: Json) -> bool:

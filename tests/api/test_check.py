@@ -12,7 +12,11 @@ from surface import Surface
 BREAKS = [
     ("pub fn f() {}", "", "f: removed"),
     ("pub fn f() {}", "pub(crate) fn f() {}", "f: removed"),
-    ("pub fn f() {}", "#[doc(hidden)] pub fn f() {}", "f: removed"),
+    ("#[doc(hidden)] pub fn f() {}", "", "f: removed"),
+    ("pub fn f() {}", "#[doc(hidden)] pub fn f(_: u8) {}", "but `fn(u8)`"),
+    ("pub mod a { pub enum E { A } }", "#[doc(hidden)] pub mod a { pub enum E { A, B } }", "but `exactly A | B`"),
+    ("pub enum E { A }", "pub enum E { A, #[doc(hidden)] B }", "but `exactly A | B`"),
+    ("pub trait T {}", "pub trait T { #[doc(hidden)] fn f(&self); }", "now requires f"),
     ("pub fn f(_: u8) {}", "pub fn f(_: u8, _: u8) {}", "but `fn(u8, u8)`"),
     ("pub fn f() -> Option<u8> { None }", "pub fn f() -> Option<u16> { None }", "`fn() -> Option<u8>`"),
     ("pub fn f() {}", "pub async fn f() {}", "`fn()`"),
@@ -64,6 +68,22 @@ COMPATIBLE = [
     ("pub trait T { fn f(&self); }", "pub trait T { fn f(&self) {} fn g(&self) {} }"),
     ("pub struct S; pub fn f(_: S) {}", "mod a { pub struct S; } pub use a::S; pub fn f(_: S) {}"),
     ("pub struct Old; pub fn f(_: Old) {}", "pub struct New; pub use New as Old; pub fn f(_: New) {}"),
+    ("pub fn f() {}", "#[doc(hidden)] pub fn f() {}"),
+    ("pub struct S; pub fn f(_: S) {}", "#[doc(hidden)] pub mod a { pub struct S; } pub use a::S; pub fn f(_: S) {}"),
+]
+
+# The code before, the code after, and whether it has a new type that is refused.
+NEW_TYPES = [
+    ("", "pub struct S { pub a: u8 }", True),
+    ("", "pub enum E { A }", True),
+    ("", "#[doc(hidden)] pub mod a { pub struct S; } pub use a::S;", True),
+    ("", "#[non_exhaustive] pub enum E { A }", False),
+    ("", "pub struct S { pub a: u8, b: u8 }", False),
+    ("", "#[doc(hidden)] pub struct S;", False),
+    ("", "#[doc(hidden)] pub mod a { pub mod b { pub struct S; } }", False),
+    ("", "mod a { pub struct S; } #[doc(hidden)] pub use a::S;", False),
+    ("", "mod a { pub struct S; } #[doc(hidden)] pub use a::*;", False),
+    ("pub struct Old;", "pub struct New; pub use New as Old;", False),
 ]
 
 
@@ -87,6 +107,13 @@ class Comparison(unittest.TestCase):
 
     def test_compatible_changes_pass(self) -> None:
         self.assertEqual(breaks([row[0] for row in COMPATIBLE], [row[1] for row in COMPATIBLE]), [])
+
+    def test_a_new_type_must_be_hidden_or_able_to_grow(self) -> None:
+        released = set(surface_of([row[0] for row in NEW_TYPES]).facts)
+        found = surface_of([row[1] for row in NEW_TYPES]).new_exhaustive_types(released)
+        for at, (_, after, is_refused) in enumerate(NEW_TYPES):
+            with self.subTest(after=after):
+                self.assertEqual(any(path.startswith(f"sample::m{at}::") for path in found), is_refused)
 
 
 if __name__ == "__main__":
