@@ -13,8 +13,8 @@ mod view;
 ///
 /// A plan binds nothing: the coordinators and the survivor's agent check the proposal again.
 pub mod start {
-    pub use super::compat::{Need, Past, Survey};
-    pub use super::start_plan::{Choices, Part, Plan};
+    pub use crate::recovery::compat::{Need, Past, Survey};
+    pub use crate::recovery::start_plan::{Choices, Part, Plan};
 }
 
 use quorate_proto::pb::v1::{ClusterReading, ClusterStatus, GetStatusResponse};
