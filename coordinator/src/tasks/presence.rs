@@ -102,7 +102,7 @@ impl Presence {
         let presence = Self { memory: Arc::default(), started: Instant::now(), readings };
         let (saving, watched, stopped) = (presence.clone(), handle.clone(), stop.clone());
         quorate_proto::task::spawn(async move {
-            stopped.run_until_cancelled(saving.save(watched, data_dir)).await
+            stopped.run_until_cancelled(saving.save(watched, data_dir)).await;
         });
         let replicating = presence.clone();
         quorate_proto::task::spawn(async move {
@@ -112,7 +112,7 @@ impl Presence {
                     replicating.replicate(&handle).await;
                 }
             })
-            .await
+            .await;
         });
         presence
     }
