@@ -1,6 +1,5 @@
 //! The reports of the guided commands: where a recovery stands, and who runs what on which machine.
 
-use Operation::{Enrol, Follow, Inspect, Join, LookAgain, RunAgent, StartMember};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::preflight::Loss;
 use quorate_attest::shell;
@@ -72,6 +71,7 @@ impl Next {
 
     /// Converts a step of the planner.
     pub(super) fn advised(step: &PlannedStep, renderer: &Renderer) -> Self {
+        use Operation::{Enrol, Follow, Inspect, Join, LookAgain, RunAgent, StartMember};
         let operation = &step.operation;
         let member = operation.member().map(MemberId::as_str);
         let (on, name) = match operation.place() {

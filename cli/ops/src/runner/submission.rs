@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_proto::client::request_id;
 use quorate_proto::pb::v1::Expectations;
 
 use super::confirm::Confirm;
