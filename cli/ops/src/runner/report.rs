@@ -4,7 +4,7 @@ use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::preflight::Loss;
 use quorate_attest::shell;
 use quorate_attest::start::StartKind;
-use quorate_proto::planner::{self, PlannedStep, Renderer};
+use quorate_proto::planner::{self, Operation, PlannedStep, Renderer};
 use serde::Serialize;
 
 use crate::recovery::Step;
