@@ -38,10 +38,13 @@ fn its_false_alarm_and_declaration_without_a_wait_replay_to_the_same_hash() {
     let file = |name: &str| frozen("no-wait-1").join(name).display().to_string();
     let (export, charter) = (file("log.export"), file("charter.leaf"));
     for signed in [&export, &file("declaration.tlog-proof")] {
-        binary::stdout_of(&["log", "verify", signed, "--charter", &charter], None);
+        drop(binary::stdout_of(&["log", "verify", signed, "--charter", &charter], None));
     }
     let hash = ledger_hash(&frozen("no-wait-1/replay.json"));
-    binary::stdout_of(&["log", "replay", &export, "--charter", &charter, "--against", &hash], None);
+    drop(binary::stdout_of(
+        &["log", "replay", &export, "--charter", &charter, "--against", &hash],
+        None,
+    ));
 }
 
 #[test]
