@@ -8,6 +8,7 @@ use quorate_ops::session::{Options, Session};
 use quorate_proto::pb::v1::DecisionRef;
 
 use super::charter;
+use super::parse::typed_words;
 use super::proposal::{wait_for, wait_for_outcome};
 use crate::env::Env;
 use crate::exit::Exit;

@@ -345,37 +345,3 @@ impl GrantInputs<'_> {
         Ok(view)
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use clap::Parser;
-
-    use super::{DeploymentArg, Env};
-    use crate::args::Global;
-    use crate::output::{ColorChoice, Format, Printer, TimeFormat};
-
-    #[derive(Parser)]
-    struct Line {
-        #[command(flatten)]
-        global: Global,
-    }
-
-    #[test]
-    fn a_later_command_names_the_directory_unless_the_default_has_every_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let config = folder.path().join("config.toml");
-        std::fs::write(&config, "[context.ana]\nendpoints = []\n").unwrap();
-        let words = ["quorate", "--context", "ana", "--client-config", config.to_str().unwrap()];
-        let printer = Printer::new(Format::Table, ColorChoice::Never, TimeFormat::Iso8601);
-        let env = Env { global: Line::try_parse_from(words).unwrap().global, printer };
-        let value = |given: Option<&str>| {
-            let argument = DeploymentArg { deployment: given.map(Into::into) };
-            argument.value_for(&["cluster-kv.toml", "ca.key"], &env)
-        };
-        std::fs::write(folder.path().join("cluster-kv.toml"), "").unwrap();
-        assert_eq!(value(None).as_deref(), Some("DIR"));
-        std::fs::write(folder.path().join("ca.key"), "").unwrap();
-        assert_eq!(value(None), None);
-        assert_eq!(value(Some("prod")).as_deref(), Some("prod"));
-    }
-}

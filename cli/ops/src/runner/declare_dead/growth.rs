@@ -1,7 +1,7 @@
 //! The operators' steps that bring the dead members back: the amendment for their new hosts, the grants,
 //! and the rejoins.
 
-use std::path::PathBuf;
+use std::path::Path;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
@@ -62,6 +62,13 @@ fn found_amendment(old: &Charter) -> Result<Option<Signed<Charter>>, Failure> {
 fn signers(signed: &Signed<Charter>, old: &Charter) -> Vec<String> {
     let keys = signed.lines.iter().filter_map(|line| old.operator_of_line(line));
     keys.map(|key| key.name().to_string()).collect()
+}
+
+/// Returns the value of `--deployment` for a later command that needs `files`: the `given` one, or a
+/// placeholder if the `default` directory lacks one of them.
+fn deployment(given: Option<&Path>, default: Option<&Path>, files: &[&str]) -> Option<String> {
+    let has_all = default.is_some_and(|folder| files.iter().all(|it| folder.join(it).exists()));
+    given.map(|it| it.display().to_string()).or_else(|| (!has_all).then(|| "DIR".to_owned()))
 }
 
 impl Guide<'_> {
@@ -342,12 +349,13 @@ impl Guide<'_> {
             "New hosts need the deployment's directory that `quorate init` wrote, with {}.",
             files.join(" and ")
         );
-        let has_all = |folder: &PathBuf| files.iter().all(|file| folder.join(file).exists());
-        if let Some(directory) = &self.args.deployment {
-            line = line.option("--deployment", directory.display());
-        } else if !self.session.context.folder.as_ref().is_some_and(has_all) {
-            needs += " It is not here, and is often kept offline: fetch it, and give it for DIR.";
-            line = line.option("--deployment", "DIR");
+        let given = self.args.deployment.as_deref();
+        if let Some(directory) = deployment(given, self.session.context.folder.as_deref(), &files) {
+            if given.is_none() {
+                needs +=
+                    " It is not here, and is often kept offline: fetch it, and give it for DIR.";
+            }
+            line = line.option("--deployment", directory);
         }
         (line, needs)
     }
@@ -402,5 +410,23 @@ impl Guide<'_> {
             names(&agenda.dead).join(", ")
         );
         self.reporter.end(("new-hosts", summary), next, Exit::Ok)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_later_command_names_the_directory_unless_the_default_has_every_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let value = |given: Option<&str>| {
+            deployment(given.map(Path::new), Some(folder.path()), &["cluster-kv.toml", "ca.key"])
+        };
+        std::fs::write(folder.path().join("cluster-kv.toml"), "").unwrap();
+        assert_eq!(value(None).as_deref(), Some("DIR"));
+        std::fs::write(folder.path().join("ca.key"), "").unwrap();
+        assert_eq!(value(None), None);
+        assert_eq!(value(Some("prod")).as_deref(), Some("prod"));
     }
 }
