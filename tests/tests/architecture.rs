@@ -209,11 +209,8 @@ fn the_dist_profile_optimises_every_package_fully() {
         |profile: &str| manifest["profile"][profile]["package"].as_table().expect(profile);
     for (name, inherited) in packages("release") {
         let settings = packages("dist").get(name).unwrap_or(inherited);
-        assert_eq!(
-            settings["opt-level"].as_integer(),
-            Some(3),
-            "add {name} to [profile.dist.package]"
-        );
+        let values = ["opt-level", "codegen-units"].map(|key| settings.get(key)?.as_integer());
+        assert_eq!(values, [Some(3), Some(1)], "add {name} to [profile.dist.package]");
     }
 }
 

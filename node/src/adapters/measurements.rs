@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use futures::future::join_all;
 use quorate_attest::id::{AdapterName, MemberId};
 use quorate_attest::remediation::Kind;
 
 use super::Adapters;
 use crate::action::{Action, Measure};
+use crate::host::join::join_all;
 use crate::host::patience;
 use crate::host::program::Program;
 

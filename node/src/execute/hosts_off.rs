@@ -22,6 +22,7 @@ use super::judge::StartCheck;
 use super::{Executor, GateWait, VerifiedDecision};
 use crate::action::{Precondition, Preflight};
 use crate::adapters::Adapters;
+use crate::host::join::join_all;
 use crate::log::trust::View;
 
 /// The pause before a device is asked again. Some lock an account after a few failed logins.
@@ -81,7 +82,7 @@ async fn contradictions(
         devices.check_host(&member).ok().filter(|()| is_attested)?;
         devices.report_on(&member, age, limit).await
     });
-    futures::future::join_all(asked).await.into_iter().flatten().collect()
+    join_all(asked).await.into_iter().flatten().collect()
 }
 
 /// Returns what the devices add to the preflight of `proposal`. Power contradicts `stays-off`, and is a

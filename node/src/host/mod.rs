@@ -7,6 +7,7 @@ pub(crate) mod durable;
 pub(crate) mod held;
 pub mod hold;
 pub mod identity;
+pub(crate) mod join;
 pub mod launch;
 pub(crate) mod locks;
 pub(crate) mod orphan;

@@ -15,6 +15,7 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use futures::future::{FusedFuture as _, FutureExt as _, try_join};
 use quorate_attest::id::ProposalId;
 use rustix::process::{Pid, Signal};
@@ -148,20 +149,22 @@ impl Program {
     }
 
     /// Runs it once, for `order` if it may have an effect. Any exit status is `Ok`.
-    pub(crate) async fn run(
-        &self,
-        order: Option<&ProposalId>,
+    pub(crate) fn run<'a>(
+        &'a self,
+        order: Option<&'a ProposalId>,
         deadline: Duration,
-        stop: &CancellationToken,
-    ) -> Result<Output, CallFailed> {
-        let running = Box::pin(self.output_within(order, deadline));
-        let ended = stop.run_until_cancelled(running).await.unwrap_or(Err(CallFailed::Stopped));
-        // An answer counts only with exit code 0, whereas a command's exit code is its answer.
-        let is_orderly = |it: &Output| it.status.success() || self.stdout == Stdout::Text;
-        if let Some(proposal) = order.filter(|_| !ended.as_ref().is_ok_and(is_orderly)) {
-            kill_orphans(proposal);
-        }
-        ended
+        stop: &'a CancellationToken,
+    ) -> BoxFuture<'a, Result<Output, CallFailed>> {
+        Box::pin(async move {
+            let running = Box::pin(self.output_within(order, deadline));
+            let ended = stop.run_until_cancelled(running).await.unwrap_or(Err(CallFailed::Stopped));
+            // An answer counts only with exit code 0, whereas a command's exit code is its answer.
+            let is_orderly = |it: &Output| it.status.success() || self.stdout == Stdout::Text;
+            if let Some(proposal) = order.filter(|_| !ended.as_ref().is_ok_and(is_orderly)) {
+                kill_orphans(proposal);
+            }
+            ended
+        })
     }
 
     /// Runs it once, under the caller's deadline: dropping the future kills it.
@@ -169,73 +172,77 @@ impl Program {
         self.output_within(order, Duration::MAX).await
     }
 
-    async fn output_within(
-        &self,
-        order: Option<&ProposalId>,
+    fn output_within<'a>(
+        &'a self,
+        order: Option<&'a ProposalId>,
         deadline: Duration,
-    ) -> Result<Output, CallFailed> {
-        let mut child = self.spawn(order)?;
-        let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
-        let mut group = (!self.shares_group).then(|| Group::of(&child));
-        let (stdin, mut stdout) = (child.stdin.take(), child.stdout.take());
-        let (mut printed, mut errors) = (Vec::new(), tail(child.stderr.take()));
-        let write = async move {
-            if let Some(mut stdin) = stdin {
-                // A program need not read its input.
-                let _unread = stdin.write_all(&self.input).await;
+    ) -> BoxFuture<'a, Result<Output, CallFailed>> {
+        Box::pin(async move {
+            let mut child = self.spawn(order)?;
+            let pid = child.id().and_then(|pid| i32::try_from(pid).ok());
+            let mut group = (!self.shares_group).then(|| Group::of(&child));
+            let (stdin, mut stdout) = (child.stdin.take(), child.stdout.take());
+            let (mut printed, mut errors) = (Vec::new(), tail(child.stderr.take()));
+            let write = async move {
+                if let Some(mut stdin) = stdin {
+                    // A program need not read its input.
+                    let _unread = stdin.write_all(&self.input).await;
+                }
+                Ok(())
+            };
+            let (status, is_closed) = {
+                let mut pipes =
+                    pin!(try_join(write, self.read(stdout.as_mut(), &mut printed)).fuse());
+                let ending = async {
+                    let status = tokio::select! {
+                        status = child.wait(), if self.stdout == Stdout::Text => status,
+                        closed = &mut pipes => {
+                            closed?;
+                            child.wait().await
+                        }
+                    };
+                    status.map_err(CallFailed::Pipe)
+                };
+                let ended = if order.is_some() {
+                    tokio::time::timeout(deadline, ending).await.ok()
+                } else {
+                    Box::pin(measure(pid, deadline, ending)).await
+                };
+                let Some(status) = ended else {
+                    let what = match child.try_wait() {
+                        Ok(Some(_)) => {
+                            "the program had ended, but a child held its output; redirect that"
+                        }
+                        Ok(None) | Err(_) => "the program was killed",
+                    };
+                    let what = what.to_owned() + &output::last_line(self, &errors.borrow());
+                    return Err(CallFailed::Deadline { ms: deadline.as_millis(), what });
+                };
+                let status = status?;
+                if self.stdout == Stdout::Text || !status.success() {
+                    let rest = async {
+                        if !pipes.is_terminated() {
+                            let _cut_short = (&mut pipes).await;
+                        }
+                        while errors.changed().await.is_ok() {}
+                    };
+                    let _held_open = patience::timeout(DRAIN, rest).await;
+                }
+                (status, pipes.is_terminated())
+            };
+            if let Some(group) = group.as_mut().filter(|_| self.leaves_children && status.success())
+            {
+                group.0 = None;
             }
-            Ok(())
-        };
-        let (status, is_closed) = {
-            let mut pipes = pin!(try_join(write, self.read(stdout.as_mut(), &mut printed)).fuse());
-            let ending = async {
-                let status = tokio::select! {
-                    status = child.wait(), if self.stdout == Stdout::Text => status,
-                    closed = &mut pipes => {
-                        closed?;
-                        child.wait().await
-                    }
-                };
-                status.map_err(CallFailed::Pipe)
-            };
-            let ended = if order.is_some() {
-                tokio::time::timeout(deadline, ending).await.ok()
-            } else {
-                Box::pin(measure(pid, deadline, ending)).await
-            };
-            let Some(status) = ended else {
-                let what = match child.try_wait() {
-                    Ok(Some(_)) => {
-                        "the program had ended, but a child held its output; redirect that"
-                    }
-                    Ok(None) | Err(_) => "the program was killed",
-                };
-                let what = what.to_owned() + &output::last_line(self, &errors.borrow());
-                return Err(CallFailed::Deadline { ms: deadline.as_millis(), what });
-            };
-            let status = status?;
-            if self.stdout == Stdout::Text || !status.success() {
-                let rest = async {
-                    if !pipes.is_terminated() {
-                        let _cut_short = (&mut pipes).await;
-                    }
-                    while errors.changed().await.is_ok() {}
-                };
-                let _held_open = patience::timeout(DRAIN, rest).await;
+            if let Some(pipe) = stdout.filter(|_| !is_closed) {
+                discard(pipe);
             }
-            (status, pipes.is_terminated())
-        };
-        if let Some(group) = group.as_mut().filter(|_| self.leaves_children && status.success()) {
-            group.0 = None;
-        }
-        if let Some(pipe) = stdout.filter(|_| !is_closed) {
-            discard(pipe);
-        }
-        if self.stdout == Stdout::Text && printed.len() > STDOUT_BYTES_MAX {
-            return Err(CallFailed::TooLong { limit: STDOUT_BYTES_MAX });
-        }
-        let stderr = errors.borrow().clone();
-        Ok(Output::new(self, status, printed, &stderr))
+            if self.stdout == Stdout::Text && printed.len() > STDOUT_BYTES_MAX {
+                return Err(CallFailed::TooLong { limit: STDOUT_BYTES_MAX });
+            }
+            let stderr = errors.borrow().clone();
+            Ok(Output::new(self, status, printed, &stderr))
+        })
     }
 
     fn spawn(&self, order: Option<&ProposalId>) -> Result<Child, CallFailed> {

@@ -28,7 +28,7 @@ use std::path::PathBuf;
 use std::str::FromStr;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::BoxFuture;
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::MemberId;
 use thiserror::Error;
@@ -37,6 +37,7 @@ pub use self::fence::Fence;
 pub(crate) use self::json_rpc::{RpcFailure, call as json_rpc};
 pub use self::remote::Remote;
 pub(crate) use self::shell::{ShellProbe, variable};
+use crate::host::join::join_all;
 use crate::host::{patience, supervisor};
 use crate::transport::{Access, CREDENTIALS_IN_URL, Failure, HttpAddress, Server, redact};
 
@@ -353,50 +354,52 @@ impl Probe {
         self.parts().into_iter().filter_map(Self::authority)
     }
 
-    async fn examine_one(&self, deadline: Duration) -> Examination {
-        let plain = |reading| Examination { reading, warning: None };
-        let asked = Box::pin(async {
-            let checked = match self {
-                Self::Tcp(address) => return plain(tcp::read(address).await),
-                Self::Process(path) => {
-                    return plain(match supervisor::is_running(path) {
-                        Some(true) => Reading::Up,
-                        Some(false) => Reading::Down,
-                        None => Reading::Unreachable,
-                    });
-                }
-                Self::Command(path) => return plain(command::read(path).await),
-                Self::All(_) => return plain(Reading::Unreachable),
-                Self::Http(address) => http::check(address).await.map(Examination::of),
-                Self::JsonRpc(address, method) => {
-                    json_rpc::check(address, method).await.map(Examination::of)
-                }
-                Self::Remote(remote) => remote.check(deadline).await,
-                Self::Grpc(authority, service) => {
-                    match Server::new(&format!("http://{authority}"), &Access::default()) {
-                        Ok(server) => {
-                            grpc::check(&server, service, deadline).await.map(Examination::of)
+    fn examine_one(&self, deadline: Duration) -> BoxFuture<'_, Examination> {
+        Box::pin(async move {
+            let plain = |reading| Examination { reading, warning: None };
+            let asked = Box::pin(async {
+                let checked = match self {
+                    Self::Tcp(address) => return plain(tcp::read(address).await),
+                    Self::Process(path) => {
+                        return plain(match supervisor::is_running(path) {
+                            Some(true) => Reading::Up,
+                            Some(false) => Reading::Down,
+                            None => Reading::Unreachable,
+                        });
+                    }
+                    Self::Command(path) => return plain(command::read(path).await),
+                    Self::All(_) => return plain(Reading::Unreachable),
+                    Self::Http(address) => http::check(address).await.map(Examination::of),
+                    Self::JsonRpc(address, method) => {
+                        json_rpc::check(address, method).await.map(Examination::of)
+                    }
+                    Self::Remote(remote) => remote.check(deadline).await,
+                    Self::Grpc(authority, service) => {
+                        match Server::new(&format!("http://{authority}"), &Access::default()) {
+                            Ok(server) => {
+                                grpc::check(&server, service, deadline).await.map(Examination::of)
+                            }
+                            Err(why) => Err(Failure::Silent(why)),
                         }
-                        Err(why) => Err(Failure::Silent(why)),
+                    }
+                };
+                match checked {
+                    Ok(examination) => examination,
+                    Err(Failure::Refused(_) | Failure::Malformed(_) | Failure::Status { .. }) => {
+                        plain(Reading::Down)
+                    }
+                    Err(Failure::Silent(_) | Failure::Broken(_)) => plain(Reading::Unreachable),
+                    Err(
+                        failure @ (Failure::Tls(_) | Failure::Denied(_) | Failure::Redirected(_)),
+                    ) => Examination { reading: Reading::Up, warning: Some(failure.to_string()) },
+                    Err(Failure::Local(why)) => {
+                        let reading = tcp::read(self.authority().unwrap_or_default()).await;
+                        Examination { reading, warning: (reading == Reading::Up).then_some(why) }
                     }
                 }
-            };
-            match checked {
-                Ok(examination) => examination,
-                Err(Failure::Refused(_) | Failure::Malformed(_) | Failure::Status { .. }) => {
-                    plain(Reading::Down)
-                }
-                Err(Failure::Silent(_) | Failure::Broken(_)) => plain(Reading::Unreachable),
-                Err(failure @ (Failure::Tls(_) | Failure::Denied(_) | Failure::Redirected(_))) => {
-                    Examination { reading: Reading::Up, warning: Some(failure.to_string()) }
-                }
-                Err(Failure::Local(why)) => {
-                    let reading = tcp::read(self.authority().unwrap_or_default()).await;
-                    Examination { reading, warning: (reading == Reading::Up).then_some(why) }
-                }
-            }
-        });
-        patience::timeout(deadline, asked).await.unwrap_or(plain(Reading::Unreachable))
+            });
+            patience::timeout(deadline, asked).await.unwrap_or(plain(Reading::Unreachable))
+        })
     }
 
     fn authority(&self) -> Option<&str> {

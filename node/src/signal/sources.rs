@@ -4,7 +4,6 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::Duration;
 
-use futures::future::join_all;
 use quorate_attest::id::{AdapterName, MemberId};
 use quorate_proto::{blocking, file};
 use tokio::time::{Instant, timeout_at};
@@ -13,6 +12,7 @@ use super::{host, prometheus};
 use crate::action::Measure;
 use crate::adapters::{AdapterGroup, Adapters, measure_by_command};
 use crate::config::{Config, SignalsConfig};
+use crate::host::join::join_all;
 use crate::playbook::Selector;
 use crate::probe::{Probe, Reading};
 

@@ -11,7 +11,6 @@ use std::time::Duration;
 use glob::Pattern;
 use quorate_attest::id::{Digest, ProposalId};
 use tokio::sync::{Mutex, watch};
-use tokio::task::spawn_blocking;
 
 use super::forensic::{self, ForensicError};
 
@@ -177,7 +176,7 @@ impl Copies {
                 let _alone = alone;
                 work(&awaited)
             };
-            spawn_blocking(work).await
+            quorate_proto::blocking::on_a_thread(work).await
         };
         match tokio::time::timeout(within, working).await {
             Ok(Ok(done)) => done,

@@ -14,6 +14,8 @@ use crate::host::launch::Launch;
 use crate::host::program::Program;
 use crate::host::{Found, Supervisor};
 
+use futures::future::BoxFuture;
+
 /// The settings that give the agent a manager of its member, for messages.
 pub(crate) const MANAGERS: &str = "[member_process], [adapter.systemd] unit or [adapter.service]";
 
@@ -60,17 +62,20 @@ impl fmt::Display for Run {
 
 impl Manager {
     /// Returns the complete start command, the gate included. It has no program if it is unknown.
-    pub(crate) async fn command(&self) -> Result<Launch, String> {
-        match self {
-            Self::Process(supervisor) => {
-                let config = supervisor.config();
-                let added = config.environment.iter().map(|(name, it)| (name.into(), it.into()));
-                let environment = std::env::vars_os().chain(added);
-                Ok(Launch::new(&config.command, environment, config.directory.clone()))
+    pub(crate) fn command(&self) -> BoxFuture<'_, Result<Launch, String>> {
+        Box::pin(async move {
+            match self {
+                Self::Process(supervisor) => {
+                    let config = supervisor.config();
+                    let added =
+                        config.environment.iter().map(|(name, it)| (name.into(), it.into()));
+                    let environment = std::env::vars_os().chain(added);
+                    Ok(Launch::new(&config.command, environment, config.directory.clone()))
+                }
+                Self::Unit(unit) => unit.command().await,
+                Self::Commands(commands) => commands.command().await,
             }
-            Self::Unit(unit) => unit.command().await,
-            Self::Commands(commands) => commands.command().await,
-        }
+        })
     }
 
     /// Returns the time that the member gets to shut down in order.
@@ -178,14 +183,16 @@ impl Service {
     }
 
     /// Starts the member. It may not serve yet when this returns.
-    pub(crate) async fn start(&self) -> Result<(), String> {
-        match &self.manager {
-            Manager::Process(supervisor) => {
-                supervisor.start().await.map(drop).map_err(|error| error.to_string())
+    pub(crate) fn start(&self) -> BoxFuture<'_, Result<(), String>> {
+        Box::pin(async move {
+            match &self.manager {
+                Manager::Process(supervisor) => {
+                    supervisor.start().await.map(drop).map_err(|error| error.to_string())
+                }
+                Manager::Unit(unit) => unit.start().await,
+                Manager::Commands(commands) => commands.start().await,
             }
-            Manager::Unit(unit) => unit.start().await,
-            Manager::Commands(commands) => commands.start().await,
-        }
+        })
     }
 
     /// Stops the member, if it runs, and waits until nothing of it [remains](Remains).

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use serde::Serialize;
 use zbus::zvariant::DynamicType;
 use zbus::{Connection, OwnedObjectPath, OwnedVariant};
@@ -33,28 +34,33 @@ pub(crate) struct State {
 
 impl State {
     /// Reads the state of a loaded unit from the manager.
-    pub(crate) async fn of(address: &str, unit: &str) -> Result<Self, BusFailed> {
-        let bus = connect(address).await?;
-        let path: OwnedObjectPath = call(&bus, "LoadUnit", &unit).await?;
-        let loaded: String = property(&bus, &path, UNIT, "LoadState").await?;
-        if loaded != "loaded" {
-            return Err(BusFailed::Refused(format!("{unit} is {loaded}")));
-        }
-        // First the job: one that ends between the two has left its state behind.
-        let (job, _): (u32, OwnedObjectPath) = property(&bus, &path, UNIT, "Job").await?;
-        let active: String = property(&bus, &path, UNIT, "ActiveState").await?;
-        let mut started: u64 = property(&bus, &path, SERVICE, "ExecMainStartTimestamp").await?;
-        if started == 0 && active == "active" {
-            // A forking service whose main process systemd could not determine.
-            started = property(&bus, &path, UNIT, "ActiveEnterTimestamp").await?;
-        }
-        Ok(Self {
-            job,
-            active,
-            pid: property(&bus, &path, SERVICE, "MainPID").await?,
-            started,
-            restarts: property(&bus, &path, SERVICE, "NRestarts").await?,
-            answers: None,
+    pub(crate) fn of<'a>(
+        address: &'a str,
+        unit: &'a str,
+    ) -> BoxFuture<'a, Result<Self, BusFailed>> {
+        Box::pin(async move {
+            let bus = connect(address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &unit).await?;
+            let loaded: String = property(&bus, &path, UNIT, "LoadState").await?;
+            if loaded != "loaded" {
+                return Err(BusFailed::Refused(format!("{unit} is {loaded}")));
+            }
+            // First the job: one that ends between the two has left its state behind.
+            let (job, _): (u32, OwnedObjectPath) = property(&bus, &path, UNIT, "Job").await?;
+            let active: String = property(&bus, &path, UNIT, "ActiveState").await?;
+            let mut started: u64 = property(&bus, &path, SERVICE, "ExecMainStartTimestamp").await?;
+            if started == 0 && active == "active" {
+                // A forking service whose main process systemd could not determine.
+                started = property(&bus, &path, UNIT, "ActiveEnterTimestamp").await?;
+            }
+            Ok(Self {
+                job,
+                active,
+                pid: property(&bus, &path, SERVICE, "MainPID").await?,
+                started,
+                restarts: property(&bus, &path, SERVICE, "NRestarts").await?,
+                answers: None,
+            })
         })
     }
 
@@ -155,8 +161,8 @@ where
 }
 
 /// Opens a new connection for each poll, so that no cached state is used.
-pub(crate) async fn connect(address: &str) -> Result<Connection, BusFailed> {
-    Ok(zbus::connection::Builder::address(address).build().await?)
+pub(crate) fn connect(address: &str) -> BoxFuture<'_, Result<Connection, BusFailed>> {
+    Box::pin(async move { Ok(zbus::connection::Builder::address(address).build().await?) })
 }
 
 /// A method of the manager that answers with a path.

@@ -12,7 +12,7 @@ use syn::{
 ///
 /// `async_trait` gives each method bounds such as `'life0: 'async_trait`. Under such bounds rustc
 /// (1.95) does not cache its proofs of `Send` and `Sync`, so for every method it walks again through
-/// all the types and futures that the method can reach. That is half of the agent's build time.
+/// all the types and futures that the method can reach.
 ///
 /// This attribute moves each body into a private method that has one lifetime and no bounds. The
 /// trait's method returns that method's future. The type must belong to the calling crate.

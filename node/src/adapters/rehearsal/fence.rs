@@ -4,6 +4,7 @@ use quorate_attest::id::MemberId;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
+use crate::host::join::join_all;
 
 const NAME: &str = "fence";
 const REPAIR: &str = "repair the device or its options in [adapter.fence.devices]; until then, two \
@@ -39,10 +40,6 @@ impl Rehearsal<'_> {
         };
         let members = self.charter.members(self.site.cluster).map(|line| line.member.clone());
         let others: Vec<MemberId> = members.filter(|it| it != self.site.member).collect();
-        futures::future::join_all(others.into_iter().map(check))
-            .await
-            .into_iter()
-            .flatten()
-            .collect()
+        join_all(others.into_iter().map(check)).await.into_iter().flatten().collect()
     }
 }

@@ -17,7 +17,6 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::file;
 use quorate_proto::record::{RECORD_BYTES_MAX, Record};
 use thiserror::Error;
-use tokio::task::spawn_blocking;
 use tokio_util::sync::CancellationToken;
 
 use super::{Records, sent};
@@ -77,7 +76,7 @@ impl Uploader {
     /// Offers each pending record once to each coordinator that lacks it.
     pub async fn send_pending(&mut self) -> Result<Round, UploaderHalt> {
         let folder = Arc::clone(&self.records.folder);
-        let listed = spawn_blocking(move || pending(&folder)).await;
+        let listed = quorate_proto::blocking::on_a_thread(move || pending(&folder)).await;
         let paths = match listed.map_err(io::Error::other).and_then(|listed| listed) {
             Ok(paths) => paths,
             Err(why) => {
@@ -99,8 +98,10 @@ impl Uploader {
 
     async fn read(&mut self, path: PathBuf) -> Option<PendingRecord> {
         let from = path.clone();
-        let bytes =
-            spawn_blocking(move || file::read_optional(&from, RECORD_BYTES_MAX as u64)).await;
+        let bytes = quorate_proto::blocking::on_a_thread(move || {
+            file::read_optional(&from, RECORD_BYTES_MAX as u64)
+        })
+        .await;
         let bytes = bytes.map_err(io::Error::other).and_then(|read| read).ok()??;
         match Record::from_bytes(&bytes) {
             // A copy of another agent's disk: that one hands it in itself.
@@ -164,7 +165,8 @@ impl Uploader {
         }
         if all && !self.refused.contains(&digest) {
             let sent = sent(path);
-            let marked = spawn_blocking(move || durable::replace(&sent, b"")).await;
+            let marked =
+                quorate_proto::blocking::on_a_thread(move || durable::replace(&sent, b"")).await;
             match marked.map_err(io::Error::other).and_then(|marked| marked) {
                 Ok(()) => self.answered.retain(|(of, _)| *of != digest),
                 // It is handed in once more after a restart, which changes nothing.

@@ -15,6 +15,7 @@ use super::swap::with_work_folder;
 use super::system::run;
 use super::{Backup, BackupError, Data, Manifest, links, measure};
 use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRefused, Witness};
+use crate::host::join::join_all;
 use crate::host::place::resolved;
 use crate::probe::{self, Presence};
 
@@ -326,7 +327,7 @@ impl Data {
                 asked.push(async move { (name, probe.read(deadline / 2).await) });
             }
         }
-        let readings = futures::future::join_all(asked).await;
+        let readings = join_all(asked).await;
         let working = readings.into_iter().find(|(_, reading)| *reading == probe::Reading::Up);
         working.map(|(name, _)| name.to_owned()).ok_or_else(|| {
             format!(
@@ -373,7 +374,7 @@ impl Data {
                 Precondition::of(&format!("silent:{name}"), result)
             });
         }
-        futures::future::join_all(asked).await
+        join_all(asked).await
     }
 
     /// Returns the condition for this agent's vote on an action that another member's agent executes.

@@ -10,6 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use futures::TryStreamExt as _;
+use futures::future::BoxFuture;
 use prost::bytes::{Buf as _, Bytes};
 use quorate_attest::id::Digest;
 use quorate_attest::shell;
@@ -25,6 +26,7 @@ use super::manifest::{ARCHIVE, Backup, Manifest, known_since, now_ms, spoken};
 use super::store::{Download, PARTIAL, Store};
 use super::{BackupError, Catalog, Progress, links, volume};
 use crate::action::{Action, Precondition, Preflight};
+use crate::host::join::join_all;
 use crate::toolkit::guarded::GuardedSystems;
 
 const MANIFEST: &str = ".v2.json";
@@ -131,38 +133,41 @@ impl Repository {
 
     /// Lists all backups. One that is damaged or cannot be read is left out and reported, so that it
     /// neither hides the others nor prevents new ones.
-    pub(super) async fn catalog(&self) -> Result<Catalog, BackupError> {
-        let (names, own) = (self.names().await?, self.deployment.name()?.unwrap_or_default());
-        let digest = |name: &String| {
-            let hex = name.strip_suffix(MANIFEST).or_else(|| name.strip_suffix(MANIFEST_1))?;
-            format!("sha256:{hex}").parse().ok()
-        };
-        let digests = Vec::from_iter(names.iter().filter_map(digest).collect::<BTreeSet<Digest>>());
-        let (mut all, mut skipped) = (Vec::new(), Vec::new());
-        for batch in digests.chunks(FETCHES) {
-            let loads = batch.iter().map(|it| self.load(it, Some(&names)));
-            for (digest, found) in batch.iter().zip(futures::future::join_all(loads).await) {
-                match found {
-                    Ok(backup) => all.push(backup),
-                    Err(BackupError::NotFound { .. }) => {}
-                    Err(why @ (BackupError::Corrupt(_) | BackupError::Failed(_))) => {
-                        skipped.push((name(digest, ".*"), why));
+    pub(super) fn catalog(&self) -> BoxFuture<'_, Result<Catalog, BackupError>> {
+        Box::pin(async move {
+            let (names, own) = (self.names().await?, self.deployment.name()?.unwrap_or_default());
+            let digest = |name: &String| {
+                let hex = name.strip_suffix(MANIFEST).or_else(|| name.strip_suffix(MANIFEST_1))?;
+                format!("sha256:{hex}").parse().ok()
+            };
+            let digests =
+                Vec::from_iter(names.iter().filter_map(digest).collect::<BTreeSet<Digest>>());
+            let (mut all, mut skipped) = (Vec::new(), Vec::new());
+            for batch in digests.chunks(FETCHES) {
+                let loads = batch.iter().map(|it| self.load(it, Some(&names)));
+                for (digest, found) in batch.iter().zip(join_all(loads).await) {
+                    match found {
+                        Ok(backup) => all.push(backup),
+                        Err(BackupError::NotFound { .. }) => {}
+                        Err(why @ (BackupError::Corrupt(_) | BackupError::Failed(_))) => {
+                            skipped.push((name(digest, ".*"), why));
+                        }
                     }
                 }
             }
-        }
-        // Dates order only the backups of version 1, and those that members began at once.
-        all.sort_by_cached_key(|it| {
-            Reverse((it.manifest.sequence, it.known_age().is_some(), it.manifest.created_ms))
-        });
-        let (backups, others): (Vec<_>, Vec<_>) =
-            all.into_iter().partition(|it| it.deployment().is_none_or(|name| name == own));
-        let catalog = Catalog { backups, others, skipped };
-        // A store that gives no backup at all must not look empty.
-        match catalog.failure().filter(|_| catalog.backups.is_empty()) {
-            Some(failed) => Err(failed),
-            None => Ok(catalog),
-        }
+            // Dates order only the backups of version 1, and those that members began at once.
+            all.sort_by_cached_key(|it| {
+                Reverse((it.manifest.sequence, it.known_age().is_some(), it.manifest.created_ms))
+            });
+            let (backups, others): (Vec<_>, Vec<_>) =
+                all.into_iter().partition(|it| it.deployment().is_none_or(|name| name == own));
+            let catalog = Catalog { backups, others, skipped };
+            // A store that gives no backup at all must not look empty.
+            match catalog.failure().filter(|_| catalog.backups.is_empty()) {
+                Some(failed) => Err(failed),
+                None => Ok(catalog),
+            }
+        })
     }
 
     /// Fails if a backup that cannot be read may be the one with which the next of `member` must be

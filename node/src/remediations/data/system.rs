@@ -12,6 +12,7 @@ use quorate_attest::wording::DiskProblem;
 use tokio_util::sync::CancellationToken;
 
 use crate::action::Snapshots;
+use crate::host::join::join_all;
 use crate::host::program::Program;
 use crate::toolkit::guarded::GuardedSystems;
 
@@ -178,7 +179,7 @@ impl System {
             let command = command.env("QUORATE_SOURCE", &member);
             (member, run("source_version", &command, None, deadline).await.ok())
         });
-        futures::future::join_all(asked).await.into_iter().collect()
+        join_all(asked).await.into_iter().collect()
     }
 }
 

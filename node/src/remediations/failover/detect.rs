@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use quorate_attest::remediation::Kind;
 
@@ -11,6 +10,7 @@ use super::promote::Promote;
 use super::survey::SILENCE;
 use crate::action::Finding;
 use crate::action::role::Detector;
+use crate::host::join::join_all;
 
 const PRIMARY_LOST: &str = "primary-lost";
 /// The time limit of the survey for the primary's role.

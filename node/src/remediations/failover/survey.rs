@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::Reading;
@@ -11,6 +10,7 @@ use quorate_attest::reading::Reading;
 use super::fence::{Fence, POLL};
 use super::replication::{Group, Status};
 use crate::action::{Measure, Witness};
+use crate::host::join::join_all;
 use crate::toolkit::wait::Wait;
 
 /// How long a primary must have sent nothing to any standby, to count as lost.

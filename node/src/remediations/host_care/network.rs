@@ -4,7 +4,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{Digest, MemberId};
 use quorate_proto::file;
@@ -13,6 +12,7 @@ use serde::Deserialize;
 use super::trial::Trial;
 use super::{ASK, Change, Remedy};
 use crate::action::{Action, Execution, Measure, Order, Precondition, PrepareRefused, Witness};
+use crate::host::join::join_all;
 use crate::host::program::Program;
 use crate::probe::Reading;
 use crate::toolkit::peers::Peers;

@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use quorate_proto::resolve;
 
@@ -12,6 +11,7 @@ use super::rpc::{Link, Node, within};
 use super::snapshot::Look;
 use super::{CometAdapter, OTHERS};
 use crate::action::chain::{Chain, ChainState, Conflict, Peer, Validator, ValidatorName};
+use crate::host::join::join_all;
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]

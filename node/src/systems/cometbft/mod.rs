@@ -25,7 +25,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use serde::Deserialize;
 use tokio::sync::{Mutex, OnceCell};
@@ -40,6 +39,7 @@ use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, Plan,
     PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
+use crate::host::join::join_all;
 use crate::profile::HostPort;
 use crate::remediations::ban::evidence::chain::Protocol as _;
 use crate::toolkit::peers::Peers;

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use http::uri::PathAndQuery;
 use quorate_attest::id::Digest;
 use quorate_proto::foreign::etcd::alarm_request::AlarmAction;
@@ -323,9 +324,14 @@ impl Client {
     }
 
     /// Reads the member's status. It needs no leader, and a learner answers it too.
-    pub(super) async fn status(&self, deadline: Duration) -> Result<StatusResponse, CallFailed> {
-        let ask = |it| async move { MaintenanceClient::new(it).status(StatusRequest {}).await };
-        self.call(deadline, ask).await
+    pub(super) fn status(
+        &self,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<StatusResponse, CallFailed>> {
+        Box::pin(async move {
+            let ask = |it| async move { MaintenanceClient::new(it).status(StatusRequest {}).await };
+            self.call(deadline, ask).await
+        })
     }
 
     /// Streams a consistent snapshot of the member's store into the file `path`.
@@ -351,10 +357,15 @@ impl Client {
     }
 
     /// Lists the members as this one knows them. It needs no leader; a learner refuses it.
-    pub(super) async fn members(&self, deadline: Duration) -> Result<Vec<Member>, CallFailed> {
-        let ask =
-            |it| async move { ClusterClient::new(it).member_list(MemberListRequest {}).await };
-        Ok(self.call(deadline, ask).await?.members)
+    pub(super) fn members(
+        &self,
+        deadline: Duration,
+    ) -> BoxFuture<'_, Result<Vec<Member>, CallFailed>> {
+        Box::pin(async move {
+            let ask =
+                |it| async move { ClusterClient::new(it).member_list(MemberListRequest {}).await };
+            Ok(self.call(deadline, ask).await?.members)
+        })
     }
 
     /// Hashes this member's own keys at `revision`.

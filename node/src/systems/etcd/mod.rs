@@ -66,6 +66,7 @@ use crate::action::{
     PermitOffers, Permits, Plan, Preflight, PrepareRefused, Prepared, RestartJudge, Snapshots,
     Verdict, Witness,
 };
+use crate::host::join::join_all;
 use crate::host::{GateConfig, Supervisor};
 use crate::remediations::data::{Progress, Repository};
 use crate::remediations::declare::lineage::Lineage;
@@ -490,7 +491,7 @@ impl ClusterView for EtcdAdapter {
             let version = client.status(deadline).await.ok().map(|status| status.version);
             (name, version)
         });
-        futures::future::join_all(asked).await.into_iter().collect()
+        join_all(asked).await.into_iter().collect()
     }
 
     async fn voters_outside(

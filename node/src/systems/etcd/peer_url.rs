@@ -3,12 +3,12 @@
 //! etcd reads `initial-advertise-peer-urls` only at a member's first start. A survivor that has moved
 //! serves its clients, but no member can join it.
 
-use futures::future::join_all;
 use quorate_proto::foreign::etcd::Member;
 
 use super::EtcdAdapter;
 use super::measure::MemberState;
 use super::roster::ASK;
+use crate::host::join::join_all;
 use crate::transport::{Access, Server};
 
 /// The setting that holds a member's own peer URLs.

@@ -14,7 +14,6 @@ use quorate_proto::foreign::etcd::{AlarmMember, AlarmType, Member, StoredKeyValu
 use serde::Deserialize;
 use sha2::{Digest as _, Sha256};
 use tokio::sync::Mutex;
-use tokio::task::spawn_blocking;
 
 use super::measure::KeyspaceSummary;
 use crate::toolkit::bolt::{Bolt, Visit, damaged};
@@ -160,7 +159,9 @@ async fn on_a_thread<T: Send + 'static>(
     read: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     let shown = path.display().to_string();
-    let read = spawn_blocking(move || read(&path)).await.unwrap_or_else(|it| Err(it.into()));
+    let read = quorate_proto::blocking::on_a_thread(move || read(&path))
+        .await
+        .unwrap_or_else(|it| Err(it.into()));
     read.map_err(|error| format!("cannot read {shown}: {error}"))
 }
 

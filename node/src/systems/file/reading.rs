@@ -4,7 +4,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::terminal;
@@ -16,6 +15,7 @@ use super::placeholder::nearest;
 use super::script::Script;
 use super::settings::Source;
 use crate::action::MemberReader;
+use crate::host::join::join_all;
 
 const KEYS: [&str; 5] = ["participating", "serving", "role", "history", "position"];
 

@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::agent_statement::Effect;
 use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
@@ -11,6 +10,7 @@ use quorate_attest::shell;
 
 use super::adapter::{AGAIN, FileAdapter, PATIENCE, data_in, witness_of};
 use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::host::join::join_all;
 use crate::probe::Presence;
 use crate::toolkit::wait::Wait;
 

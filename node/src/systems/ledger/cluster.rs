@@ -7,12 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use futures::future::join_all;
+use futures::future::BoxFuture;
 use quorate_proto::foreign::ledger::ClusterMemberRole;
 
 use super::Precondition;
 use super::client::Client;
 use crate::action::{Measure, Witness};
+use crate::host::join::join_all;
 use crate::host::patience;
 use crate::toolkit::text::list;
 
@@ -232,13 +233,15 @@ impl Node {
 }
 
 /// Asks every node at once. `deadline` is for each node as a whole.
-pub(super) async fn ask(nodes: &[Node], caller: u64, deadline: Duration) -> Cluster<'_> {
-    let asked = nodes.iter().map(|node| async move {
-        let late = |_| Err(format!("no answer within {} ms", deadline.as_millis()));
-        let says = patience::timeout(deadline, node.says(caller, deadline)).await;
-        (node, says.unwrap_or_else(late))
-    });
-    Cluster { nodes: join_all(asked).await }
+pub(super) fn ask(nodes: &[Node], caller: u64, deadline: Duration) -> BoxFuture<'_, Cluster<'_>> {
+    Box::pin(async move {
+        let asked = nodes.iter().map(|node| async move {
+            let late = |_| Err(format!("no answer within {} ms", deadline.as_millis()));
+            let says = patience::timeout(deadline, node.says(caller, deadline)).await;
+            (node, says.unwrap_or_else(late))
+        });
+        Cluster { nodes: join_all(asked).await }
+    })
 }
 
 impl<'a> Cluster<'a> {

@@ -6,7 +6,6 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
 use quorate_proto::{blocking, shell};
@@ -14,6 +13,7 @@ use quorate_proto::{blocking, shell};
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
 use crate::action::{MemberReader, NOT_ADDED};
+use crate::host::join::join_all;
 use crate::host::{patience, place};
 
 /// The time that the other nodes get to name their leader.

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use quorate_proto::foreign::ledger::{
     ListEntitiesRequest, ListRelationshipsRequest, OrganizationSlug, UserSlug, VaultSlug,
 };
@@ -78,18 +79,20 @@ impl Comparison {
     }
 
     /// Checks that `replica` holds one vault of `source`.
-    pub(super) async fn vault(
-        &mut self,
-        source: Replica<'_>,
-        replica: Replica<'_>,
+    pub(super) fn vault<'a>(
+        &'a mut self,
+        source: Replica<'a>,
+        replica: Replica<'a>,
         vault: Vault,
-    ) -> Result<(), Mismatch> {
-        let pair = (source.1.id, replica.1.id, vault);
-        if !self.agreed.contains(&pair) {
-            self.compare(source, replica, vault).await?;
-            self.agreed.insert(pair);
-        }
-        Ok(())
+    ) -> BoxFuture<'a, Result<(), Mismatch>> {
+        Box::pin(async move {
+            let pair = (source.1.id, replica.1.id, vault);
+            if !self.agreed.contains(&pair) {
+                self.compare(source, replica, vault).await?;
+                self.agreed.insert(pair);
+            }
+            Ok(())
+        })
     }
 
     async fn compare(

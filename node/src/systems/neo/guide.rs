@@ -11,7 +11,6 @@ use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
 use data_encoding::HEXLOWER;
-use futures::future::join_all;
 use quorate_proto::resolve;
 use serde_json::json;
 use tokio::time::sleep;
@@ -24,6 +23,7 @@ use super::nodes::{Node, Survey};
 use super::restart::NewLog;
 use super::traffic::Recovery;
 use super::{ASK, NeoAdapter};
+use crate::host::join::join_all;
 use crate::toolkit::wait::Wait;
 
 /// The pause between two attempts to connect. The node's real peers must not come first.

@@ -7,7 +7,6 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
 use futures::StreamExt as _;
-use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use quorate_proto::resolve;
 use serde::Deserialize;
@@ -15,6 +14,7 @@ use serde_json::{Value, json};
 
 use super::link::USER_AGENT;
 use super::message::Key;
+use crate::host::join::join_all;
 use crate::host::patience;
 use crate::probe::json_rpc;
 use crate::toolkit::peers::Peers;

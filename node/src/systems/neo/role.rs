@@ -5,7 +5,6 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use data_encoding::HEXLOWER;
-use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
 use quorate_proto::blocking;
@@ -21,6 +20,7 @@ use super::{NeoAdapter, NeoGoConfig, consensus_log};
 use crate::action::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
 };
+use crate::host::join::join_all;
 use crate::host::patience;
 
 /// The time that the members' names get to resolve. A slow one serves a later call.

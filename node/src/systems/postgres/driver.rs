@@ -4,7 +4,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::{FRESH, Reading};
 
@@ -12,6 +11,7 @@ use super::server::{Server, State};
 use super::session::Session;
 use super::{ASK, Postgres, disk, forecast};
 use crate::action::{Execution, MemberReader, Order};
+use crate::host::join::join_all;
 use crate::host::patience;
 use crate::host::program::{CallFailed, Output};
 use crate::remediations::failover::replication::{Replication, Status};

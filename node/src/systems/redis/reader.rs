@@ -11,7 +11,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use futures::future::join_all;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{Fork, Gap, Reading, Role};
 use quorate_attest::wording::DiskProblem;
@@ -23,6 +22,7 @@ use super::info::Info;
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
 use crate::action::MemberReader;
+use crate::host::join::join_all;
 use crate::host::launch::Launch;
 use crate::probe::Probe;
 use crate::toolkit::peers::Peers;

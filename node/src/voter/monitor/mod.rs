@@ -457,7 +457,7 @@ impl Monitor {
 
 /// Runs a call beside the monitor; its result comes back as news.
 fn beside(call: impl Future<Output = ()> + Send + 'static) {
-    drop(tokio::spawn(call));
+    drop(quorate_proto::task::spawn(call));
 }
 
 impl Monitor {

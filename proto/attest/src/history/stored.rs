@@ -54,7 +54,14 @@ macro_rules! stored_fields {
 
         impl BorshDeserialize for History {
             fn deserialize_reader<R: Read>(reader: &mut R) -> Result<Self> {
-                let first = <[u8; 8]>::deserialize_reader(reader)?;
+                Self::read_stored(reader)
+            }
+        }
+
+        impl History {
+            /// Not generic, or each crate that reads a history would compile the code for all its maps.
+            fn read_stored(mut reader: &mut dyn Read) -> Result<Self> {
+                let first = <[u8; 8]>::deserialize_reader(&mut reader)?;
                 let version = Self::stored_version(&first);
                 let (is_v2, is_v3) = (version >= Version::V2, version >= Version::V3);
                 let unread: &[u8] = if is_v2 { &[] } else { &first };

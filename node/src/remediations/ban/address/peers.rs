@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
-use futures::future::join_all;
 use quorate_attest::id::{MemberId, Word};
 use quorate_proto::resolve;
 use rustls::pki_types::DnsName;
 use serde::Deserialize;
 
+use crate::host::join::join_all;
 use crate::toolkit::peers::Peers;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 

@@ -12,6 +12,7 @@ use super::super::peer_url::{accept, cure};
 use super::super::roster::Roster;
 use super::Joiner;
 use crate::action::{Measure, Witness};
+use crate::host::join::join_all;
 
 pub(super) const REVISION: &str = "revision";
 /// The transfer rate that time limits and estimates assume, in bytes per second.
@@ -58,7 +59,7 @@ impl Cluster {
                 format!("etcd lists {name} at {urls}, which accepts no connection from here");
             (!accept(&member.peer_urls).await).then(|| format!("{fact}; {}", cure(member)))
         });
-        futures::future::join_all(tried).await.into_iter().flatten().collect()
+        join_all(tried).await.into_iter().flatten().collect()
     }
 
     /// Returns the member list to change. It has no contacts if two clusters answered.

@@ -3,14 +3,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::join_all;
-
 use super::super::LedgerAdapter;
 use super::super::cluster::{NodeStatus, Version};
 use super::Declare;
 use super::act::{Declaration, Method};
 use super::measure::Survey;
 use crate::action::{Action, ConditionResult, Precondition};
+use crate::host::join::join_all;
 use crate::remediations::declare::readmit::place_conditions;
 use crate::toolkit::text::list;
 

@@ -6,7 +6,6 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::join_all;
 use quorate_attest::id::Digest;
 use quorate_proto::foreign::ledger::{OrganizationSlug, ReadRequest, UserSlug, VaultSlug};
 
@@ -16,6 +15,7 @@ use super::super::cluster::{Cluster, Node, NodeStatus, Vault, Version};
 use super::act::{Declaration, Method};
 use super::{Declare, Sample};
 use crate::action::{Measure, Witness};
+use crate::host::join::join_all;
 
 pub(super) const PROCESS: &str = "process";
 const NOT_EVIDENCE: &str = "chain_break";
