@@ -9,7 +9,7 @@ use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::remediation::Kind;
 use quorate_node::gate::Place;
 use quorate_ops::amendment;
-use quorate_proto::planner::Operation;
+use quorate_proto::planner::{Operation, Service};
 
 use super::Step;
 use super::operators::{Operators, require, until};
@@ -23,6 +23,7 @@ const PROCEDURES_MAX: u64 = 3;
 pub(super) async fn play(operators: &Operators) -> Step {
     let world = &operators.world;
     operators.await_cluster().await?;
+    operators.await_service().await?;
     for _ in 0..=world.below(PROCEDURES_MAX) {
         match world.below(10) {
             0..=2 => operators.fail_over().await?,
@@ -60,6 +61,17 @@ impl Operators {
         self.world.stage.note("story", "the cluster is whole");
         self.release();
         Ok(())
+    }
+
+    /// Waits until the coordinators have seen the cluster serve. Before that, they take an outage for a
+    /// cluster that has never started.
+    async fn await_service(&self) -> Step {
+        let charter = &self.world.stage.genesis.charter.statement;
+        until("the cluster serves", async || {
+            let service = advice::state(&self.session, charter).await?.service();
+            require(service == Service::Serves, format!("the verdict is {service:?}"))
+        })
+        .await
     }
 
     async fn await_member(&self, host: &Rc<Host>) -> Step {
