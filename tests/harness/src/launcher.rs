@@ -4,7 +4,6 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
-pub use crate::process::hide_variables;
 use crate::process::{self, Daemon};
 
 /// A `quorate` program and a deployment's folder. It owns no process.

@@ -104,7 +104,7 @@ pub fn isolated(program: impl AsRef<OsStr>) -> Command {
 }
 
 /// Keeps a command from inheriting the variables whose names `is_hidden` accepts.
-pub fn hide_variables(command: &mut Command, is_hidden: impl Fn(&str) -> bool) {
+fn hide_variables(command: &mut Command, is_hidden: impl Fn(&str) -> bool) {
     for (name, _) in std::env::vars_os().filter(|(name, _)| is_hidden(&name.to_string_lossy())) {
         command.env_remove(name);
     }
