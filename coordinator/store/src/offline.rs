@@ -192,8 +192,12 @@ impl Seeded {
         }
         let last = LogId::new_term_index(1, 1);
         let voters: BTreeSet<NodeId> = roster.keys().copied().collect();
+        let Some(first) = voters.first() else {
+            let reason = "the roster is empty".to_owned();
+            return Err(Fault::Snapshot { index: last.index, reason }.into());
+        };
         // Term 1 had no leader. Its vote only has to be equal on all coordinators.
-        let vote = Vote::new(1, voters.first().copied().unwrap_or_default());
+        let vote = Vote::new(1, *first);
         let nodes: BTreeMap<NodeId, PeerNode> =
             roster.into_iter().map(|(id, name)| (id, PeerNode { name })).collect();
         let membership = Membership::new(vec![voters], nodes)

@@ -263,11 +263,8 @@ fn peer_messages_keep_their_bytes() {
 #[test]
 fn streamed_check_ins_keep_their_bytes() {
     let request = pb::StreamCheckInsRequest {
-        check_in: Some(pb::CheckInRequest {
-            position: b"position".to_vec().into(),
-            progress: None,
-        }),
-        reading: b"reading".to_vec().into(),
+        check_in: Some(pb::CheckInRequest { position: b"position".to_vec(), progress: None }),
+        reading: b"reading".to_vec(),
         backups: Some(pb::BackupStatus {
             every: Some(Duration { seconds: 3_600, nanos: 0 }),
             last_verified: Some(AT),
@@ -276,7 +273,7 @@ fn streamed_check_ins_keep_their_bytes() {
         }),
     };
     check("stream_check_ins_request", &request);
-    let task = pb::PreflightTask { proposal: b"proposal".to_vec().into(), dry_run: true };
+    let task = pb::PreflightTask { proposal: b"proposal".to_vec(), dry_run: true };
     let check_in = Some(pb::CheckInResponse { tasks: vec![task], inspect: true });
     let response = pb::StreamCheckInsResponse { check_in, busy: true, current: true };
     check("stream_check_ins_response", &response);

@@ -121,7 +121,9 @@ fn read_membership(from: &mut Reader<'_>) -> Result<Membership, CodecError> {
         })?;
         nodes.insert(id, PeerNode { name: name.to_owned() });
     }
-    Membership::new(sets, nodes).map_err(|_| CodecError::Inconsistent {
+    // openraft accepts an empty set of voters here, although that set can never form a quorum.
+    let has_voters = !sets.iter().any(BTreeSet::is_empty);
+    Membership::new(sets, nodes).ok().filter(|_| has_voters).ok_or(CodecError::Inconsistent {
         field: "membership",
         reason: "no set of voters is empty and every voter is a node",
     })
