@@ -37,7 +37,9 @@ def checked_libraries(messages: list[Json]) -> dict[str, Json]:
     for message in messages:
         if message["reason"] == "compiler-artifact" and not message["profile"]["test"]:
             kinds, files = message["target"]["kind"], message["filenames"]
-            if "proc-macro" in kinds or ({"lib", "rlib"} & set(kinds) and all(file.endswith(".rmeta") for file in files)):
+            is_only_checked = all(file.endswith(".rmeta") for file in files)
+            # A macro of the workspace is checked too, but rustdoc needs the compiled one.
+            if ("proc-macro" in kinds and not is_only_checked) or ({"lib", "rlib"} & set(kinds) and is_only_checked):
                 found[message["package_id"]] = message
     return found
 
