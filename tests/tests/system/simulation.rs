@@ -63,7 +63,9 @@ fn holds(seed: u64, cast: Option<&str>) {
 fn the_same_seed_gives_the_same_trace_and_another_seed_another() {
     let (first, second) = (trace("11"), trace("11"));
     assert!(first.len() > 1_000, "hardly anything happened");
-    assert!(first == second, "two runs of one seed differ");
+    let texts = [&first, &second].map(|trace| String::from_utf8_lossy(trace));
+    let difference = texts[0].lines().zip(texts[1].lines()).find(|(one, other)| one != other);
+    assert!(first == second, "two runs of one seed differ, first in {difference:#?}");
     assert!(first != trace("12"), "the seed decides nothing");
 }
 
