@@ -10,7 +10,14 @@ const WITHIN: Duration = Duration::from_secs(120);
 
 fn start(dir: &tempfile::TempDir) -> Guarded {
     let window = "QUORATE__MEMBER_PROCESS__STABLE_MS=1000";
-    Guarded::start(&quorate_tests::binary::quorate(), dir.path(), &[window])
+    let guarded = Guarded::start(&quorate_tests::binary::quorate(), dir.path(), &[window]);
+    // Automation leaves alone a member that has never answered a probe.
+    // `--all` begins with the members whose agents have not yet reported them up.
+    wait_until("all members are reported up", WITHIN, || {
+        let members = &guarded.deployment.json(&["status"])["clusters"][0]["members"];
+        (0..MEMBERS.len()).all(|at| members[at]["health"] == "MEMBER_STATE_UP")
+    });
+    guarded
 }
 
 /// Runs `quorate restart` with `words`, and returns its exit code and its messages.
@@ -25,11 +32,6 @@ fn restart(guarded: &Guarded, words: &str) -> (Option<i32>, String) {
 fn a_rolling_restart_stops_at_a_failure_keeps_the_floor_and_can_be_resumed() {
     let dir = tempfile::tempdir().expect("a directory");
     let guarded = start(&dir);
-    // `--all` begins with the members whose agents have not yet reported them up.
-    wait_until("all members are reported up", WITHIN, || {
-        let members = &guarded.deployment.json(&["status"])["clusters"][0]["members"];
-        (0..MEMBERS.len()).all(|at| members[at]["health"] == "MEMBER_STATE_UP")
-    });
     let pids = || MEMBERS.map(|member| guarded.deployment.pid(member));
     let first = pids();
     let (code, said) = restart(&guarded, "n1 n9 --reason typo");
