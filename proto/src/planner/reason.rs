@@ -3,7 +3,7 @@
 
 use quorate_attest::id::MemberId;
 
-/// What is wrong with a cluster.
+/// The trouble that a plan answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Situation {

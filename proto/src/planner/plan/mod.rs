@@ -19,7 +19,7 @@ use super::step::{Operation, PlannedStep, When};
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub struct RecoveryPlan {
-    /// What is wrong.
+    /// The cluster's trouble.
     pub situation: Situation,
     /// Whether the cluster takes no writes for lack of members.
     pub is_outage: bool,
