@@ -22,6 +22,9 @@ pub enum Place {
     NewHost,
 }
 
+/// The words in a command that its reader has to replace.
+pub type Placeholders = &'static [&'static str];
+
 /// One command, and where to run it.
 #[derive(Debug, Serialize)]
 pub struct Next {
@@ -32,7 +35,7 @@ pub struct Next {
     pub why: String,
     /// The files that must be in the command's directory.
     pub copy: Vec<String>,
-    pub placeholders: Vec<&'static str>,
+    pub placeholders: Placeholders,
     pub command: String,
     pub arguments: Vec<String>,
     /// The flags that a script appends in place of the prompts.
@@ -53,15 +56,12 @@ impl Next {
         why: &str,
         arguments: Vec<String>,
     ) -> Self {
-        let has = |placeholder: &&str| {
-            arguments.iter().flat_map(|it| it.split(['=', ':'])).any(|word| word == *placeholder)
-        };
         Self {
             on,
             name: name.map(str::to_owned),
             why: why.to_owned(),
             copy: Vec::new(),
-            placeholders: ["HOST", "PORT", "DIR"].into_iter().filter(has).collect(),
+            placeholders: &[],
             command: shell::command(&arguments),
             arguments,
             answers: Vec::new(),
@@ -85,11 +85,16 @@ impl Next {
             matches!(operation, StartMember(_) | RunAgent(_) | Enrol { .. } | Join { .. });
         let only_looks = matches!(operation, Inspect { .. } | Follow { .. } | LookAgain { .. });
         Self::of_words(on, name, &renderer.why(step), renderer.arguments(operation))
+            .with_placeholders(Renderer::placeholders(operation))
             .optional(is_alternative || only_looks)
     }
 
     pub(super) fn with_files(self, files: impl IntoIterator<Item = impl Into<String>>) -> Self {
         Self { copy: files.into_iter().map(Into::into).collect(), ..self }
+    }
+
+    pub(super) fn with_placeholders(self, placeholders: Placeholders) -> Self {
+        Self { placeholders, ..self }
     }
 
     pub(super) fn answered(self, answers: Vec<String>) -> Self {
@@ -163,20 +168,5 @@ impl StartView {
             accept_loss: Some(loss.to_string()),
             ..Self::default()
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_script_is_told_of_a_missing_deployment_directory() {
-        let placeholders = |directory: &str| {
-            let line = shell::quorate("declare-dead").option("--deployment", directory);
-            Next::new(Place::Operator, None, "why", &line).placeholders
-        };
-        assert_eq!(placeholders("DIR"), ["DIR"]);
-        assert!(placeholders("/media/DIR").is_empty());
     }
 }

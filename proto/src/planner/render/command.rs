@@ -137,6 +137,12 @@ impl Renderer {
         command.arguments().into_iter().map(str::to_owned).collect()
     }
 
+    /// Lists the words in [`Self::arguments`] that the reader replaces with a new host's address.
+    #[doc(hidden)]
+    pub fn placeholders(operation: &Operation) -> &'static [&'static str] {
+        if matches!(operation, Operation::Join { .. }) { &["HOST", "PORT"] } else { &[] }
+    }
+
     /// Completes a command that talks to the coordinators as the reader.
     fn calling(&self, command: Command) -> Command {
         self.context.iter().fold(command, |command, context| command.option("--context", context))

@@ -323,9 +323,8 @@ impl Guide<'_> {
         let are_few = charter.coordinators() < 3;
         if has_acted || self.reporter.has_reported() {
             let why = "Fewer than three coordinators tolerate no failure. Add more:";
-            next.extend(
-                are_few.then(|| Next::new(Place::NewHost, None, why, &join).optional(true)),
-            );
+            let add = Next::new(Place::NewHost, None, why, &join).with_placeholders(&["HOST"]);
+            next.extend(are_few.then(|| add.optional(true)));
             let budget = self.budget_note().await;
             let summary =
                 format!("Cluster {} serves, and has no dead member.{budget}", self.cluster);

@@ -25,7 +25,7 @@ use crate::runner::confirm::{Danger, Question};
 use crate::runner::console::Aside;
 use crate::runner::exit::Exit;
 use crate::runner::intent::Intent;
-use crate::runner::report::{Next, Place};
+use crate::runner::report::{Next, Place, Placeholders};
 use crate::signing::Signer;
 
 /// The file in which an amendment collects its signatures.
@@ -66,9 +66,16 @@ fn signers(signed: &Signed<Charter>, old: &Charter) -> Vec<String> {
 
 /// Returns the value of `--deployment` for a later command that needs `files`: the `given` one, or a
 /// placeholder if the `default` directory lacks one of them.
-fn deployment(given: Option<&Path>, default: Option<&Path>, files: &[&str]) -> Option<String> {
+fn deployment(
+    given: Option<&Path>,
+    default: Option<&Path>,
+    files: &[&str],
+) -> Option<(String, Placeholders)> {
+    if let Some(given) = given {
+        return Some((given.display().to_string(), &[]));
+    }
     let has_all = default.is_some_and(|folder| files.iter().all(|it| folder.join(it).exists()));
-    given.map(|it| it.display().to_string()).or_else(|| (!has_all).then(|| "DIR".to_owned()))
+    if has_all { None } else { Some(("DIR".to_owned(), &["DIR"])) }
 }
 
 impl Guide<'_> {
@@ -336,8 +343,9 @@ impl Guide<'_> {
         self.reporter.hand_over(("start-hosts", summary), next, Exit::Ok).await
     }
 
-    /// Returns the caller's line that approves new hosts, and the words on the directory that it needs.
-    fn approval(&self) -> (shell::Command, String) {
+    /// Returns the caller's line that approves new hosts, its placeholders, and the words on the
+    /// directory that it needs.
+    fn approval(&self) -> (shell::Command, Placeholders, String) {
         let record = format!("cluster-{}.toml", self.cluster);
         let (mut line, mut files) = (self.reporter.line(), vec![record.as_str()]);
         if self.args.own_ca {
@@ -350,14 +358,14 @@ impl Guide<'_> {
             files.join(" and ")
         );
         let given = self.args.deployment.as_deref();
-        if let Some(directory) = deployment(given, self.session.context.folder.as_deref(), &files) {
-            if given.is_none() {
-                needs +=
-                    " It is not here, and is often kept offline: fetch it, and give it for DIR.";
-            }
-            line = line.option("--deployment", directory);
+        let default = self.session.context.folder.as_deref();
+        let Some((directory, placeholders)) = deployment(given, default, &files) else {
+            return (line, &[], needs);
+        };
+        if given.is_none() {
+            needs += " It is not here, and is often kept offline: fetch it, and give it for DIR.";
         }
-        (line, needs)
+        (line.option("--deployment", directory), placeholders, needs)
     }
 
     /// Ends the run with the steps that give each dead member a host. `budget` ends the summary.
@@ -382,7 +390,8 @@ impl Guide<'_> {
                  If both are as on the lost host, `--join {member}` is enough.\n\
                  This makes its keys and a request:"
             );
-            next.push(Next::new(Place::NewHost, Some(member.as_str()), &why, &line));
+            let join = Next::new(Place::NewHost, Some(member.as_str()), &why, &line);
+            next.push(join.with_placeholders(&["HOST", "PORT"]));
         }
         if !agenda.lost.is_empty() {
             let why =
@@ -395,15 +404,17 @@ impl Guide<'_> {
                 if agenda.returned.contains(member))
         });
         let mut why = Vec::from_iter(rejoins.map(|step| renderer.statement(step)));
-        let mut line = self.reporter.line();
-        if !agenda.lost.is_empty() {
-            let (approval, needs) = self.approval();
-            line = approval;
+        let (line, placeholders) = if agenda.lost.is_empty() {
+            (self.reporter.line(), Placeholders::default())
+        } else {
+            let (line, placeholders, needs) = self.approval();
             why.push(needs);
-        }
+            (line, placeholders)
+        };
         why.push("This brings the members back:".to_owned());
         let files = agenda.lost.iter().map(|member| request_file(member.as_str()));
-        next.push(self.by_caller_as(line, &why.join("\n")).with_files(files));
+        let approve = self.by_caller_as(line, &why.join("\n"));
+        next.push(approve.with_placeholders(placeholders).with_files(files));
         let summary = format!(
             "Cluster {} serves. Still declared dead: {}.{budget}",
             self.cluster,
@@ -424,9 +435,11 @@ mod tests {
             deployment(given.map(Path::new), Some(folder.path()), &["cluster-kv.toml", "ca.key"])
         };
         std::fs::write(folder.path().join("cluster-kv.toml"), "").unwrap();
-        assert_eq!(value(None).as_deref(), Some("DIR"));
+        assert_eq!(value(None), Some(("DIR".to_owned(), ["DIR"].as_slice())));
         std::fs::write(folder.path().join("ca.key"), "").unwrap();
         assert_eq!(value(None), None);
-        assert_eq!(value(Some("prod")).as_deref(), Some("prod"));
+        for given in ["prod", "/media/DIR", "DIR"] {
+            assert_eq!(value(Some(given)), Some((given.to_owned(), Placeholders::default())));
+        }
     }
 }
