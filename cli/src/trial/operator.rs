@@ -13,9 +13,8 @@ use std::time::{Duration, Instant};
 use quorate_proto::pb::v1::{AgentState, DecisionState, ListDecisionsResponse, MemberState};
 
 use super::checker::Served;
-use super::event::Event;
 use super::page::Page;
-use super::printed::{self, SURVIVOR_DESTROYED};
+use super::printed::{self, SURVIVOR_DESTROYED, Stopped};
 use super::refusal::Refusal;
 use super::testbed::{COMMAND_MAX, Fate, POLL, Testbed};
 use super::violation::{Checked, Part, Requirement, Violation};
@@ -31,11 +30,6 @@ const NOTICE_MAX: Duration = Duration::from_secs(30);
 const AMENDMENTS_MAX: usize = 6;
 /// How long a person watches a `--wait` before looking at `status` again.
 const WATCH: &str = " --wait=4s";
-
-/// The evidence that a host is off, as Quorate prints it.
-const POWERED_OFF: &str = "attest:powered-off";
-/// The evidence that it also stays off until the survivor has started.
-const STAYS_OFF: &str = "attest:stays-off";
 
 /// The state that the operator works towards.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -255,7 +249,8 @@ impl<'a, 'b> Operator<'a, 'b> {
         }
         for _ in 0..AMENDMENTS_MAX {
             let mut flags = printed::requested_flags(&output.stderr).into_iter();
-            let is_due = |flag: &String| !command.contains(flag) && self.testbed.is_true(flag);
+            let is_due =
+                |flag: &String| !printed::has_flag(&command, flag) && self.testbed.is_true(flag);
             let Some(flag) = flags.find(is_due) else { break };
             let lost = self.testbed.recovered_on.filter(|it| self.testbed.fate(*it) == Fate::Lost);
             if let Some(survivor) = lost.filter(|_| flag == SURVIVOR_DESTROYED) {
@@ -328,20 +323,18 @@ impl<'a, 'b> Operator<'a, 'b> {
 
     /// Notes which attestation the accepted command or plan `text` has.
     fn note_attestation(&mut self, text: &str) {
-        for (how, event) in [(STAYS_OFF, Event::StaysOff), (POWERED_OFF, Event::PoweredOff)] {
-            if text.contains(how) {
-                self.testbed.events.insert(event);
-                self.attested = Some(now_ms());
-            }
+        for event in printed::attestation_events(text) {
+            self.testbed.events.insert(event);
+            self.attested = Some(now_ms());
         }
     }
 
     /// Makes the attestations in `command` true.
     fn make_true(&mut self, command: &str) -> Checked {
-        for (member, how) in printed::attestations(command) {
+        for (member, stopped) in printed::attestations(command) {
             let Some(host) = self.testbed.lab.host_of(member) else { continue };
             if self.testbed.lab.is_on(host)
-                && (how.ends_with("off") || self.testbed.lab.member_runs(host))
+                && (stopped == Stopped::Host || self.testbed.lab.member_runs(host))
             {
                 self.testbed.power_off(&[host])?;
             }

@@ -2,6 +2,7 @@
 //!
 //! Only this module reads Quorate's sentences. The operator takes every other value from JSON.
 
+use super::event::Event;
 use super::refusal::Refusal;
 use crate::lab::NETWORK;
 use crate::view::settlement::NONE_HEARD;
@@ -21,6 +22,11 @@ const FORMER: &str = "--param 'former=";
 
 /// The flag that attests that the survivor of an earlier recovery is gone.
 pub(super) const SURVIVOR_DESTROYED: &str = "--survivor-destroyed";
+
+/// The evidence that a host is off.
+const POWERED_OFF: &str = "attest:powered-off";
+/// The evidence that it also stays off until the survivor has started.
+const STAYS_OFF: &str = "attest:stays-off";
 
 /// Lists the commands in `text`: those that begin a line, and those between backticks.
 pub(super) fn commands(text: &str) -> impl Iterator<Item = &str> {
@@ -72,9 +78,35 @@ fn flags_in(refusal: &str) -> Vec<String> {
     FLAGS.into_iter().filter_map(flag).collect()
 }
 
-/// Lists the members that `command` attests to be stopped, each with the attestation's word.
-pub(super) fn attestations(command: &str) -> impl Iterator<Item = (&str, &str)> {
-    command.split(' ').filter_map(|word| word.split_once("=attest:"))
+/// Returns whether `command` already has the requested `flag`, with the same value.
+pub(super) fn has_flag(command: &str, flag: &str) -> bool {
+    command.contains(flag)
+}
+
+/// The thing that an attestation says has stopped.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Stopped {
+    Host,
+    Member,
+}
+
+/// Lists the members about which `command` has an attestation.
+pub(super) fn attestations(command: &str) -> impl Iterator<Item = (&str, Stopped)> {
+    command.split(' ').filter_map(|word| {
+        let (member, how) = word.split_once("=attest:")?;
+        Some((member, if how.ends_with("off") { Stopped::Host } else { Stopped::Member }))
+    })
+}
+
+/// Lists the kinds of attestation about hosts in the command or plan `text`.
+pub(super) fn attestation_events(text: &str) -> Vec<Event> {
+    let kinds = [(STAYS_OFF, Event::StaysOff), (POWERED_OFF, Event::PoweredOff)];
+    kinds.into_iter().filter(|(how, _)| text.contains(*how)).map(|(_, event)| event).collect()
+}
+
+/// Makes `command` attest that the hosts which are off also stay off.
+pub(super) fn staying_off(command: &str) -> String {
+    command.replace(POWERED_OFF, STAYS_OFF)
 }
 
 /// Returns the member whose former host `flag` attests to be off.
@@ -227,6 +259,15 @@ mod tests {
     #[test]
     fn signed_stops_are_not_attestations() {
         let command = "quorate proposal create declare-dead --dead n2=stop --dead n3=attest:off";
-        assert_eq!(Vec::from_iter(attestations(command)), [("n3", "off")]);
+        assert_eq!(Vec::from_iter(attestations(command)), [("n3", Stopped::Host)]);
+        assert_eq!(Vec::from_iter(attestations("n3=attest:stopped")), [("n3", Stopped::Member)]);
+    }
+
+    #[test]
+    fn each_kind_of_attestation_is_counted_as_its_own_event() {
+        let command = "quorate system start --dead n3=attest:powered-off";
+        assert!(matches!(attestation_events(command)[..], [Event::PoweredOff]));
+        assert!(matches!(attestation_events(&staying_off(command))[..], [Event::StaysOff]));
+        assert!(attestation_events("quorate system start --dead n3=stop").is_empty());
     }
 }

@@ -13,7 +13,7 @@ use super::super::printed::{self, Remedy};
 use super::super::testbed::{COMMAND_MAX, Disk, Fate};
 use super::super::violation::{Checked, Part};
 use super::guided::Route;
-use super::{Goal, Operator, POWERED_OFF, STAYS_OFF, attests_staying_off, by_another};
+use super::{Goal, Operator, attests_staying_off, by_another};
 use crate::lab::Host;
 use crate::view::settlement::AGENT_OPTION;
 
@@ -203,7 +203,7 @@ impl Operator<'_, '_> {
             self.testbed.events.insert(Event::DataRestore);
         }
         if stays_off {
-            command = command.replace(POWERED_OFF, STAYS_OFF);
+            command = printed::staying_off(&command);
         }
         self.make_true(&command)?;
         if self.attempt(Host::WORKSTATION, &command, Some(Part::Alone))?.is_some() {
