@@ -184,6 +184,30 @@ pub fn without_next_allowed(message: &str) -> &str {
     message.split_once(&format!("{NEXT_ALLOWED}2")).map_or(message, |(cause, _)| cause)
 }
 
+/// Returns the first word of the fact `name` in a refusal's `facts`, which are `NAME=VALUE …`.
+fn fact<'a>(facts: &'a str, name: &str) -> Option<&'a str> {
+    facts.split(' ').find_map(|word| word.strip_prefix(name)?.strip_prefix('='))
+}
+
+/// Returns whether a refusal by `rule` with `facts` only waits for an executor's preflight.
+pub fn is_preflight_pending(rule: &str, facts: &str) -> bool {
+    rule == "preflight" && fact(facts, "state") == Some("pending")
+}
+
+/// Lists the former hosts for which a refusal by `rule` with `facts` asks for an attestation.
+pub fn unattested_hosts<'a>(rule: &str, facts: &'a str) -> Vec<&'a str> {
+    let hosts = fact(facts, "hosts").filter(|_| rule == "former-hosts");
+    hosts.into_iter().flat_map(|hosts| hosts.split(',')).collect()
+}
+
+/// Adds the quoted `option` to a suggested `command`, before any arguments that follow `--`.
+pub fn with_option(command: &str, option: &str) -> String {
+    match command.split_once(" -- ") {
+        Some((options, arguments)) => format!("{options} {option} -- {arguments}"),
+        None => format!("{command} {option}"),
+    }
+}
+
 /// The content of a field that suggests a command, such as that of a refusal.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
@@ -242,6 +266,11 @@ pub fn with_cluster(cluster: &str, summary: &str) -> String {
 /// Undoes [`with_cluster`].
 pub fn without_cluster<'a>(cluster: &str, summary: &'a str) -> &'a str {
     summary.strip_prefix(&with_cluster(cluster, "")).unwrap_or(summary)
+}
+
+/// Returns whether the `summary` of a notification already quotes its `command`.
+pub fn quotes_command(summary: &str, command: &str) -> bool {
+    summary.contains(&format!("`{command}`"))
 }
 
 /// The start of the problem of a running member that waits to be added to its cluster.
@@ -317,6 +346,8 @@ mod tests {
         }
         assert_eq!(without_cluster("kv", "kv: n1 is down"), "n1 is down");
         assert_eq!(without_cluster("kv", "kv is down"), "kv is down");
+        assert!(quotes_command("n1 is down; run `quorate status`", "quorate status"));
+        assert!(!quotes_command("run `quorate status --check`", "quorate status"));
         for (line, suggestion) in [
             ("", Suggestion::Nothing),
             ("quorate override sign --rule floor --print > override.note", Suggestion::Override),
@@ -326,6 +357,15 @@ mod tests {
         ] {
             assert_eq!(Suggestion::decode(line), suggestion, "{line}");
         }
+    }
+
+    #[test]
+    fn the_facts_of_a_refusal_are_frozen() {
+        assert!(is_preflight_pending("preflight", "agent=net/agent/n1 state=pending"));
+        assert!(!is_preflight_pending("preflight", "state=failed cause=it has state=pending"));
+        assert!(!is_preflight_pending("floor", "state=pending"));
+        assert_eq!(unattested_hosts("former-hosts", "hosts=n1/0a,n2/0b"), ["n1/0a", "n2/0b"]);
+        assert!(unattested_hosts("floor", "hosts=n1/0a").is_empty());
     }
 
     #[test]

@@ -2,6 +2,7 @@
 
 use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::proposal::{FORMER_PARAM, Param, Proposal};
+use quorate_attest::wording::unattested_hosts;
 
 use crate::failure::Failure;
 use crate::proposal::Draft;
@@ -31,9 +32,8 @@ pub fn staying_off(proposal: &Proposal) -> Vec<String> {
 /// Names in `draft` the hosts that `refusal` misses, as far as it attests that their members are off.
 /// Returns whether it added any.
 pub fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {
-    let of = |key| refusal.metadata.get(key).map(String::as_str);
-    let hosts = of("facts").filter(|_| of("rule") == Some("former-hosts"));
-    let hosts = hosts.and_then(|facts| facts.strip_prefix("hosts=")).unwrap_or_default();
+    let of = |key| refusal.metadata.get(key).map_or("", String::as_str);
+    let hosts = unattested_hosts(of("rule"), of("facts"));
     let attested = |host: &str| -> Option<Param> {
         let (member, _) = host.split_once('/')?;
         let mut ended =
@@ -41,7 +41,7 @@ pub fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {
         let how = ended.find(|it| it.value.as_str() == member)?.extra.as_ref()?.as_str();
         format!("{FORMER_PARAM} {host} {how}").parse().ok().filter(|_| how.starts_with("attest:"))
     };
-    let added: Vec<Param> = hosts.split(',').filter_map(attested).collect();
+    let added: Vec<Param> = hosts.into_iter().filter_map(attested).collect();
     draft.params.extend_from_slice(&added);
     !added.is_empty()
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_attest::shell;
-use quorate_attest::wording::Suggestion;
+use quorate_attest::wording::{Suggestion, is_preflight_pending};
 use quorate_ops::runner::tally::{is_undecided, operators_needed};
 use quorate_proto::pb::v1::{
     Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, Tally,
@@ -158,8 +158,8 @@ fn refused(refusal: &Refusal, proposal: &Proposal, now: u64) -> Stage {
     let key = format!("{} {} {who:?} {next}", refusal.reason, refusal.rule);
     let stage = Stage::keyed(&key, vec![line, format!("    {next}")]);
     // A running agent reports its preflight within moments.
-    let is_pending = refusal.metadata.get("facts").is_some_and(|it| it.contains("state=pending"));
-    if refusal.rule == "preflight" && is_pending { stage.if_it_lasts() } else { stage }
+    let facts = refusal.metadata.get("facts").map_or("", String::as_str);
+    if is_preflight_pending(&refusal.rule, facts) { stage.if_it_lasts() } else { stage }
 }
 
 /// Returns the state of a decision and what it waits for, or its outcome with the cause.
