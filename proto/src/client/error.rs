@@ -24,7 +24,8 @@ pub struct Attempt {
     pub answered: bool,
 }
 
-/// The last failed attempt at each coordinator that was tried.
+/// The last failed attempt at each coordinator that was tried. One that the call's deadline cut short
+/// does not replace an answer.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Attempts(pub Vec<Attempt>);
 
@@ -39,6 +40,10 @@ impl fmt::Display for Attempts {
 }
 
 impl Attempts {
+    pub(super) fn has_answer_of(&self, endpoint: &Endpoint) -> bool {
+        self.0.iter().any(|attempt| attempt.answered && attempt.address == endpoint.address)
+    }
+
     pub(super) fn note(&mut self, endpoint: &Endpoint, why: String, answered: bool) {
         let Endpoint { id, address } = endpoint.clone();
         let why = resolve::pending(&address).filter(|_| !answered).unwrap_or(why);

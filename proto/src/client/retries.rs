@@ -8,9 +8,9 @@ use std::time::Duration;
 
 use backon::ExponentialBackoff;
 use tokio::time::Instant;
-use tonic::Status;
 use tonic::metadata::MetadataMap;
 use tonic::transport::Channel;
+use tonic::{Code, Status};
 
 use super::deadline::Deadline;
 use super::error::{RetryCause, Verdict, classify};
@@ -35,6 +35,8 @@ pub(super) struct Retries<'a> {
     at: usize,
     /// The start of the current attempt.
     begun: Instant,
+    /// Whether the call's deadline leaves the current attempt less than its usual time.
+    is_shortened: bool,
     is_retry: bool,
     /// Whether a failed attempt may have taken effect.
     is_in_doubt: bool,
@@ -63,6 +65,7 @@ impl<'a> Retries<'a> {
             first,
             at: first,
             begun: Instant::now(),
+            is_shortened: false,
             is_retry: false,
             is_in_doubt: false,
         })
@@ -73,6 +76,7 @@ impl<'a> Retries<'a> {
         let attempt = crate::pace::extend(self.client.options.attempt_timeout);
         self.begun = Instant::now();
         let limit = self.deadline.left().min(attempt);
+        self.is_shortened = limit < attempt;
         let Some(listed) = self.client.next_listed(self.at, self.route) else {
             let in_doubt = self.is_in_doubt.then_some(self.request_id);
             return Err(self.client.none_listed(self.at, mem::take(&mut self.attempts), in_doubt));
@@ -116,6 +120,9 @@ impl<'a> Retries<'a> {
         self.deadline.excuse_suspension(self.begun, limit);
         let mut pause = self.pauses.next().unwrap_or(client.options.backoff_max);
         let mut next = None;
+        // tonic reports its own timeout as `Cancelled`.
+        let is_cut_short =
+            self.is_shortened && matches!(status.code(), Code::DeadlineExceeded | Code::Cancelled);
         match classify(status) {
             Verdict::Final(error) => return Err(error.at(&node.endpoint)),
             Verdict::Local(error) if is_fixed => return Err(error),
@@ -153,7 +160,9 @@ impl<'a> Retries<'a> {
                 }
             }
             Verdict::Again(RetryCause { why, unknown: maybe, answered, delay }) => {
-                if is_fixed || !client.removed.contains(&node.endpoint.id) {
+                let keeps_answer =
+                    is_cut_short && !answered && self.attempts.has_answer_of(&node.endpoint);
+                if !keeps_answer && (is_fixed || !client.removed.contains(&node.endpoint.id)) {
                     self.attempts.note(&node.endpoint, why, answered);
                 }
                 self.round.failed(at, answered);
@@ -178,5 +187,38 @@ impl<'a> Retries<'a> {
             return CallError::OutcomeUnknown { request_id: self.request_id.to_owned(), attempts };
         }
         self.round.take_refusal().unwrap_or(CallError::Unreachable { attempts })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::client::{ClientOptions, Endpoint, Transport};
+    use crate::error_code::ErrorCode;
+    use crate::problem::Problem;
+
+    /// Returns whether a coordinator counts as having answered if its next attempt ends with `last`.
+    /// Nothing is sent.
+    fn still_counts(attempt_timeout: Duration, last: Status) -> bool {
+        let deadline = Duration::from_secs(1_000);
+        let options = ClientOptions { deadline, attempt_timeout, ..ClientOptions::default() };
+        let endpoint = Endpoint { id: 1, address: "127.0.0.1:1".to_owned() };
+        let client = Client::new([endpoint], &Transport::PlainText, options).unwrap();
+        let mut retries = Retries::new(&client, Route::Leader, "").unwrap();
+        for status in [Problem::new(ErrorCode::OutcomeUnknown, "no quorum").into(), last] {
+            let (_, limit) = retries.begin().unwrap();
+            retries.choose_next(status, limit).unwrap();
+        }
+        assert_eq!(retries.attempts.0.len(), 1);
+        retries.attempts.0[0].answered
+    }
+
+    #[tokio::test]
+    async fn an_attempt_that_the_deadline_cuts_short_does_not_erase_an_answer() {
+        let (fits, overruns) = (Duration::from_secs(1), Duration::from_secs(100_000));
+        assert!(still_counts(overruns, Status::deadline_exceeded("no answer")));
+        assert!(still_counts(overruns, Status::cancelled("Timeout expired")));
+        assert!(!still_counts(overruns, Status::unavailable("connection refused")));
+        assert!(!still_counts(fits, Status::deadline_exceeded("no answer")));
     }
 }
