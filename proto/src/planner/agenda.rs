@@ -61,7 +61,7 @@ impl Agenda {
         // Nothing else is decided while a stuck action holds the slot.
         let frees_slot =
             |it: &Operation| matches!(it, Operation::Abandon { .. } | Operation::Reissue { .. });
-        if agenda.advises(frees_slot) || is_proposed(Kind::Abandon) {
+        if agenda.advises(frees_slot) || state.open_abandon().is_some() {
             return agenda;
         }
         agenda.proposals = agenda.under_way(&proposals, &dead);

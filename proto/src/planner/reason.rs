@@ -29,6 +29,7 @@ pub enum Reason {
     // Proposals and decisions.
     NoCoordinatorQuorum,
     Stuck { decision: u64, act: String, can_report: bool },
+    StaysStuck,
     UnderWay { act: String },
     NeedsVotes { act: String, count: u32 },
     InVetoWindow { act: String },

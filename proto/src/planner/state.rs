@@ -240,6 +240,13 @@ impl ClusterState {
         self.proposed(kind).find(|proposal| member.is(&proposal.target))
     }
 
+    /// Returns the proposal to abandon the decision in the slot. One for a decision that has since ended or
+    /// been re-issued stays open, but can never be decided.
+    pub(super) fn open_abandon(&self) -> Option<&Proposal> {
+        let target = format!("decision:{}", self.in_slot()?.number);
+        self.proposed(Kind::Abandon).find(|proposal| proposal.target == target)
+    }
+
     /// Returns the declaration that is decided and has no outcome yet.
     pub(super) fn declaring(&self) -> Option<&Decision> {
         use DecisionState::{Certified, Decided, Executing};

@@ -71,7 +71,7 @@ pub enum Operation {
     LookAgain { about: Option<MemberId> },
     /// Re-issue a stuck decision to its executor.
     Reissue { decision: u64 },
-    /// Give up a stuck decision whose executor is lost.
+    /// Give up a stuck decision whose executor is lost, or cannot end it.
     Abandon { decision: u64, about: Option<MemberId> },
     /// Raise the rules version.
     Upgrade,

@@ -1,6 +1,7 @@
 //! The operators on duty after the faults. They execute the planner's steps, and know only which hosts are off and
 //! which members run. They skip any other step, so wrong advice shows as a lack of progress.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use quorate_attest::id::MemberId;
@@ -43,6 +44,8 @@ pub(super) struct Duty {
     people: Vec<Party>,
     /// The advice that was last written to the trace.
     traced: String,
+    /// The proposals whose decision the operators have tried to re-issue.
+    reissued: BTreeSet<String>,
 }
 
 impl Duty {
@@ -56,6 +59,7 @@ impl Duty {
             stage: Rc::clone(stage),
             people,
             traced: advice::describe(&[]),
+            reissued: BTreeSet::new(),
         }
     }
 
@@ -73,8 +77,15 @@ impl Duty {
             self.stage.note("planner", &advised);
             self.traced = advised;
         }
+        // The operators try one re-issue of an action. If it is still stuck at a later look, they abandon it.
+        let is_reissue = |step: &PlannedStep| matches!(step.operation, Operation::Reissue { .. });
+        let stuck = state.answers.status.action.as_ref().and_then(|it| it.decision.as_ref());
+        let tries_reissue = steps.iter().any(is_reissue)
+            && stuck.is_some_and(|it| self.reissued.insert(it.proposal_id.clone()));
         for step in steps {
-            if self.stage.phase() < Phase::Over {
+            let is_abandon = matches!(step.operation, Operation::Abandon { .. });
+            let is_skipped = if tries_reissue { is_abandon } else { is_reissue(step) };
+            if !is_skipped && self.stage.phase() < Phase::Over {
                 Box::pin(self.execute(state, &step.operation)).await;
             }
         }

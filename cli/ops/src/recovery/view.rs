@@ -71,7 +71,7 @@ pub enum Action {
     Rejoin,
     /// Re-issue a stuck action to its executor.
     Reissue,
-    /// Give up a stuck action whose executor is lost.
+    /// Give up a stuck action whose executor is lost, or cannot end it.
     Abandon,
     /// Raise the rules version, so that a tombstoned member can be the survivor.
     Upgrade,

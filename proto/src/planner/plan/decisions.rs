@@ -1,7 +1,5 @@
 //! The steps that bring a proposal or a decision to its end.
 
-use quorate_attest::remediation::Kind;
-
 use crate::pb::v1::{Decision, Proposal, ProposalState, ValidatorRole};
 use crate::planner::member::Member;
 use crate::planner::reason::Reason;
@@ -47,24 +45,35 @@ impl ClusterState {
     pub fn free_slot(&self) -> Vec<PlannedStep> {
         let action = self.answers.status.action.as_ref();
         let Some((action, stuck)) = action.zip(self.in_slot()) else { return Vec::new() };
-        let lost = self.select(|it| action.awaited.contains(&it.status.agent) && !it.has_agent());
+        let awaited = self.select(|member| action.awaited.contains(&member.status.agent));
+        let lost = awaited.iter().find(|member| member.is_silent());
         // Nothing cancels a decision of an earlier incarnation.
-        let is_orphaned = self.is_outlived(stuck) && lost.iter().any(|member| member.is_silent());
+        let is_orphaned = self.is_outlived(stuck) && lost.is_some();
         if !action.stuck && !is_orphaned {
             return Vec::new();
         }
-        if let Some(open) = self.proposed(Kind::Abandon).next() {
+        if let Some(open) = self.open_abandon() {
             return votes(open, None);
         }
         // The coordinator offers a command only if the decision can be re-issued.
-        let can_report = lost.is_empty() && !action.command.is_empty();
+        let can_report = lost.is_none() && !action.command.is_empty();
         let decision = stuck.number;
         let act = format!("{} {}", stuck.kind, stuck.target);
-        let reason = Reason::Stuck { decision, act, can_report };
+        let mut reason = Reason::Stuck { decision, act, can_report };
+        // If an agent is neither live nor silent, only the operator can tell whether its host is lost.
+        let absent = lost.or_else(|| awaited.iter().find(|member| !member.has_agent()));
+        let (reissue_when, abandon_when) = if absent.is_some() {
+            (When::IfHostReturns, When::IfHostLost)
+        } else {
+            (When::Now, When::Otherwise)
+        };
+        let mut steps = Vec::new();
         if can_report {
-            return vec![Operation::Reissue { decision }.because(reason)];
+            steps.push(Operation::Reissue { decision }.because(reason).when(reissue_when));
+            reason = Reason::StaysStuck;
         }
-        let about = lost.first().map(|member| member.id.clone());
-        vec![Operation::Abandon { decision, about }.because(reason).when(When::IfHostLost)]
+        let about = absent.or_else(|| awaited.first()).map(|member| member.id.clone());
+        steps.push(Operation::Abandon { decision, about }.because(reason).when(abandon_when));
+        steps
     }
 }

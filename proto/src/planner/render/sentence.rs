@@ -147,11 +147,16 @@ impl Renderer {
             Reason::Stuck { decision, act, can_report } => format!(
                 "Decision {}/{decision} ({act}) is stuck and blocks the recovery. {}:",
                 self.cluster,
-                if *can_report {
+                if step.when == When::IfHostReturns {
+                    "Unless its executor is lost, have it report again"
+                } else if *can_report {
                     "Have its executor report again"
                 } else {
                     "Make sure that its executor is off, then"
                 }
+            ),
+            Reason::StaysStuck => String::from(
+                "If it stays stuck, or its executor is lost, make sure that the executor is off, then:",
             ),
             Reason::UnderWay { act } => format!("Follow {act} to its outcome:"),
             Reason::NeedsVotes { act, count } => {
