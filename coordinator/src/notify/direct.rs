@@ -16,6 +16,7 @@ use tokio::time::{Instant, sleep};
 
 use super::{
     Notifier, event,
+    host_wait::HostWaits,
     page::{self, Pager},
     service::{Condition, Services, Streaks},
 };
@@ -40,6 +41,7 @@ enum Contact {
 pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
     let (mut streaks, mut saved) = (Streaks::default(), notifier.own.read());
     let mut alone_at = Instant::now() + ALONE_AFTER_START;
+    let mut host_waits = HostWaits::default();
     loop {
         sleep(LOOK_EVERY).await;
         let mut all = verdicts.judge(None, super::service::verdict).await;
@@ -50,6 +52,7 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
         let mut services = streaks.see(&all, notifier.handle.clock().now());
         discard_old_starts(&mut services, &notifier.own.read());
         discard_old_starts(&mut services, &notifier.outboxes.read());
+        host_waits.explain(&mut services, &hosts.report(), Instant::now());
         let services = Arc::new(services);
         notifier.services.send_replace(Arc::clone(&services));
         let contact = if !notifier.handle.may_be_behind() {

@@ -10,6 +10,7 @@ mod direct;
 pub(crate) mod drafts;
 mod enqueue;
 mod event;
+mod host_wait;
 mod outbox;
 mod page;
 mod service;
