@@ -21,6 +21,7 @@ use self::settings::{InUse, Settings};
 use crate::exit::{CommandResult, Exit};
 
 pub(crate) use self::logging::{LogFormat, finish};
+pub(crate) use self::supervision::notify_systemd;
 
 /// The time that a suspended coordinator's blocking tasks get to end.
 const TASKS_END_WITHIN: Duration = Duration::from_secs(10);

@@ -83,7 +83,7 @@ Examples:
   quorate agent start-member -- inferadb-ledger --data /var/lib/ledger --single
 
 Use it for the first start of a cluster, and after most of its members went down at once: automation
-restarts single members only.")]
+restarts single members only. It waits for missing hosts and coordinators until it is interrupted.")]
     StartMember(start::StartArgs),
     /// Wait until a stored undo is due, and run it; started by the agent
     #[command(hide = true)]

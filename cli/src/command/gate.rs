@@ -1,6 +1,8 @@
 //! `quorate gate`: checks whether a member may start, then replaces itself with the member's
 //! command.
 
+pub(super) mod wait;
+
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -30,8 +32,8 @@ use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 use crate::service;
 
-/// The wait after a boot for the agent to reach the coordinators. It is shorter than systemd's
-/// start timeout.
+/// The limit of a wait that has to end with an answer. It is shorter than systemd's default start
+/// timeout.
 const PATIENCE: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(250);
 
@@ -47,7 +49,10 @@ Without a command, the gate answers by its exit code, for systemd's ExecConditio
 unit start and 7 skips it. A member may start as a single-node cluster only once, while its agent
 executes a declare-dead decision. Only then does the gate append the --alone-argument values or
 a system file's arguments, or set etcd's force-new-cluster. It refuses any
-other start with such a setting.")]
+other start with such a setting.
+
+With a command or --wait, the gate waits for missing hosts and coordinators without a time limit,
+unless --wait-for-permit sets one.")]
 pub(crate) struct GateArgs {
     /// Configuration file of this member's agent
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
@@ -61,6 +66,9 @@ pub(crate) struct GateArgs {
     /// If neither coordinators nor peers can confirm the start, request a permit and wait this long
     #[arg(long, value_name = "SPAN", value_parser = parse_span, env = permit::WAIT_VARIABLE)]
     wait_for_permit: Option<Duration>,
+    /// Wait without a time limit even if there is no command
+    #[arg(long)]
+    wait: bool,
     /// The member's start command and its arguments; no shell is involved
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -119,13 +127,10 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         (Some(program), Some(Ok(_))) => Means::Alone { program },
         _ => Means::Ordinary,
     };
-    let end = Instant::now() + PATIENCE;
-    await_hosts(&gate, args.wait_for_permit.unwrap_or(PATIENCE), &config, env)?;
-    let decided = match (decide(&gate, means, args, end), args.wait_for_permit) {
-        (Err(Closed::Liftable { .. }), Some(limit)) => {
-            permit::wait(&mut gate, means, limit, (&config, env))
-        }
-        (decided, _) => decided,
+    let decided = if args.wait_for_permit.is_none() && (args.wait || program.is_some()) {
+        wait::until_decided(&mut gate, means, &config, env)?
+    } else {
+        decide_in_time(&mut gate, means, args, &config, env)?
     };
     let mut allowed = decided.map_err(|refusal| match (&refusal, &alone) {
         (Closed::Refused(Refusal::Alone(_)), Some(Err(cause))) => {
@@ -133,8 +138,6 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         }
         _ => failure(refusal, &config),
     })?;
-    // The host may have been suspended during the wait.
-    hosts::require_open(&gate.check_hosts(), &config)?;
     let launch = match (allowed.start, alone) {
         (Start::Alone(token), Some(Ok(alone))) => {
             env.printer.say(format!("gate: {} starts alone under decision {token}", config.member));
@@ -211,6 +214,29 @@ fn refused_by_file(refused: StartRefused, config: &Config) -> Failure {
 fn refused_alone(why: &str, words: String, config: &Config) -> Failure {
     let failure = Failure::known(ErrorCode::StartAloneRefused, words).with("why", why);
     failure.with("cluster", &config.cluster).with("member", &config.member)
+}
+
+/// Decides like [`wait::until_decided`], but gives up after `--wait-for-permit` or [`PATIENCE`].
+fn decide_in_time(
+    gate: &mut Gate,
+    means: Means<'_>,
+    args: &GateArgs,
+    config: &Config,
+    env: &Env,
+) -> Result<Result<Allowed, Closed>, Failure> {
+    let end = Instant::now() + PATIENCE;
+    await_hosts(gate, args.wait_for_permit.unwrap_or(PATIENCE), config, env)?;
+    let decided = match (decide(gate, means, args, end), args.wait_for_permit) {
+        (Err(Closed::Liftable { .. }), Some(limit)) => {
+            permit::wait(gate, means, limit, (config, env))
+        }
+        (decided, _) => decided,
+    };
+    if decided.is_ok() {
+        // The host may have been suspended during the wait.
+        hosts::require_open(&gate.check_hosts(), config)?;
+    }
+    Ok(decided)
 }
 
 /// Waits up to `limit` for the other shared hosts, which may be booting too.

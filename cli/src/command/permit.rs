@@ -168,7 +168,29 @@ fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-/// Prints a request for the operators, and keeps deciding until the gate opens or `limit` is over.
+/// Makes the gate accept a permit, and prints the request for the operators.
+pub(super) fn request(
+    gate: &mut Gate,
+    limit: Option<Duration>,
+    config: &Config,
+    env: &Env,
+) -> Result<(), Refusal> {
+    let request = gate.request_permit()?;
+    let path = absolute_path(config);
+    let apply = ["quorate", "permit", "apply", "--config", &path];
+    env.printer.say_lines(format!(
+        "gate: {} waits{} for the coordinators, for peer statements or for a permit.\n\
+         Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
+         Then, on this host:\n  {} {PERMIT_REQUEST_END}",
+        config.member,
+        limit.map(|limit| format!(" up to {} s", limit.as_secs())).unwrap_or_default(),
+        sign_command(&request),
+        shell::command(apply),
+    ));
+    Ok(())
+}
+
+/// Requests a permit, and keeps deciding until the gate opens or `limit` is over.
 pub(super) fn wait(
     gate: &mut Gate,
     means: Means<'_>,
@@ -176,18 +198,7 @@ pub(super) fn wait(
     (config, env): (&Config, &Env),
 ) -> Result<Allowed, Closed> {
     let began = Instant::now();
-    let request = gate.request_permit()?;
-    let path = absolute_path(config);
-    let apply = ["quorate", "permit", "apply", "--config", &path];
-    env.printer.say_lines(format!(
-        "gate: {} waits up to {} s for the coordinators, for peer statements or for a permit.\n\
-         Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
-         Then, on this host:\n  {} {PERMIT_REQUEST_END}",
-        config.member,
-        limit.as_secs(),
-        sign_command(&request),
-        shell::command(apply),
-    ));
+    request(gate, Some(limit), config, env)?;
     let mut said = String::new();
     loop {
         match gate.decide_with_cause(means) {

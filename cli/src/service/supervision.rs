@@ -26,7 +26,7 @@ where
         return std::future::pending().await;
     }
     let every = sd_notify::watchdog_enabled().map_or(CHECK_EVERY, |it| CHECK_EVERY.min(it / 4));
-    send(&[NotifyState::Ready]);
+    notify_systemd(&[NotifyState::Ready]);
     loop {
         let directory = data_dir.to_owned();
         // As a task, so that it also needs a free worker thread.
@@ -40,7 +40,10 @@ where
                 Err(why) => format!("cannot write {}: {why}; {status}", data_dir.display()),
             };
             // Escaped, because a line break would begin another message.
-            send(&[NotifyState::Watchdog, NotifyState::Status(&terminal::escape(&status))]);
+            notify_systemd(&[
+                NotifyState::Watchdog,
+                NotifyState::Status(&terminal::escape(&status)),
+            ]);
         }
         tokio::time::sleep(every).await;
     }
@@ -48,12 +51,12 @@ where
 
 /// Reports a step that may take long, and gives it a whole watchdog period.
 pub(super) fn step(status: &str) {
-    send(&[NotifyState::Watchdog, NotifyState::Status(status)]);
+    notify_systemd(&[NotifyState::Watchdog, NotifyState::Status(status)]);
 }
 
 /// Reports that the process is shutting down.
 pub(super) fn stopping() {
-    send(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
+    notify_systemd(&[NotifyState::Stopping, NotifyState::Status("stopping")]);
 }
 
 /// Awaits `work`, and says what hangs if it takes longer than `limit`.
@@ -64,11 +67,12 @@ async fn unless_hung<T>(what: &str, limit: Duration, work: impl Future<Output = 
     }
     let status = format!("stalled: {what} not respond, so the watchdog is not fed");
     tracing::warn!("{status}");
-    send(&[NotifyState::Status(&status)]);
+    notify_systemd(&[NotifyState::Status(&status)]);
     work.await
 }
 
-fn send(states: &[NotifyState<'_>]) {
+/// Sends `states` to systemd, if it listens.
+pub(crate) fn notify_systemd(states: &[NotifyState<'_>]) {
     if let Err(error) = sd_notify::notify(states) {
         tracing::warn!(%error, "cannot notify systemd; check NOTIFY_SOCKET");
     }

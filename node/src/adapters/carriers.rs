@@ -15,8 +15,8 @@ use super::registry::is_capability;
 use crate::action::chain::Chain;
 use crate::action::role::Starts;
 use crate::action::{Adapter, Carrier, Description, MemberReader, PrepareRefused};
-use crate::host::GateConfig;
 use crate::host::program::Program;
+use crate::host::{GateConfig, procfs};
 use crate::log::trust::View;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::declare::readmit::ReadmitAdapter;
@@ -26,7 +26,7 @@ use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::guarded::GuardedSystems;
 use crate::toolkit::peers::Peers;
 use crate::toolkit::remains::Remains;
-use crate::toolkit::service::Service;
+use crate::toolkit::service::{Manager, Service};
 use crate::toolkit::table::Site;
 
 /// An agent's adapters, by the kinds they execute.
@@ -119,6 +119,18 @@ impl Adapters {
             Some(service) if service.is_starting_or_running().await => false,
             service => self.remains.check().await.is_ok_and(|closed| closed || service.is_some()),
         }
+    }
+
+    /// Returns whether the member's process is a gate that has not opened yet.
+    pub(crate) async fn is_member_at_gate(&self) -> bool {
+        let Some(service) = Service::leaving(self.remains.clone()) else { return false };
+        if matches!(service.manager, Manager::Commands(_)) {
+            // Those commands name no process.
+            return false;
+        }
+        let run = service.running().await.ok().flatten();
+        let process = run.and_then(|run| procfs::alive(i32::try_from(run.pid()?).ok()?));
+        process.is_some_and(|running| running.is_at_gate())
     }
 
     /// Returns an empty set, for an agent that only monitors and votes.

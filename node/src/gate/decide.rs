@@ -140,6 +140,24 @@ impl Gate {
         super::hosts::check(&self.who.agent, charter, &self.data_dir, self.other_hosts.as_ref())
     }
 
+    /// Returns whether the agent's state predates this host's boot.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_unheard(&self) -> bool {
+        self.known(LogTime::MAX).is_ok_and(|known| !known.is_heard)
+    }
+
+    /// Returns whether this host knows of a hold, an isolation or a tombstone of its member.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_barred(&self) -> bool {
+        let Who { cluster, member, .. } = &self.who;
+        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+        held::read(&self.data_dir).is_ok_and(|file| file != HeldFile::None)
+            || self.isolation(&view).is_some()
+            || view.history().is_some_and(|log| log.tombstoned(cluster).contains(member))
+    }
+
     /// Returns whether a decision holds the cluster's slot, by the state that the agent last wrote.
     #[must_use]
     pub fn is_slot_taken(&self) -> bool {

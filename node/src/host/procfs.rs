@@ -38,6 +38,15 @@ impl Running {
         alive(self.pid) == Some(self)
     }
 
+    /// Returns whether the process is a gate that has yet to become its member.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_at_gate(self) -> bool {
+        let words = command_line(self.pid);
+        words.get(1).is_some_and(|word| word == "gate")
+            && words.iter().any(|word| word == "--" || word == "--system-command")
+    }
+
     /// Returns the time since its start.
     pub(crate) fn age(self) -> Option<Duration> {
         let uptime = file::read_text("/proc/uptime", file::LINE_BYTES_MAX).ok()?;

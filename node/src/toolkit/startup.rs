@@ -1,4 +1,4 @@
-//! A member's startup: the time from the start of its process to its first answer.
+//! A member's startup: the time from the opening of its gate to its first answer.
 
 use std::time::Duration;
 
@@ -8,7 +8,7 @@ use tokio::time::Instant;
 
 use super::wait::Wait;
 use crate::host::patience;
-use crate::host::procfs::Running;
+use crate::host::procfs::{self, Running};
 
 /// The time for the checks at both ends of a stability window.
 const LAST_CHECKS: Duration = Duration::from_secs(10);
@@ -19,22 +19,34 @@ pub(crate) struct Startup {
     /// The longest startup on an idle host: `start_ms`.
     pub(crate) limit: Duration,
     answered: watch::Sender<Option<Instant>>,
+    /// When the process was last seen waiting at its gate.
+    gated: watch::Sender<Option<Instant>>,
 }
 
 impl Startup {
     pub(crate) fn new(limit_ms: u64) -> Self {
-        Self { limit: Duration::from_millis(limit_ms), answered: watch::Sender::new(None) }
+        Self {
+            limit: Duration::from_millis(limit_ms),
+            answered: watch::Sender::new(None),
+            gated: watch::Sender::new(None),
+        }
     }
 
     pub(crate) fn note_answer(&self) {
         self.answered.send_replace(Some(Instant::now()));
     }
 
-    /// Returns whether `running` is younger than both the limit and the member's last answer.
+    /// Returns whether `running` is younger than both the limit and the member's last answer. The
+    /// time at its gate does not count, or a member would seem to hang right after a long wait.
     pub(crate) fn lasts(&self, running: Running) -> bool {
+        if running.is_at_gate() && procfs::stat(running.pid).is_some_and(|stat| !stat.is_paused) {
+            self.gated.send_replace(Some(Instant::now()));
+            return true;
+        }
+        let opened = self.gated.borrow().map_or(Duration::MAX, |at| at.elapsed());
         let silence = self.answered.borrow().map_or(Duration::MAX, |at| at.elapsed());
         let limit = || patience::for_process(self.limit, Some(running.pid));
-        running.age().is_some_and(|age| age < silence && age < limit())
+        running.age().map(|age| age.min(opened)).is_some_and(|age| age < silence && age < limit())
     }
 }
 
@@ -81,6 +93,29 @@ impl StartWait {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_wait_at_a_gate_is_no_hang() {
+        // The fake gate is a script that waits for the end of its input.
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join("gate"), "read line").unwrap();
+        for (arguments, lasts) in [(["gate", "--"], true), (["-c", "read line"], false)] {
+            let mut command = std::process::Command::new("sh");
+            command.args(arguments).current_dir(folder.path());
+            let mut child = command.stdin(std::process::Stdio::piped()).spawn().unwrap();
+            let running = procfs::alive(i32::try_from(child.id()).unwrap()).unwrap();
+            while procfs::command_line(running.pid).first().is_none_or(|word| word != "sh") {
+                std::thread::yield_now();
+            }
+            let startup = Startup::new(10_000);
+            // An earlier answer ends the startup of any process that is not at its gate.
+            std::thread::sleep(Duration::from_millis(200));
+            startup.note_answer();
+            let found = startup.lasts(running);
+            child.wait().unwrap();
+            assert_eq!(found, lasts, "{arguments:?}");
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_start_gets_its_limit_and_load_never_takes_the_stability_window() {

@@ -264,6 +264,8 @@ fn installing_the_gate_keeps_the_units_own_command_or_refuses() {
     let gated = format!("TimeoutSec=0\nExecStart=\nExecStart={GATE} /opt/etcd");
     let drop_in = install(&[(OVERRIDE, &gated)]).expect("it is installed");
     assert!(!drop_in.contains("\nExecStart") && !drop_in.contains("\nTimeout"), "{drop_in}");
+    let forking = install(&[(OVERRIDE, "Type=forking\nTimeoutSec=9")]).expect("it is installed");
+    assert!(forking.contains("\nTimeoutStartSec=infinity\n"), "{forking}");
     for (file, next_step) in [
         (("etc/etcd.service.d/zz.conf", flags), "rename that file to 50-zz.conf"),
         ((OVERRIDE, "ExecStart=/second"), "exactly one ExecStart="),

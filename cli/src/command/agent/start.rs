@@ -9,9 +9,9 @@ use quorate_node::config::{Config, MemberService};
 use quorate_node::gate::{Closed, Gate, Means, Refusal};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
-use quorate_proto::hosts::WaitStatus;
 use serde::Serialize;
 
+use crate::command::gate::wait::{ROUND, Waiter};
 use crate::command::{gate, hosts, permit};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -19,8 +19,6 @@ use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 use crate::service;
 
-/// The longest wait for a newly started agent to hear from the coordinators.
-const AGENT_TIMEOUT: Duration = Duration::from_secs(60);
 /// The time for which the process is watched, to catch a command that fails at once.
 const WATCHED: Duration = Duration::from_secs(2);
 /// The longest wait for another manager, such as a kubelet, to create the member's process.
@@ -82,11 +80,6 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
             .help("start the member with its service manager, such as `systemctl start UNIT`"));
     };
     let (supervisor, member) = (adapter.supervisor(), config.member.to_string());
-    let needs_permit = supervisor.find().is_none() && await_gate(&config, args).await?;
-    if let Some(running) = supervisor.find() {
-        env.printer.print(&StartView { member, pid: Some(running.pid), already_running: true })?;
-        return Ok(Exit::Ok);
-    }
     let failed = |cause: String| {
         let help = match &supervisor.config().log_file {
             Some(log) => format!("check [member_process] and read {}", log.display()),
@@ -95,6 +88,18 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
         let message = format!("cannot start {member}: {cause}");
         Failure::local(LocalReason::ServerFailed, message).help(help)
     };
+    // A gate that already waits is replaced by one that has the limit and prints a new request.
+    let waiting = supervisor.find().filter(|running| running.is_at_gate());
+    if let Some(waiting) = waiting.filter(|_| args.wait_for_permit.is_some()) {
+        supervisor.stop(waiting).await.map_err(|error| failed(error.to_string()))?;
+    }
+    let runs =
+        || std::future::ready(supervisor.find().is_some_and(|running| !running.is_at_gate()));
+    let needs_permit = await_gate(&config, args, env, runs).await?;
+    if let Some(running) = supervisor.find() {
+        env.printer.print(&StartView { member, pid: Some(running.pid), already_running: true })?;
+        return Ok(Exit::Ok);
+    }
     let log = supervisor.config().log_file.as_deref().filter(|_| needs_permit);
     let log = log.map(permit::GateLog::from_now);
     supervisor.start().await.map_err(|error| failed(error.to_string()))?;
@@ -129,8 +134,11 @@ async fn start_service(
     };
     let already_running = service.running().await.map_err(failed)?.is_some();
     if !already_running {
-        let needs_permit = await_gate(config, args).await?;
-        service.start().await.map_err(failed)?;
+        let runs = move || async move { service.running().await.is_ok_and(|run| run.is_some()) };
+        let needs_permit = await_gate(config, args, env, runs).await?;
+        if !runs().await {
+            service.start().await.map_err(failed)?;
+        }
         let (end, mut last) = (Instant::now() + SERVICE_TIMEOUT, None);
         loop {
             let run = service.running().await.map_err(failed)?;
@@ -154,37 +162,48 @@ async fn start_service(
     Ok(Exit::Ok)
 }
 
-/// Asks the gate first, so that a refusal is shown here and not only in the member's log.
-/// Returns whether the gate will wait for a permit.
-async fn await_gate(config: &Config, args: &StartArgs) -> Result<bool, Failure> {
+/// Asks the gate first, so that a wait or a refusal is shown here and not only in the member's log.
+/// The wait also ends once the member `runs`. Returns whether the gate will wait for a permit.
+async fn await_gate<F: Future<Output = bool>>(
+    config: &Config,
+    args: &StartArgs,
+    env: &Env,
+    runs: impl Fn() -> F,
+) -> Result<bool, Failure> {
     let gate = Gate::of(config, Clock::system())
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
-    let end = Instant::now() + AGENT_TIMEOUT;
-    loop {
+    let mut waiter = Waiter::new(&gate, env);
+    while !runs().await {
+        let has_time = args.wait_for_permit.is_none() || waiter.is_young();
         let status = gate.check_hosts();
-        if matches!(status, WaitStatus::Waiting { .. }) && Instant::now() < end {
-            tokio::time::sleep(POLL * 5).await;
+        if has_time && waiter.awaits_hosts(&gate, &status) {
+            waiter.report_if_lasting(status.to_string());
+            tokio::time::sleep(ROUND).await;
             continue;
         }
         hosts::require_open(&status, config)?;
-        let Err(refusal) = gate.decide_with_cause(Means::Ordinary).map(drop) else {
-            return Ok(false);
-        };
-        let is_outdated = matches!(refusal, Closed::Liftable { .. });
-        if is_outdated && args.wait_for_permit.is_some() {
+        let Err(refusal) = gate.decide_with_cause(Means::Ordinary).map(drop) else { break };
+        let is_liftable = matches!(refusal, Closed::Liftable { .. });
+        if is_liftable && args.wait_for_permit.is_some() {
             return Ok(true);
         }
-        let is_catching_up = is_outdated
+        // The agent may have only just started.
+        let is_catching_up = is_liftable
             || matches!(
                 refusal,
-                Closed::Refused(
-                    Refusal::NothingKnown { .. } | Refusal::Unheard { .. } | Refusal::Stale { .. }
-                )
+                Closed::Refused(Refusal::NothingKnown { .. } | Refusal::Stale { .. })
             );
-        if !is_catching_up || Instant::now() >= end {
+        let waits =
+            (has_time && waiter.can_pass(&refusal)) || (is_catching_up && waiter.is_young());
+        if !waits {
             return Err(gate::failure(refusal, config));
         }
-        // Each round asks all peers for a statement.
-        tokio::time::sleep(if is_outdated { POLL * 5 } else { POLL }).await;
+        let mut cause = format!("waiting: {}", Refusal::from(refusal));
+        if is_liftable {
+            cause += &format!("; {}", permit::next_step(config));
+        }
+        waiter.report_if_lasting(cause);
+        tokio::time::sleep(if is_liftable { ROUND } else { POLL }).await;
     }
+    Ok(false)
 }

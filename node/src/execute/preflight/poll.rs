@@ -154,10 +154,20 @@ impl Poller {
             Err(_) => "the member did not answer in time".to_owned(),
         };
         let is_stopped = self.adapters.is_member_stopped().await;
-        if !is_stopped {
+        // A rebooted survivor waits at its gate, and a recovery needs its position. A system with a
+        // cold start is read only once nothing can start its member.
+        let is_at_gate = !is_stopped
+            && self.adapters.starts().is_none()
+            && self.adapters.is_member_at_gate().await;
+        if !is_stopped && !is_at_gate {
             *disk = Disk::Unread;
         } else if !is_acting {
             self.advance(disk).await;
+        }
+        // Some readers decline beside a gate, which says nothing about the disk.
+        let is_in_use = |why: &str| DiskProblem::decode(why) == Some(DiskProblem::InUse);
+        if is_at_gate && matches!(disk, Disk::Failed { why, .. } if is_in_use(why)) {
+            *disk = Disk::Unread;
         }
         match disk {
             Disk::Read(reading, _) => Attempt::Disk(reading.clone()),

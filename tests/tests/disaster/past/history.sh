@@ -10,16 +10,17 @@ rotate() {
     mv "$2.new.vkey" "$2.vkey"
 }
 
-# Succeeds if no old host can start its member. A gate may wait a minute for the other hosts.
+# Succeeds if no old host can start its member. Each start is refused, or still waits after a minute.
 old_members_are_refused() {
     local host attempts=()
     for host in 1 2 3; do
-        { ! start_member_of "host$host" > "start$host.out" 2>&1; } &
+        { ! ip netns exec "${NAMESPACE[host]}" timeout 70 quorate agent start-member \
+            --config "host$host/agent/agent.toml" > "start$host.out" 2>&1; } &
         attempts+=($!)
     done
     for host in 1 2 3; do
         wait "${attempts[host - 1]}"
-        says 'GATE_CLOSED|DECLARED_DEAD' cat "start$host.out"
+        says 'GATE_CLOSED|DECLARED_DEAD|gate: waiting' cat "start$host.out"
     done
 }
 

@@ -96,6 +96,38 @@ async fn members_start_on_peer_statements_while_the_coordinators_are_down() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_start_waits_for_a_missing_agent_and_extends_its_units_timeout() {
+    let mut site = without_coordinators().await;
+    agent(&mut site, "n3").kill();
+    until_gate_says(&site, "n2", "no statement from n3").await;
+    let folder = tempfile::tempdir().expect("a folder");
+    let file = |name: &str| folder.path().join(name).display().to_string();
+    let fake_systemd = tokio::net::UnixDatagram::bind(file("notify")).expect("a socket");
+    let (tell, told) = tokio::sync::watch::channel(String::new());
+    let listener = tokio::spawn(async move {
+        let mut bytes = vec![0; 4096];
+        while let Ok(count) = fake_systemd.recv(&mut bytes).await {
+            tell.send_modify(|all| all.push_str(&String::from_utf8_lossy(&bytes[..count])));
+        }
+    });
+    let socket = format!("NOTIFY_SOCKET={}", file("notify"));
+    let program = binary::quorate().display().to_string();
+    let (config, started) = (config(&site, "n2"), file("started"));
+    let words = ["env", &socket, &program, "gate", "--config", &config, "--", "touch", &started];
+    let mut waiting = Process::of("gate", &words.map(str::to_owned), folder.path().join("log"));
+    waiting.start();
+    let extends = || told.borrow().matches("EXTEND_TIMEOUT_USEC=").count() >= 2;
+    wait::until_true("the gate extends the timeout", WITHIN, extends).await;
+    assert!(told.borrow().contains("no statement from n3"));
+    assert!(!folder.path().join("started").exists());
+
+    agent(&mut site, "n3").start();
+    assert!(waiting.ended(WITHIN).await.success(), "{}", waiting.log_tail());
+    assert!(folder.path().join("started").exists());
+    listener.abort();
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn two_operators_permit_one_start_and_the_permit_is_logged_afterwards() {
     let mut site = without_coordinators().await;
     agent(&mut site, "n3").kill();

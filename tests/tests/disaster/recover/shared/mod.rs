@@ -26,6 +26,12 @@ fn a_second_disaster_on_one_day_takes_six_commands_and_one_signature_each() {
 }
 
 #[test]
+#[ignore = "three minutes; needs etcd and etcdctl"]
+fn members_start_after_a_power_cut_once_the_last_host_is_back_or_operators_permit_it() {
+    run("power_cut");
+}
+
+#[test]
 #[ignore = "two minutes; needs etcd and etcdctl"]
 fn members_rejoin_a_survivor_that_was_killed_and_has_moved() {
     run("killed_and_moved");

@@ -1,0 +1,163 @@
+//! The wait of a start whose refusal can pass by itself, such as a missing host after a power loss.
+//!
+//! Waiting grants nothing: every round decides anew, and no lock is kept between two rounds.
+
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use quorate_node::config::Config;
+use quorate_node::gate::{Allowed, Closed, Gate, Means, NotKnown, Refusal, Start};
+use quorate_ops::failure::Failure;
+use quorate_proto::hosts::WaitStatus;
+use sd_notify::NotifyState;
+
+use super::PATIENCE;
+use crate::command::{hosts, permit};
+use crate::env::Env;
+use crate::service::notify_systemd;
+
+/// The pause between two rounds.
+pub(in crate::command) const ROUND: Duration = Duration::from_millis(500);
+/// The longest wait of a normal boot. Until then, no permit is requested.
+const NORMAL_WAIT: Duration = Duration::from_secs(10);
+/// The start timeout that a unit has left after each round, and so for the member's own start.
+const START_TIMEOUT_US: u32 = 15 * 60 * 1_000_000;
+
+/// The state of one wait.
+pub(in crate::command) struct Waiter<'a> {
+    env: &'a Env,
+    began: Instant,
+    follows_boot: bool,
+    said: String,
+}
+
+impl<'a> Waiter<'a> {
+    pub(in crate::command) fn new(gate: &Gate, env: &'a Env) -> Self {
+        Self { env, began: Instant::now(), follows_boot: gate.is_unheard(), said: String::new() }
+    }
+
+    /// Returns whether the wait has lasted less than [`PATIENCE`].
+    pub(in crate::command) fn is_young(&self) -> bool {
+        self.began.elapsed() < PATIENCE
+    }
+
+    /// Returns whether to wait for the other hosts. They would not help a member that is barred.
+    pub(in crate::command) fn awaits_hosts(&self, gate: &Gate, status: &WaitStatus) -> bool {
+        matches!(status, WaitStatus::Waiting { .. }) && (self.is_young() || !gate.is_barred())
+    }
+
+    /// Returns whether `closed` ends without a decision, once hosts or their daemons are back.
+    pub(in crate::command) fn can_pass(&self, closed: &Closed) -> bool {
+        if let Closed::Liftable { cause, .. } = closed {
+            return matches!(**cause, Closed::Refused(_));
+        }
+        // An outdated head that nothing can lift is that of a start alone or of rules version 1.
+        // The former belongs to a running action, which needs the answer at once.
+        let is_outdated = matches!(
+            closed,
+            Closed::Refused(
+                Refusal::Stale { .. }
+                    | Refusal::NothingKnown { source: NotKnown::Future { .. }, .. }
+            )
+        );
+        (is_outdated && self.follows_boot)
+            || matches!(closed, Closed::Refused(Refusal::Unheard { .. }))
+    }
+
+    /// Prints the cause of a wait that is longer than that of a normal start.
+    pub(in crate::command) fn report_if_lasting(&mut self, cause: String) {
+        if self.began.elapsed() >= NORMAL_WAIT {
+            self.report(cause);
+        }
+    }
+
+    /// Prints the cause of the wait, unless it is unchanged.
+    fn report(&mut self, cause: String) {
+        if cause != self.said {
+            self.env.printer.say(format!("gate: {cause}"));
+            self.said = cause;
+        }
+    }
+}
+
+/// Decides until the gate opens, or refuses for a cause that cannot pass. The outer error is the
+/// refusal of a shared host.
+pub(super) fn until_decided(
+    gate: &mut Gate,
+    means: Means<'_>,
+    config: &Config,
+    env: &Env,
+) -> Result<Result<Allowed, Closed>, Failure> {
+    let mut waiter = Waiter::new(gate, env);
+    let program = OwnProgram::find();
+    let mut has_request = false;
+    let decided = loop {
+        let status = gate.check_hosts();
+        let cause = if waiter.awaits_hosts(gate, &status) {
+            status.to_string()
+        } else {
+            hosts::require_open(&status, config)?;
+            match gate.decide_with_cause(means) {
+                Ok(allowed) => {
+                    // The host may have been suspended, or its agent restarted, meanwhile.
+                    let status = gate.check_hosts();
+                    if allowed.start != Start::Ordinary || !waiter.awaits_hosts(gate, &status) {
+                        hosts::require_open(&status, config)?;
+                        break Ok(allowed);
+                    }
+                    // A permit may have been used up.
+                    has_request = false;
+                    status.to_string()
+                }
+                Err(closed) if waiter.can_pass(&closed) => {
+                    let is_due = !has_request && waiter.began.elapsed() >= NORMAL_WAIT;
+                    if is_due && matches!(closed, Closed::Liftable { .. }) {
+                        has_request = permit::request(gate, None, config, env).is_ok();
+                    }
+                    format!("waiting: {}", Refusal::from(closed))
+                }
+                Err(closed) => break Err(closed),
+            }
+        };
+        // A line break would begin another assignment.
+        let shown = format!("gate: {}", cause.replace('\n', " "));
+        notify_systemd(&[
+            NotifyState::Status(&shown),
+            NotifyState::ExtendTimeoutUsec(START_TIMEOUT_US),
+        ]);
+        waiter.report(cause);
+        std::thread::sleep(ROUND);
+        if let Some(program) = &program {
+            program.follow_upgrade();
+        }
+    };
+    if !waiter.said.is_empty() {
+        notify_systemd(&[NotifyState::Status("")]);
+    }
+    Ok(decided)
+}
+
+/// The file from which this process was started.
+struct OwnProgram {
+    path: PathBuf,
+    inode: u64,
+}
+
+impl OwnProgram {
+    fn find() -> Option<Self> {
+        let path = std::env::current_exe().ok()?;
+        Some(Self { inode: path.metadata().ok()?.ino(), path })
+    }
+
+    /// Continues as the file that has replaced this one, if any: an upgraded agent may write a
+    /// state that this version cannot read.
+    fn follow_upgrade(&self) {
+        if self.path.metadata().is_ok_and(|file| file.ino() != self.inode && file.len() > 0) {
+            // This fails while the file is being written, and the next round tries again.
+            let _busy = Command::new(&self.path).args(std::env::args_os().skip(1)).exec();
+        }
+    }
+}
