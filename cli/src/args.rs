@@ -216,6 +216,7 @@ impl Submission {
             expect: self.expect.message(None),
             confirm: self.confirmation.confirm.clone(),
             wait: self.wait.span(),
+            ..Default::default()
         }
     }
 

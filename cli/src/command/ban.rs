@@ -93,7 +93,9 @@ async fn ban(args: &BanArgs, env: &Env) -> CommandResult {
     }
     // New evidence may convince observers that abstain. The same evidence gets the same proposal.
     let exit = if let Some(found) = found.filter(|_| is_running || args.evidence.is_none()) {
-        Box::pin(resume(&session, &found, &args.guiding.submission(), env)).await?
+        let mut submit = args.guiding.submission();
+        submit.limits.ttl = args.ttl;
+        Box::pin(resume(&session, &found, &submit, env)).await?
     } else if let Some(file) = &args.evidence {
         let submission = evidence::SubmitArgs {
             target: target.clone(),

@@ -11,6 +11,7 @@ use quorate_ops::draft;
 use quorate_ops::proposal::{fetch, former};
 use quorate_ops::runner::confirm::not_staying_off;
 use quorate_ops::runner::intent::Intent;
+use quorate_ops::runner::limits::Limits;
 use quorate_ops::runner::propose::propose;
 use quorate_ops::runner::vote;
 use quorate_ops::session::Session;
@@ -128,6 +129,7 @@ async fn approve(args: ApproveArgs, session: &Session, env: &Env) -> CommandResu
         // A retry's request id may be that of the opening. A vote needs none: it counts once.
         let mut submit = args.submit.signed_by(args.proposing.key);
         submit.request_id = None;
+        submit.limits = Limits::of_params(&args.proposing.params)?;
         let cast = vote::cast(&found.proposal_id, Verdict::Approve, true, &submit, env);
         return Box::pin(cast).await;
     }

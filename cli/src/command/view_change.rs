@@ -10,6 +10,7 @@ use quorate_ops::failure::Failure;
 use quorate_ops::proposal::stall::{HEIGHT_PARAM, Stall, height_of};
 use quorate_ops::proposal::step;
 use quorate_ops::runner::intent::Intent;
+use quorate_ops::runner::limits::Limits;
 use quorate_ops::runner::propose::propose;
 use quorate_ops::runner::vote::resume;
 use quorate_ops::session::Session;
@@ -94,7 +95,9 @@ async fn view_change(args: &ViewChangeArgs, env: &Env) -> CommandResult {
             || is_named(it) && height.is_some() && height_of(it) == height
     };
     if let Some(found) = guide::find(&session, &cluster, KIND, is_same).await? {
-        let exit = Box::pin(resume(&session, &found, &args.guiding.submission(), env)).await?;
+        let mut submit = args.guiding.submission();
+        submit.limits = Limits::of_params(&args.params)?;
+        let exit = Box::pin(resume(&session, &found, &submit, env)).await?;
         return Ok(after(exit, args, &cluster, env));
     }
     let stands = |height: &u64| stall.height() == Some(*height) || newest <= Some(*height);

@@ -35,6 +35,10 @@ fn a_ban_prints_the_complete_command_and_two_operators_vote_on_one_proposal() {
         assert!(ran.err.contains("quorate vote approve "), "{}", ran.err);
         ran.good();
     }
+    let shorter = run(&site, "ban --ttl 5m --confirm --no-wait --context ben -o json");
+    let error = shorter.refused(2, "BAD_ARGUMENT");
+    assert!(error["help"].to_string().contains("quorate proposal veto "), "{error}");
+    assert_eq!(only_proposal(&site)["tally"]["approved"].as_array().map(Vec::len), Some(1));
     // The second operator need not name the member.
     run(&site, "ban --confirm --no-wait --context ben").good();
     let ban = only_proposal(&site);
@@ -61,6 +65,9 @@ fn a_view_change_without_a_reported_stall_needs_its_member_and_height() {
     for _ in 0..2 {
         run(&site, "view-change n3 --height 41 --confirm --no-wait").good();
     }
+    let other = "view-change --height 41 --param view=2 --confirm --no-wait --context ben -o json";
+    let error = run(&site, other).refused(2, "BAD_ARGUMENT");
+    assert!(error["message"].to_string().contains("it lacks --param view=2"), "{error}");
     let proposal = only_proposal(&site);
     assert_eq!(proposal["kind"], "force-view-change");
     assert_eq!(proposal["reason"], "stalled at height 41");

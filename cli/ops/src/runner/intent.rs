@@ -96,12 +96,6 @@ impl Intent {
         }
     }
 
-    /// Adds a parameter.
-    pub fn add_param(&mut self, Param { key, value, extra }: &Param) {
-        let extra = extra.as_ref().map(|extra| format!(" {extra}")).unwrap_or_default();
-        self.params.push(format!("{key}={value}{extra}"));
-    }
-
     /// Adds the parameters of a readmission that were not typed.
     pub(super) async fn complete_rejoin(&mut self, console: &dyn Console) -> Result<(), Failure> {
         let Rejoin { host, directory, join } = &self.rejoin;
@@ -213,4 +207,10 @@ pub(super) fn parse_param(typed: &str) -> Result<Param, Failure> {
     let wrong = || Failure::usage(format!("--param {typed}: write it as KEY=VALUE"));
     let (key, value) = typed.split_once('=').ok_or_else(wrong)?;
     format!("{key} {value}").parse().map_err(|_| wrong())
+}
+
+/// Writes a parameter as the value of `--param`.
+pub(super) fn typed_param(Param { key, value, extra }: &Param) -> String {
+    let extra = extra.as_ref().map(|extra| format!(" {extra}")).unwrap_or_default();
+    format!("{key}={value}{extra}")
 }

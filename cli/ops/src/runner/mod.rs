@@ -8,6 +8,7 @@ pub mod console;
 pub mod declare_dead;
 pub mod exit;
 pub mod intent;
+pub mod limits;
 pub mod newcomer;
 mod preflight;
 pub mod propose;

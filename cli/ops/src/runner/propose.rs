@@ -141,6 +141,9 @@ async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) ->
     let act = format!("{} {}", proposal.kind, proposal.target);
     let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
     let cost = show_cost(&proposal, &preflights, console);
+    submit.limits.check(&proposal, &preflights).map_err(|refusal| {
+        refusal.help("to propose it all the same, repeat this command without those options")
+    })?;
     warn_of_attestations(&proposal, console);
     let answering = asked
         .settle(&submit.confirm, submit.expect.answering, console)

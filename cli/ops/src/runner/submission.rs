@@ -7,6 +7,7 @@ use quorate_proto::client::request_id;
 use quorate_proto::pb::v1::Expectations;
 
 use super::confirm::Confirm;
+use super::limits::Limits;
 
 /// The key, the confirmation and the preconditions of one proposal or vote.
 #[derive(Debug, Clone, Default)]
@@ -16,6 +17,7 @@ pub struct Submission {
     pub dry_run: bool,
     pub request_id: Option<String>,
     pub expect: Expectations,
+    pub limits: Limits,
     pub confirm: Confirm,
     /// How long to follow the decision, or `None` not to.
     pub wait: Option<Duration>,

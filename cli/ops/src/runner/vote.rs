@@ -76,6 +76,9 @@ pub async fn cast(
         let has_ended = shown.leaf_index.is_some();
         let preflights = show_before_vote(&session, &statement, shown, console).await?;
         let cost = if has_ended { None } else { show_cost(&statement, &preflights, console) };
+        if !has_ended {
+            submit.limits.check_open(&statement, &preflights)?;
+        }
         confirm(&statement, stays_off, submit, console)
             .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
     }
@@ -203,7 +206,8 @@ async fn approve_once(
         return Ok(());
     }
     let (text, _) = fetch(session, &shown.id).await?;
-    // Its parameters may differ from what this operator typed. `vote approve` itself asks only
+    submit.limits.check_open(&text, &[])?;
+    // It may have parameters that this operator has not typed. `vote approve` itself asks only
     // before what is irreversible.
     if danger_of(text.kind.class()) < Danger::Irreversible {
         let mut impact = vec![format!("reason      {}", text.reason.to_text())];

@@ -79,10 +79,10 @@ impl Guiding {
         Submission {
             key: self.key.clone(),
             dry_run: self.dry_run,
-            request_id: None,
             expect: Expectations { answering: self.expect_answering, ..Expectations::default() },
             confirm: self.confirmation.confirm.clone(),
             wait: self.limit(),
+            ..Submission::default()
         }
     }
 }

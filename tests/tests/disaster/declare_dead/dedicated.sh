@@ -28,6 +28,11 @@ declarations 1
 mapfile -t BEN < <(jq -r '.next[0].arguments[]' report.json)
 mapfile -t ANSWERS < <(jq -r '.next[0].answers[]' report.json)
 
+# The second operator's options bound his vote.
+exits 2 "${BEN[@]}" "${ANSWERS[@]}" --accept-loss 0 --param bump-revision=1000
+has 'above --accept-loss 0; it lacks --param bump-revision=1000.*quorate proposal veto'
+holds 'first(.proposals[] | select(.kind == "declare-dead")).tally.operatorsHave == 1' proposal list
+
 # The second gives his own word, and is interrupted while he follows the decision.
 exits 6 "${BEN[@]}" --confirm=kv
 exits 9 "${BEN[@]}" "${ANSWERS[@]}" --wait=5s
@@ -42,7 +47,7 @@ declarations 1
 rm -r prod/agent-n[23]/member
 start_agents 2 3
 eventually holds 'all(.clusters[0].members[]; .agentState == "AGENT_STATE_LIVE")' status
-says 'has no dead member' quorate declare-dead kv "${KEYS[@]:0:4}" --confirm=kv
+says 'has no dead member' quorate declare-dead kv "${KEYS[@]:0:4}" --confirm=kv --accept-loss 0
 write 3 grown
 holds_all 2
 holds_all 3

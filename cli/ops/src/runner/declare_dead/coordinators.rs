@@ -141,6 +141,21 @@ impl Guide<'_> {
         Ok(plan)
     }
 
+    /// Refuses an existing plan if the caller's options rule out a vote for one of its declarations.
+    fn check_limits(&self, plan: &Plan) -> Result<(), Failure> {
+        let help =
+            "leave those options out to sign the plan as it is; `quorate recover plan` changes it";
+        for proposal in plan.declarations().iter().map(|it| it.proposal()) {
+            let mut limits = self.args.limits(proposal.kind);
+            if proposal.cluster != self.cluster {
+                // The parameters and the members' names are those of this cluster.
+                (limits.params, limits.off) = Default::default();
+            }
+            limits.check(proposal, &[]).map_err(|refusal| refusal.help(help))?;
+        }
+        Ok(())
+    }
+
     /// Shows the plan to each key that it lacks, asks, and signs. Returns whether any key signed.
     fn sign(&mut self, plan: &mut Plan) -> Result<bool, Failure> {
         if plan.charter().cluster(&self.cluster).is_none() {
@@ -154,12 +169,8 @@ impl Guide<'_> {
             if plan.missing_signatures() == 0 || plan.signers().contains(&name) {
                 continue;
             }
-            let has_options = self.args.accept_loss.is_some() || !self.args.params.is_empty();
-            if has_options && !self.memory.has_planned {
-                return Err(Failure::usage(
-                    "--accept-loss and --param do not change an existing plan",
-                )
-                .help("leave them out to sign it as it is; `quorate recover plan` changes it"));
+            if !self.memory.has_planned {
+                self.check_limits(plan)?;
             }
             let ask = |plan: &mut Plan| -> Result<(), Failure> {
                 self.console.explain(&format!("The plan for {} to sign:", last(name.as_str())));

@@ -19,7 +19,7 @@ use crate::recovery::read;
 use crate::runner::confirm::Confirm;
 use crate::runner::console::Aside;
 use crate::runner::exit::Exit;
-use crate::runner::intent::Intent;
+use crate::runner::intent::{Intent, typed_param};
 use crate::runner::propose::propose;
 use crate::runner::report::{Next, Place};
 use crate::runner::submission::Submission;
@@ -165,7 +165,7 @@ impl Guide<'_> {
         let mut intent = Intent::new(Kind::DeclareDead, target, &self.cluster, &self.args.reason);
         intent.declare(declare, !hosts.staying.is_empty());
         intent.accept_loss = self.args.accept_loss;
-        self.args.params.iter().for_each(|param| intent.add_param(param));
+        intent.params.extend(self.args.params.iter().map(typed_param));
         self.propose(intent, one_vote(key, confirmation), &hosts, agenda).await
     }
 
@@ -179,6 +179,7 @@ impl Guide<'_> {
         agenda: &Agenda,
     ) -> Result<Turn, Failure> {
         submit.expect.answering = Some(agenda.answering);
+        submit.limits = self.args.limits(intent.kind);
         let target = intent.target.clone();
         let opened = propose(intent, &submit, self.console).await;
         opened.map_err(|failure| self.completed(failure, hosts))?;
@@ -186,11 +187,6 @@ impl Guide<'_> {
         self.memory.settling = None;
         self.reporter.restart();
         Ok(Turn::Again)
-    }
-
-    /// Returns the hosts that an approval of the proposal `id` attests to be off.
-    async fn attested_by(&self, id: &str) -> Result<Attested, Failure> {
-        Ok(Attested::by_approving(&fetch(self.session, id).await?.0))
     }
 
     /// Approves with one key whose vote is missing, as `vote approve` does. Returns whether there was one.
@@ -207,8 +203,10 @@ impl Guide<'_> {
         let Proposal { kind, target, proposer, .. } = proposal;
         let (by, voter) = (last(proposer), last(name.as_str()));
         self.console.explain(&format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
-        let hosts = self.attested_by(id).await?;
-        let submit = one_vote(key.clone(), self.consent(target, &hosts)?);
+        let (text, _) = fetch(self.session, id).await?;
+        let hosts = Attested::by_approving(&text);
+        let mut submit = one_vote(key.clone(), self.consent(target, &hosts)?);
+        submit.limits = self.args.limits(text.kind);
         let voted = Box::pin(approve(id, &submit, self.console)).await;
         voted.map_err(|failure| self.completed(failure, &hosts))?;
         self.memory.votes.insert((id.clone(), key));
@@ -224,7 +222,7 @@ impl Guide<'_> {
         } else {
             "This shows what it costs, and votes:".to_owned()
         };
-        let hosts = self.attested_by(&proposal.id).await?;
+        let hosts = Attested::by_approving(&fetch(self.session, &proposal.id).await?.0);
         let (why, answers) = (hosts.introduce(why), self.reporter.answers(&hosts));
         let steps = self.by_each(&names, needed, &why).into_iter();
         let next = steps.map(|it| it.answered(answers.clone()).optional(is_waiting)).collect();

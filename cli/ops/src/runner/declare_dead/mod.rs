@@ -20,6 +20,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
+use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_proto::error_code::ErrorCode;
@@ -39,6 +40,8 @@ use crate::recover::Plan;
 use crate::runner::confirm::Confirm;
 use crate::runner::console::{Console, Pending};
 use crate::runner::exit::CommandResult;
+use crate::runner::intent::typed_param;
+use crate::runner::limits::Limits;
 use crate::runner::recovery_plan;
 use crate::runner::report::{Next, Place};
 use crate::session::Session;
@@ -70,6 +73,18 @@ pub struct Options {
     /// The limit of each wait.
     pub limit: Duration,
     pub deployment: Option<PathBuf>,
+}
+
+impl Options {
+    /// Returns the limits on a vote for a proposal of `kind`. Only the loss concerns a rejoin too.
+    fn limits(&self, kind: Kind) -> Limits {
+        let mut limits = Limits { accept_loss: self.accept_loss, ..Limits::default() };
+        if kind == Kind::DeclareDead {
+            limits.params.clone_from(&self.params);
+            limits.off = self.powered_off.iter().chain(&self.stays_off).cloned().collect();
+        }
+        limits
+    }
 }
 
 /// The parts of other commands that `declare-dead` runs as its steps.
@@ -309,6 +324,13 @@ impl Guide<'_> {
         let contexts = self.console.options().context.into_iter();
         let line = contexts.fold(line, |line, it| line.option("--context", it));
         let line = self.args.keys.iter().fold(line, |line, it| line.option("--key", it.display()));
+        let line = self
+            .args
+            .accept_loss
+            .iter()
+            .fold(line, |line, loss| line.option("--accept-loss", loss));
+        let params = self.args.params.iter().map(typed_param);
+        let line = params.fold(line, |line, param| line.option("--param", param));
         let name = self.own_name();
         let name = name.as_ref().map(|it| last(it.as_str()));
         Next::new(Place::Operator, name, why, &line)
