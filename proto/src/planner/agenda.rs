@@ -26,6 +26,8 @@ pub struct Agenda {
     pub is_proposed: bool,
     /// The declaration, or else the rejoins, that are running or undecided. A running one is first.
     pub proposals: Vec<Proposal>,
+    /// The undecided declarations and rejoins that another one has made needless.
+    pub spare: Vec<Proposal>,
     /// The members that are declared dead.
     pub dead: Vec<MemberId>,
     /// The dead members whose rejoin can be proposed.
@@ -65,6 +67,9 @@ impl Agenda {
             return agenda;
         }
         agenda.proposals = agenda.under_way(&proposals, &dead);
+        let kinds = [Kind::DeclareDead, Kind::Readmit].map(Kind::as_str);
+        let own = state.answers.proposals.iter().filter(|it| kinds.contains(&it.kind.as_str()));
+        agenda.spare = own.filter(|proposal| state.is_spare(proposal)).cloned().collect();
         agenda.may_declare = !agenda.serves && agenda.proposals.is_empty();
         if agenda.serves {
             agenda.sort_dead(state, &dead);
@@ -129,10 +134,11 @@ impl Agenda {
     }
 }
 
-/// Returns the proposal in the slot, then the undecided ones, oldest first.
+/// Returns the proposal in the slot, then the undecided ones that are not spare, oldest first.
 fn in_order(state: &ClusterState) -> Vec<&Proposal> {
     let mut proposals = Vec::from_iter(&state.answers.proposals);
     proposals.retain(|proposal| state.in_slot().is_none_or(|it| it.proposal_id != proposal.id));
+    proposals.retain(|proposal| !state.is_spare(proposal));
     proposals.sort_by_key(|proposal| proposal.opened.map(|time| (time.seconds, time.nanos)));
     proposals.splice(0..0, &state.answers.running);
     proposals

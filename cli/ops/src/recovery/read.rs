@@ -173,7 +173,11 @@ async fn complete(
     Ok(state)
 }
 
-async fn undecided(session: &Session, cluster: &str, view: View) -> Result<Vec<Proposal>, Failure> {
+pub(crate) async fn undecided(
+    session: &Session,
+    cluster: &str,
+    view: View,
+) -> Result<Vec<Proposal>, Failure> {
     let request = ListProposalsRequest {
         cluster: cluster.to_owned(),
         states: vec![ProposalState::Open.into(), ProposalState::Approved.into()],

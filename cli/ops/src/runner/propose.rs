@@ -11,8 +11,9 @@ use quorate_attest::text::Statement;
 use quorate_node::adapters::carrier_of;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
-    Assessment, Expectations, OpenProposalRequest, OpenProposalResponse, Refusal,
+    self as pb, Assessment, Expectations, OpenProposalRequest, OpenProposalResponse, Refusal,
 };
+use quorate_proto::planner::takes_precedence;
 
 use super::confirm::{Question, danger_of, warn_of_attestations};
 use super::console::{Console, Output, Pending};
@@ -21,11 +22,12 @@ use super::intent::Intent;
 use super::preflight::{show, show_cost, with_cost};
 use super::submission::Submission;
 use super::tally::progress;
-use super::vote::{approve_own, ask_for_votes};
+use super::vote::{approve_own, ask_for_votes, resume};
 use crate::failure::{Failure, LocalReason};
 use crate::proposal::declare::{add_default_method, explain_dead_survivor};
 use crate::proposal::preflight::{DryRun, limits_loss};
 use crate::proposal::{Draft, executors, former, open_draft, step};
+use crate::recovery::read;
 use crate::session::Session;
 use crate::signing::Signer;
 
@@ -150,6 +152,12 @@ async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) ->
         .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
     let sent = request(&proposal, submit, answering, Some(submit.request_id()));
     let mut response = session.client.open_proposal(sent).await?;
+    if submit.joins_earlier
+        && let Some(first) = Box::pin(earlier(&session, &proposal)).await?
+    {
+        // A withdrawal would bar automation from this act, so the spare proposal is left to expire.
+        return Box::pin(resume(&session, &first, submit, console)).await;
+    }
     let voted = match &signer {
         Some(signer) => approve_own(&proposal, signer, &session, &mut response, console).await,
         None => Ok(()),
@@ -168,6 +176,17 @@ async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) ->
         (Some(limit), Some(proposal)) => console.follow(&session, &proposal.id, limit).await,
         _ => Ok(Exit::Ok),
     }
+}
+
+/// Returns the undecided proposal that makes the newly `opened` one spare, if there is one.
+async fn earlier(session: &Session, opened: &Proposal) -> Result<Option<pb::Proposal>, Failure> {
+    let all = read::undecided(session, opened.cluster.as_str(), pb::View::Full).await?;
+    let id = opened.id().to_string();
+    let Some(own) = all.iter().find(|proposal| proposal.id == id) else { return Ok(None) };
+    let first = all
+        .iter()
+        .fold(own, |first, other| if takes_precedence(other, first) { other } else { first });
+    Ok((first.id != id).then(|| first.clone()))
 }
 
 /// Returns the command that opens and approves what the dry run with these arguments shows.

@@ -13,12 +13,9 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_attest::vote::Veto;
 use quorate_proto::client::request_id;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::{
-    self as pb, DecisionRef, OpenProposalRequest, OpenProposalResponse, VetoProposalRequest,
-};
+use quorate_proto::pb::v1::{self as pb, DecisionRef, OpenProposalRequest, OpenProposalResponse};
 use quorate_proto::planner::{ClusterState, Member, Renderer, StartNeed, VerifiedLog};
 use tokio::time::Instant;
 
@@ -29,9 +26,8 @@ use super::intent::parse_param;
 use super::propose::proposer;
 use super::report::StartView;
 use super::tally::{next_votes, operators_needed};
-use super::vote::approve_own;
+use super::vote::{approve_own, withdraw};
 use crate::failure::{Failure, FailureKind, LocalReason};
-use crate::names::short;
 use crate::proposal::declare::add_default_method;
 use crate::proposal::{Draft, former, open_draft};
 use crate::recovery::start::{Choices, Plan};
@@ -357,15 +353,7 @@ impl Start<'_> {
             return Ok(());
         };
         for (open, _) in state.open_starts() {
-            let (origin, epoch, reason) = (open.origin.clone(), open.epoch, reason.clone());
-            let veto = Veto { origin, epoch, proposal: open.id(), reason };
-            let note = signer.try_sign(veto)?.to_bytes();
-            let request_id = request_id();
-            let request = VetoProposalRequest { note, request_id, validate_only: false };
-            if let Err(why) = self.session.client.veto_proposal(request).await {
-                let id = open.id().to_string();
-                self.console.explain(&format!("warning: cannot withdraw {}: {why}", short(&id)));
-            }
+            withdraw(&open, reason.clone(), &signer, &self.session, self.console).await?;
         }
         Ok(())
     }

@@ -18,6 +18,8 @@ pub struct Submission {
     pub request_id: Option<String>,
     pub expect: Expectations,
     pub limits: Limits,
+    /// Whether the vote goes to an equal proposal that somebody else has opened a moment earlier.
+    pub joins_earlier: bool,
     pub confirm: Confirm,
     /// How long to follow the decision, or `None` not to.
     pub wait: Option<Duration>,

@@ -1,11 +1,13 @@
 //! An operator's vote: the cost, the confirmation, the signature and its submission.
 
+use quorate_attest::id::Sentence;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Verdict, Vote};
+use quorate_attest::vote::{Verdict, Veto, Vote};
 use quorate_node::vote::GuardError;
+use quorate_proto::client::request_id;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{self as pb, OpenProposalResponse, ProposalState, SubmitVoteRequest};
 
@@ -228,6 +230,23 @@ pub async fn approve(id: &str, submit: &Submission, console: &dyn Console) -> Re
         Err(failure) if failure.reason == ErrorCode::ProposalClosed.reason() => Ok(()),
         voted => voted.map(drop),
     }
+}
+
+/// Ends a proposal that is no longer needed. A refusal is only a warning, because the proposal expires.
+pub(super) async fn withdraw(
+    proposal: &Proposal,
+    reason: Sentence,
+    signer: &Signer,
+    session: &Session,
+    console: &dyn Console,
+) -> Result<(), Failure> {
+    let (origin, epoch, id) = (proposal.origin.clone(), proposal.epoch, proposal.id());
+    let note = signer.try_sign(Veto { origin, epoch, proposal: id, reason })?.to_bytes();
+    let request = pb::VetoProposalRequest { note, request_id: request_id(), validate_only: false };
+    if let Err(why) = session.client.veto_proposal(request).await {
+        console.explain(&format!("warning: cannot withdraw {}: {why}", short(&id.to_string())));
+    }
+    Ok(())
 }
 
 /// Prints the vote commands for the remaining operators.

@@ -82,6 +82,7 @@ impl Guiding {
             expect: Expectations { answering: self.expect_answering, ..Expectations::default() },
             confirm: self.confirmation.confirm.clone(),
             wait: self.limit(),
+            joins_earlier: true,
             ..Submission::default()
         }
     }

@@ -47,7 +47,7 @@ impl ClusterState {
         }
         let steps = Vec::from_iter(self.proposed(Kind::DeclareDead).flat_map(|it| votes(it, None)));
         let situation =
-            Situation::Proposed { is_start: self.answers.proposals.iter().any(is_start) };
+            Situation::Proposed { is_start: self.proposed(Kind::DeclareDead).any(is_start) };
         let is_outage = self.has_lost_quorum() || self.is_stalled();
         (!steps.is_empty()).then(|| RecoveryPlan::new(situation, is_outage, steps))
     }

@@ -6,11 +6,12 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::start::{START_PARAM, StartKind, returning};
 
 use super::{RecoveryPlan, look_again, run_agent, start};
-use crate::pb::v1::{Decision, DecisionState, Proposal};
+use crate::pb::v1::{Decision, DecisionState};
 use crate::planner::member::{Member, ids};
+use crate::planner::proposals::awaits_votes;
 use crate::planner::reason::{Reason, Situation};
 use crate::planner::service::Service;
-use crate::planner::state::{ClusterState, Strategy, is_start};
+use crate::planner::state::{ClusterState, Strategy};
 use crate::planner::step::{Operation, PlannedStep, When};
 
 /// The time after a start in which a member that runs is taken to be joining.
@@ -18,14 +19,6 @@ const JOIN_SECONDS: u64 = 300;
 /// The time after a start within which an agent ends its own hold. A later one is taken to be an
 /// operator's, under which the agent starts nothing.
 const RELEASE_SECONDS: u64 = 60;
-
-/// Returns whether votes can complete a declaration. Only `system start` completes a start that its
-/// operator has not approved, or that its preflight holds up, as after a member has moved on.
-fn awaits_votes(proposal: &Proposal) -> bool {
-    let is_approved = proposal.tally.as_ref().is_some_and(|tally| tally.operators_have > 0);
-    let mut rules = proposal.waiting_for.iter().map(|wait| wait.rule.as_str());
-    !is_start(proposal) || is_approved && !rules.any(|it| matches!(it, "preflight" | "stop-proven"))
-}
 
 impl ClusterState {
     /// Returns the steps that start every stopped member of a system in which none starts alone.

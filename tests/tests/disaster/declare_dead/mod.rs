@@ -27,6 +27,12 @@ fn dedicated_coordinators_recover_etcd_although_runs_are_interrupted_and_repeate
     manual::run_script(&["disaster/declare_dead/dedicated"], "", "15m");
 }
 
+#[test]
+#[ignore = "a minute; needs etcd, etcdctl and jq"]
+fn operators_who_begin_at_once_end_with_one_declaration() {
+    manual::run_script(&["disaster/declare_dead/at_once"], "", "10m");
+}
+
 /// Runs a script on etcd with a FAKE fence device.
 fn with_device(script: &str) {
     let script = format!("disaster/declare_dead/{script}");

@@ -24,7 +24,8 @@ use crate::runner::propose::propose;
 use crate::runner::report::{Next, Place};
 use crate::runner::submission::Submission;
 use crate::runner::tally::{missing_operators, operators_needed};
-use crate::runner::vote::approve;
+use crate::runner::vote::{approve, withdraw};
+use crate::signing::{Signer, sentence};
 
 /// The hosts that a declaration concerns.
 struct Hosts {
@@ -92,6 +93,7 @@ impl Guide<'_> {
         if agenda.serves && !self.has_waited() {
             self.memory.rejoins = agenda.dead.iter().map(|it| format!("member:{it}")).collect();
         }
+        Box::pin(self.withdraw_spare(agenda, &charter)).await?;
         for proposal in &agenda.proposals {
             self.memory.awaited.insert(proposal.target.clone(), proposal.id.clone());
             if Box::pin(self.vote(proposal)).await? {
@@ -124,6 +126,28 @@ impl Guide<'_> {
             Some(proposal) => Box::pin(self.follow(proposal.target.clone())).await,
             None => self.conclude(&charter, &outlook).await,
         }
+    }
+
+    /// Withdraws what this run has proposed, if another operator has been faster.
+    async fn withdraw_spare(&mut self, agenda: &Agenda, charter: &Charter) -> Result<(), Failure> {
+        for Proposal { id, kind, target, proposer, .. } in &agenda.spare {
+            // No operator is asked to vote on it, so its outcome would never come.
+            self.memory.awaited.retain(|_, awaited| awaited != id);
+            let is_own = self.own_name().is_some_and(|name| name.as_str() == proposer)
+                && self.memory.targets.contains(target);
+            if !is_own || !self.memory.withdrawn.insert(id.clone()) {
+                continue;
+            }
+            self.console.explain(&format!(
+                "Another proposal for {kind} {target} came first, so yours ({}) is withdrawn.",
+                short(id)
+            ));
+            let signer = Signer::open(&self.keys()?.swap_remove(0).0)?;
+            let reason = sentence("the reason", "another proposal came first", charter)?;
+            let (text, _) = fetch(self.session, id).await?;
+            withdraw(&text, reason, &signer, self.session, self.console).await?;
+        }
+        Ok(())
     }
 
     /// Shows the choice and its alternatives, asks for the attestation, and proposes.

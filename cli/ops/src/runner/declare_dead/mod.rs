@@ -180,6 +180,8 @@ struct Memory {
     targets: BTreeSet<String>,
     /// The proposals that each key has approved.
     votes: BTreeSet<(String, PathBuf)>,
+    /// The spare proposals that this run has tried to withdraw.
+    withdrawn: BTreeSet<String>,
     /// Whether this run has waited for an outcome.
     has_followed: bool,
     /// The targets of the rejoins that `--confirm` covers even after a wait.

@@ -1,0 +1,52 @@
+//! Picks one of several proposals for the same act, so that all operators vote on the same.
+
+use quorate_attest::remediation::Kind;
+
+use super::member::Member;
+use super::service::Service;
+use super::state::{ClusterState, is_start};
+use crate::pb::v1::{Proposal, ProposalState};
+
+/// Returns whether votes can complete a declaration. Only `system start` completes a start that its
+/// operator has not approved, or that its preflight holds up, as after a member has moved on.
+pub(super) fn awaits_votes(proposal: &Proposal) -> bool {
+    let is_approved = proposal.tally.as_ref().is_some_and(|tally| tally.operators_have > 0);
+    let mut rules = proposal.waiting_for.iter().map(|wait| wait.rule.as_str());
+    !is_start(proposal) || is_approved && !rules.any(|it| matches!(it, "preflight" | "stop-proven"))
+}
+
+/// Returns whether `first` makes `second` needless: both ask for the same act, and `first` has come
+/// further or is older. Any two declarations compete, because a cluster has only one survivor.
+pub fn takes_precedence(first: &Proposal, second: &Proposal) -> bool {
+    let order = |proposal: &Proposal| {
+        let state = proposal.state();
+        let opened = proposal.opened.map(|time| (time.seconds, time.nanos));
+        (
+            state != ProposalState::Decided,
+            !awaits_votes(proposal),
+            state == ProposalState::Open,
+            opened,
+        )
+    };
+    let is_same_act = first.kind == second.kind
+        && first.target == second.target
+        && (first.kind == Kind::DeclareDead.as_str() || first.params == second.params);
+    is_same_act && first.id != second.id && (order(first), &first.id) < (order(second), &second.id)
+}
+
+impl ClusterState {
+    /// Returns whether a declaration has brought the cluster back, and members have yet to rejoin.
+    fn is_recovered(&self) -> bool {
+        self.members.iter().any(Member::is_dead)
+            && self.failed_declaration().is_none()
+            && self.has_majority(Member::is_up)
+            && matches!(self.service(), Service::Serves | Service::Unknown)
+    }
+
+    /// Returns whether an undecided proposal needs no votes, because another does or has done its job.
+    pub(super) fn is_spare(&self, proposal: &Proposal) -> bool {
+        let mut all = self.answers.running.iter().chain(&self.answers.proposals);
+        all.any(|other| takes_precedence(other, proposal))
+            || proposal.kind == Kind::DeclareDead.as_str() && self.is_recovered()
+    }
+}
