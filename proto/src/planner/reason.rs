@@ -44,6 +44,7 @@ pub enum Reason {
 
     // A lost quorum.
     NeedsRepair { problem: String, ahead_of: Option<MemberId> },
+    HeldAndNeeded,
     HeldAndReadable,
     HeldAndAwaited,
     Awaited,

@@ -73,6 +73,16 @@ impl Operator<'_, '_> {
         let taken = match step.operation {
             // Agents start with their hosts, and a new host gets a new key.
             Operation::RunAgent | Operation::Enrol | Operation::LookAgain => None,
+            // This operator holds a member only after a start has not helped, and then goes on.
+            Operation::StartMember
+                if step.applies(When::AfterRelease)
+                    && page
+                        .advice()
+                        .iter()
+                        .any(|it| matches!(it.operation, Operation::Hold | Operation::Declare)) =>
+            {
+                None
+            }
             Operation::StartMember => {
                 if let Some(host) = intact.filter(|it| !self.has_waited(&it.to_string(), START_MAX))
                 {

@@ -69,9 +69,18 @@ impl ClusterState {
         let answering = voters.iter().filter(|member| member.is_up()).count();
         let mut stopped = self.usable_voters();
         stopped.retain(|member| !member.is_up());
-        let can_restart = self.failed_declaration().is_none()
-            && !self.answers.system.reseats
-            && 2 * (answering + stopped.len()) > voters.len();
+        let keeps_members = self.failed_declaration().is_none() && !self.answers.system.reseats;
+        let mut held = self.releasable();
+        held.retain(|member| {
+            let is_related =
+                best.is_none_or(|best| !best.has_data() || member.data.is_related_to(&best.data));
+            keeps_members && is_related && !member.is_up() && !self.has_proof(member, None)
+        });
+        let is_enough = |more: usize| keeps_members && 2 * (answering + more) > voters.len();
+        let can_restart = is_enough(stopped.len() + held.len());
+        // A hold has its reason, so it ends only for the quorum or for the newest data (*least-harm*).
+        let needs_held = can_restart && !is_enough(stopped.len());
+        held.retain(|member| needs_held || best.is_some_and(|best| member.is_ahead_of(best)));
         let needs_repair = |member: &Member| {
             member.is_unreadable()
                 && best.is_some_and(|best| best.id == member.id || member.is_ahead_of(best))
@@ -79,7 +88,11 @@ impl ClusterState {
         stopped.retain(|member| can_restart || needs_repair(member));
         let mut steps = Vec::from_iter(stopped.iter().map(|member| start_stopped(member, best)));
         if best.is_some_and(needs_repair) {
-            steps.extend(self.releases());
+            steps.extend(self.releasable().into_iter().map(|member| self.prefer(member)));
+        } else if can_restart {
+            steps.extend(held.iter().map(|member| start(member, Reason::HeldAndNeeded)));
+        } else {
+            steps.extend(held.iter().map(|member| self.prefer(member)));
         }
         let is_alternative = can_restart || !steps.is_empty();
         match best {
@@ -97,17 +110,18 @@ impl ClusterState {
         failed.map_or(situation, |decision| Situation::NotRecovered { decision: decision.number })
     }
 
-    /// Returns the steps that release the held members which have the cluster's data, and can be read.
-    fn releases(&self) -> Vec<PlannedStep> {
-        let held = self.select(|member| {
+    /// Returns the held members which have the cluster's data, and can be read.
+    fn releasable(&self) -> Vec<&Member> {
+        self.select(|member| {
             let has_data = member.has_readable_data() && !self.is_outsider(member);
             member.is_voter() && member.has_agent() && member.is_held && has_data
-        });
-        let release = |member: &Member| PlannedStep {
-            cautions: Vec::from_iter(self.known_loss(member)),
-            ..start(member, Reason::HeldAndReadable)
-        };
-        held.into_iter().map(release).collect()
+        })
+    }
+
+    /// Returns the step that releases `member`, so that it can be the survivor.
+    fn prefer(&self, member: &Member) -> PlannedStep {
+        let cautions = Vec::from_iter(self.known_loss(member));
+        PlannedStep { cautions, ..start(member, Reason::HeldAndReadable) }
     }
 
     pub(super) fn warn_of_outsiders(&self, steps: &mut [PlannedStep]) {

@@ -1,5 +1,6 @@
 //! The plans for a cluster that needs a first or cold start, or has just had one.
 
+use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::reading::{Cause, Source};
 use quorate_attest::remediation::Kind;
@@ -16,8 +17,7 @@ use crate::planner::step::{Operation, PlannedStep, When};
 
 /// The time after a start in which a member that runs is taken to be joining.
 const JOIN_SECONDS: u64 = 300;
-/// The time after a start within which an agent ends its own hold. A later one is taken to be an
-/// operator's, under which the agent starts nothing.
+/// The time after a start within which an agent ends its own hold.
 const RELEASE_SECONDS: u64 = 60;
 
 impl ClusterState {
@@ -102,9 +102,14 @@ impl ClusterState {
             decision.epoch < charter.epoch.get()
                 && charter.member_addresses(&self.id).contains_key(&member.id)
         });
+        // The start ends only the hold that it cites. Under a later one, the agent starts nothing.
+        let is_cited =
+            |digest| Declaration::hows(&decided.proposal).any(|(_, how)| how == How::Stop(digest));
+        let stays_held = member.is_held && !member.stop.is_some_and(is_cited);
         decided.proposal.single(START_PARAM).is_some()
             && returning(&decided.proposal).contains(&member.id)
             && !may_be_new
+            && !stays_held
     }
 
     /// Returns the step that follows a member which its agent is starting after the cluster's start.

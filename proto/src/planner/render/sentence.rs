@@ -187,6 +187,9 @@ impl Renderer {
                  First try to repair it, and start it on its host:",
                 ahead_of.as_ref().map(|it| format!("was ahead of {it}, but ")).unwrap_or_default()
             ),
+            Reason::HeldAndNeeded => {
+                format!("{name} is held. To regain the quorum without a declaration, {RELEASE}")
+            }
             Reason::HeldAndReadable => {
                 format!("{name} is held, and can be read. To continue with it instead, {RELEASE}")
             }

@@ -8,7 +8,7 @@
 //! | reading | `read` (only the position), `serves`, `refuses` (writes), `participates`, `out` (neither serves nor participates), `idle` (out, and reported as lasting), `writer`, `follower`, `not-added`, `no-answer`, `stale`, `bare` (an older agent's position) |
 //! | stopped disk | `disk`, `pending`, `unreadable`, `data-gone` |
 //! | lineage | `history=ID`, `fork=ID@POSITION`, `decided=N`, `joined=N` |
-//! | facts | `held`, `gated` (stopped for its tombstone), `starting`, `proof`, `stale-proof` (of a fence, by n1) |
+//! | facts | `held`, `held-anew` (with another digest), `gated` (stopped for its tombstone), `starting`, `proof`, `stale-proof` (of a fence, by n1) |
 //! | log and charter | `removed`, `enforcer`, `isolated`, `banned`, `replaced` (new key), `moved` (new address), `unstarted` |
 //!
 //! A member has a reading only if a word describes one.
@@ -126,6 +126,9 @@ fn set_standing(answers: &mut Answers, id: &MemberId, word: &str) -> Option<()> 
     let charter = answers.charter.as_mut()?;
     match word {
         "held" => answers.facts.push(fact(name, STOPPED_FACT, &[name, &digest()])),
+        "held-anew" => {
+            answers.facts.push(fact(name, STOPPED_FACT, &[name, &Digest::of(b"anew").to_string()]));
+        }
         "gated" => answers.facts.push(fact(name, STOPPED_FACT, &[name])),
         "idle" => answers.facts.push(fact(name, IDLE_FACT, &[name])),
         "starting" => answers.facts.push(fact(name, STARTING_FACT, &[name])),
