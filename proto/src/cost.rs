@@ -70,7 +70,8 @@ impl Cost {
         };
         let measuring = preflights.iter().filter(|it| loss(it).is_some());
         let worst = measuring.max_by_key(|it| loss(it).map(|loss| loss.known));
-        discards_data(kind).then(|| Self {
+        // A rejoin has a cost only if its agent has found data that the cluster lacks.
+        (discards_data(kind) || kind == Kind::Readmit && worst.is_some()).then(|| Self {
             kind,
             target: target.strip_prefix("member:").unwrap_or(target).to_owned(),
             params,
@@ -166,6 +167,9 @@ impl Cost {
         let Some(loss) = self.measured else {
             return if self.is_open { "not measured yet" } else { "" }.to_owned();
         };
+        if self.kind == Kind::Readmit {
+            return format!("{loss}: {} may hold data that the cluster lacks", self.target);
+        }
         let mut text = loss_in_words(loss, self.unit.as_deref());
         if self.silent > 0 {
             text += &format!(", not measured yet by {} of its executors", self.silent);
@@ -354,6 +358,16 @@ mod tests {
         for kind in ["restart", "readmit", "a-kind-of-tomorrow"] {
             assert!(Cost::of_message(&proposal(kind, "member:n2", &[]), NOW_MS).is_none());
         }
+    }
+
+    #[test]
+    fn a_rejoin_has_a_cost_once_its_preflight_finds_a_loss() {
+        let mut rejoin = proposal("readmit", "member:n2", &[]);
+        rejoin.preflights = measured("unknown", "").preflights;
+        assert!(Cost::of_message(&rejoin, NOW_MS).is_none());
+        rejoin.preflights = measured("unknown", "unknown").preflights;
+        let said = sentence(&rejoin);
+        assert!(said.starts_with("replaces data of n2; data loss unknown: n2 may hold"), "{said}");
     }
 
     #[test]

@@ -111,7 +111,9 @@ impl Forecast {
         (proposal, own): (&Proposal, &MemberId),
         (all, readings, history): (&ClusterReadings, &Readings, &History),
     ) -> Option<Self> {
-        history.replaces(proposal).filter(|member| member == own)?;
+        if !history.rejoin_gives_up(proposal, own) {
+            return None;
+        }
         let mut note = all.of(own).filter(|it| it.reading.position > Some(0))?.clone();
         let mut others = all.clone();
         others.retain(|member| member != own);

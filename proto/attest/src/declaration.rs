@@ -277,6 +277,15 @@ impl Readmission {
             && proposal.single("method").is_some_and(|method| method.value.as_str() == "join")
     }
 
+    /// Returns the member that such a proposal adds.
+    #[doc(hidden)]
+    pub fn joiner(charter: &Charter, proposal: &Proposal) -> Option<MemberId> {
+        if !Self::joins(charter, proposal) {
+            return None;
+        }
+        Some(Self::of(charter, proposal).ok()??.member)
+    }
+
     fn read(proposal: &Proposal) -> Result<Self, DeclarationRefused> {
         let single = |param: &'static str| {
             let found = proposal.single(param).filter(|found| found.extra.is_none());

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::Declaration;
+use quorate_attest::declaration::{Declaration, Readmission};
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
@@ -13,6 +13,7 @@ use quorate_attest::preflight::{
     CHECKS_MAX, Check, CheckResult, MemberPosition, Preflight, Purpose, REQUEST_CHECK,
 };
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::declared::beyond;
 use quorate_attest::reading::{ClusterReadings, ReadingNote};
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
@@ -68,6 +69,10 @@ impl Measurer {
             let forecast = Forecast::of((&discard, &action, member), &measured, known);
             preflight.loss = Some(forecast.loss);
             measured.preconditions.extend(forecast.one_writer);
+        } else if Readmission::joiner(charter, proposal).as_ref() == Some(member) {
+            let forecast = Forecast::of_rejoin((proposal, member), (&all, &self.readings, history));
+            preflight.loss = forecast.map(|forecast| forecast.loss);
+            measured.warnings.splice(0..0, set_aside(member, &all));
         }
         preflight.position = lines(&all);
         preflight.check = [checks_of(&measured), checks].concat();
@@ -151,6 +156,29 @@ impl Measurer {
 #[must_use]
 pub fn left_behind(survivor: &MemberId) -> String {
     format!("{survivor} was declared dead: every write that the cluster has taken since is lost")
+}
+
+/// Returns the warning about data that only the rejoining `member` holds, even if a vote has given it up.
+fn set_aside(member: &MemberId, all: &ClusterReadings) -> Option<String> {
+    let mut own = all.of(member)?.clone();
+    own.reading = all.without_gap(&own.reading);
+    let position = own.reading.position.filter(|position| *position > 0)?;
+    let mut others = all.clone();
+    others.retain(|other| other != member);
+    let mut kept = others.leading()?.1.reading.clone();
+    // Only the survivor may know the fork, and another member may lead by now.
+    let peers = others.current().filter(|(_, note)| note.reading.history == kept.history);
+    let forks = Vec::from_iter(peers.flat_map(|(_, note)| note.reading.forks.clone()));
+    kept.forks.extend(forks);
+    let difference = match beyond(&own, &kept) {
+        Some(0) => return None,
+        Some(more) => format!("{more} beyond what it shares with the cluster"),
+        None => "in a history that does not compare with the cluster's".to_owned(),
+    };
+    Some(format!(
+        "{member} was last read at position {position}, {difference}. The rejoin does not bring \
+         that data back, so keep a copy"
+    ))
 }
 
 fn checks_of(measured: &action::Preflight) -> Vec<Check> {

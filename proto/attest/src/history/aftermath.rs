@@ -117,10 +117,7 @@ impl History {
     ///
     /// For the proposal in the slot, the answer refers to the time before its decision.
     pub fn replaces(&self, proposal: &Proposal) -> Option<MemberId> {
-        if !Readmission::joins(&self.charter, proposal) {
-            return None;
-        }
-        let member = Readmission::of(&self.charter, proposal).ok()??.member;
+        let member = Readmission::joiner(&self.charter, proposal)?;
         let Some(cluster) = self.cluster(&proposal.cluster) else { return Some(member) };
         let is_decided = cluster.slot().is_some_and(|slot| slot.proposal == proposal.id());
         let pending = self.action(&proposal.cluster).and_then(|action| action.readmission.as_ref());
@@ -129,6 +126,23 @@ impl History {
             None => cluster.standing.dead_members.contains_key(&member),
         };
         (!was_dead).then_some(member)
+    }
+
+    /// Returns whether `proposal` rejoins `member` although no declaration has given up its data: the
+    /// member has no tombstone, or only those of declarations that never started.
+    ///
+    /// For the proposal in the slot, the answer refers to the time before its decision.
+    #[doc(hidden)]
+    pub fn rejoin_gives_up(&self, proposal: &Proposal, member: &MemberId) -> bool {
+        let cluster = &proposal.cluster;
+        let slot = self.cluster(cluster).and_then(|known| known.slot());
+        let is_decided = slot.is_some_and(|slot| slot.proposal == proposal.id());
+        let was_revivable = match self.action(cluster).filter(|_| is_decided) {
+            Some(action) => action.revivable.contains_key(member),
+            None => self.revivable(cluster, member).is_some(),
+        };
+        Readmission::joiner(&self.charter, proposal).as_ref() == Some(member)
+            && (was_revivable || self.replaces(proposal).is_some())
     }
 
     /// Returns whether a tombstoned member may be the survivor of a new declaration. Before rules

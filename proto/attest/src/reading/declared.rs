@@ -116,6 +116,18 @@ pub fn declared_loss(
     if is_unsure { loss.or(Loss::UNKNOWN) } else { loss }
 }
 
+/// Returns how far the data of `note` goes beyond what it shares with `kept`, which may have counted on
+/// from a fork since. Returns `None` if the two do not compare.
+pub fn beyond(note: &ReadingNote, kept: &Reading) -> Option<u64> {
+    let mut data = note.reading.clone();
+    if let Some((.., end)) = recounted(kept).filter(|it| data.history.as_ref() == Some(&it.0)) {
+        return Some(data.position?.saturating_sub(end));
+    }
+    data.history = branch(&data, note.decided, &kept.forks);
+    let ahead = data.ahead_of(kept);
+    (!ahead.has_unknown).then_some(ahead.known)
+}
+
 /// Returns the history of `data`, whose member last took part after the decision `decided`.
 ///
 /// A start alone may keep the history's id, and both sides count on from the fork. So data that has
@@ -165,6 +177,18 @@ mod tests {
         for seconds in [0, 5, 60] {
             assert_eq!(loss(&survivor, &lost, seconds, false), "unknown", "after {seconds} s");
         }
+    }
+
+    #[test]
+    fn a_returned_disk_is_measured_from_the_fork_however_far_the_cluster_has_come() {
+        let mut kept = disk(500, 1, &["h-before-1 100"]).reading;
+        for history in ["h", "counts-anew"] {
+            kept.history = history.parse().ok();
+            assert_eq!(beyond(&disk(174, 0, &[]), &kept), Some(74), "{history}");
+            assert_eq!(beyond(&disk(90, 0, &[]), &kept), Some(0), "{history}");
+        }
+        kept.forks.clear();
+        assert_eq!(beyond(&disk(174, 0, &[]), &kept), None);
     }
 
     #[test]
