@@ -130,3 +130,17 @@ fn a_cancelled_readmission_leaves_everything_as_it_was() {
     assert_eq!(world.history.pending_readmission(&readmission.cluster), None);
     assert_eq!(standing(&world), before);
 }
+
+#[test]
+fn a_declaration_that_never_started_leaves_the_loss_to_the_rejoin() {
+    let mut world = world();
+    let declared = declare(&mut world, "neo-1");
+    let while_declared = world.history.clone();
+    world.append(&cancel(&world, &declared)).unwrap();
+    let before_vote = world.history.clone();
+    let (proposal, member) = (rejoin(&mut world, "neo-2").proposal, "neo-2".parse().unwrap());
+    assert!(!while_declared.rejoin_gives_up(&proposal, &member));
+    assert!(before_vote.rejoin_gives_up(&proposal, &member));
+    assert!(world.history.rejoin_gives_up(&proposal, &member), "the executor asks again");
+    assert!(!world.history.rejoin_gives_up(&proposal, &"neo-3".parse().unwrap()));
+}

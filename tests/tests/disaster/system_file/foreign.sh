@@ -17,6 +17,12 @@ printf '%s\n' other write > "$(data 3)/log"
 eventually says 'n3 holds the data of another cluster, so do not start it' quorate status
 holds 'all(.recovery[].next[]; .action != "start-member")' status
 rejoin 3
+# A voter sees the loss before the confirmation.
+shows_loss() {
+    exits 6 quorate vote approve "$ID" --context chen &&
+        has 'n3 was last read at position 2, in a history .*data loss unknown: n3 may hold data'
+}
+eventually shows_loss
 decide
 eventually recorded 3 'data loss unknown'
 [ "$(log_of 3)" = 'founded one' ]
