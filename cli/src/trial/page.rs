@@ -46,6 +46,11 @@ impl Advice {
         self.when == when.word()
     }
 
+    /// Returns whether the step may change once a disk has been read.
+    pub(super) fn awaits_disk(&self) -> bool {
+        self.cautions.iter().any(|caution| caution == "disk-being-read")
+    }
+
     /// Returns whether the operator may attest that the hosts stay off.
     pub(super) fn offers_staying_off(&self) -> bool {
         self.cautions.iter().any(|caution| caution == "may-attest-stays-off")

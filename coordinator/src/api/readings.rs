@@ -6,6 +6,7 @@ use quorate_attest::{
     id::{ClusterId, MemberId},
     log_time::LogTime,
     reading::{ClusterAlarm, ClusterReadings, ReadingNote, Role, Source},
+    wording::DiskProblem,
 };
 use quorate_core::{Bar, Ledger, Machine};
 use quorate_proto::pb::v1::{self as pb, MemberRole, ReadingSource};
@@ -137,10 +138,16 @@ fn of_note(note: &ReadingNote, now: LogTime) -> pb::MemberReading {
         _ => ReadingSource::Unspecified,
     };
     let is_fresh = note.is_fresh(now);
+    // The signed sentence says that a reading is under way, which may still await a request.
+    let problem = if reading.disk_problem() == Some(DiskProblem::Pending) {
+        Some("it is stopped, and its disk has not been read".to_owned())
+    } else {
+        reading.problem.clone()
+    };
     pb::MemberReading {
         participating: reading.participating.filter(|_| is_fresh),
         serving: reading.serving.filter(|_| is_fresh),
-        problem: reading.problem.clone().filter(|_| is_fresh).unwrap_or_default(),
+        problem: problem.filter(|_| is_fresh).unwrap_or_default(),
         role: role.into(),
         history: reading.history.as_ref().map(ToString::to_string).unwrap_or_default(),
         position: reading.position,

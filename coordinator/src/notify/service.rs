@@ -65,7 +65,7 @@ pub(super) fn verdict(report: &ClusterReport) -> Verdict {
             && one.note.as_ref().is_some_and(|note| {
                 let is_idle =
                     note.source == Source::Running && note.reading.participating == Some(false);
-                note.is_fresh(report.now) && (is_idle || note.source == Source::Disk)
+                note.is_fresh(report.now) && (is_idle || note.is_stopped())
             })
     };
     if verdict.cause == Some(Cause::QuorumLost) {

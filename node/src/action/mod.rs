@@ -47,6 +47,8 @@ use self::plan::ROLLBACK_PARAM;
 pub use self::plan::{Plan, plan_of};
 pub use self::preflight::Preflight;
 pub(crate) use self::preflight::{PREFLIGHT_MAX, measure_preflight};
+#[doc(hidden)]
+pub use self::reader::DiskOpener;
 pub use self::reader::MemberReader;
 use self::role::Roles;
 pub use self::snapshots::Snapshots;

@@ -9,6 +9,17 @@ use async_trait::async_trait;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
 
+/// A reader of a stopped member that may change its files, as a crash recovery does.
+#[doc(hidden)]
+#[async_trait]
+pub trait DiskOpener: Send + Sync {
+    /// Reads the disk for something that an operator asked for. [`MemberReader::read_disk`] then gives
+    /// the result until the files change, and otherwise fails with [`DiskProblem::Pending`].
+    ///
+    /// Returns `false` if there is no result, because the member runs or its files are changing.
+    async fn open_disk(&self) -> bool;
+}
+
 /// The role of an adapter that reads its own member's role, history and position.
 #[async_trait]
 pub trait MemberReader: Send + Sync + fmt::Debug {
@@ -27,6 +38,12 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// The data cannot be read, or this system has no way to read it.
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
         Err(DiskProblem::Unsupported.to_string())
+    }
+
+    /// Returns the reader that may write, if only such a one can tell a stopped member's position.
+    #[doc(hidden)]
+    fn disk_opener(&self) -> Option<&dyn DiskOpener> {
+        None
     }
 
     /// Returns whether the member has ever been started on its data, where [`Self::read_disk`] cannot

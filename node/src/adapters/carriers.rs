@@ -14,7 +14,7 @@ use super::EvidenceCheck;
 use super::registry::is_capability;
 use crate::action::chain::Chain;
 use crate::action::role::Starts;
-use crate::action::{Adapter, Carrier, Description, MemberReader, PrepareRefused};
+use crate::action::{Adapter, Carrier, Description, DiskOpener, MemberReader, PrepareRefused};
 use crate::host::program::Program;
 use crate::host::{GateConfig, procfs};
 use crate::log::trust::View;
@@ -78,6 +78,20 @@ impl Adapters {
         let of_data = self.data.as_ref().and_then(|data| data.roles().reader);
         let any = || self.by_kind.values().find_map(|listed| listed.adapter.roles().reader);
         of_data.or_else(|| self.guarded.reader()).or_else(any)
+    }
+
+    /// Returns the guarded system's reader that may write.
+    pub(crate) fn disk_opener(&self) -> Option<&dyn DiskOpener> {
+        self.guarded.reader()?.disk_opener()
+    }
+
+    /// Runs that reader for an operator's request, and returns whether it has a result. While this
+    /// agent executes a decision, the files belong to that action.
+    pub(crate) async fn open_disk(&self) -> bool {
+        match self.disk_opener() {
+            Some(opener) if !self.agent().is_executing() => opener.open_disk().await,
+            Some(_) | None => false,
+        }
     }
 
     /// Returns the devices that can prove that another member's host is off.

@@ -21,6 +21,7 @@ pub(crate) struct AgentState {
     chain: Arc<watch::Sender<ChainSight>>,
     unstarted: Arc<AtomicBool>,
     fails_probe: Arc<AtomicBool>,
+    disk_opened: Arc<AtomicBool>,
 }
 
 const NOT_RUNNING: &str = "the agent is not running";
@@ -80,6 +81,23 @@ impl AgentState {
     /// Returns the running agent's readings.
     pub(crate) fn readings(&self) -> Option<&Readings> {
         self.readings.get()
+    }
+
+    /// Returns whether this agent is an executor of the decision in the slot.
+    pub(crate) fn is_executing(&self) -> bool {
+        let (view, Some(own)) = (self.view(), self.readings()) else { return false };
+        let slot = view.history().and_then(|log| log.cluster(&own.cluster)?.slot());
+        slot.is_some_and(|slot| slot.executors.contains(&own.name))
+    }
+
+    /// Notes that a reader that may write has a new result.
+    pub(crate) fn set_disk_opened(&self) {
+        self.disk_opened.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether there has been such a result since the last call.
+    pub(crate) fn take_disk_opened(&self) -> bool {
+        self.disk_opened.swap(false, Ordering::Relaxed)
     }
 
     /// Returns whether the own member has never run on this host.

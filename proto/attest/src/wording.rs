@@ -15,7 +15,7 @@ use crate::id::Digest;
 
 /// The reason why a member's disk gives no reading.
 ///
-/// A reader's error carries the first two, and the problem of a signed reading the others.
+/// A reader's error carries the first three, and the problem of a signed reading the last three.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum DiskProblem {
@@ -23,7 +23,7 @@ pub enum DiskProblem {
     Unsupported,
     /// The disk can be read only once the member has stopped. Details may follow.
     InUse,
-    /// The member has stopped, and its agent is still reading the disk.
+    /// The member has stopped, and its disk is not read yet. A reader that may write awaits a request.
     Pending,
     /// The member has stopped, and reading the disk failed. Details may follow.
     Unreadable,

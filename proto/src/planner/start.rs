@@ -5,7 +5,7 @@ use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::Source;
+use quorate_attest::reading::{ReadingNote, Source};
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::wording::DiskProblem;
@@ -111,6 +111,8 @@ pub enum StartRefusal {
     NeedsAttestation { silent: Vec<MemberId>, dead: Vec<(MemberId, StartEvidence)> },
     /// The cluster has run, and none of its data is left.
     NoData { dead: Vec<(MemberId, StartEvidence)> },
+    /// No disk with data can be read, and those of these members may hold some.
+    Unreadable(Vec<MemberId>),
     /// The `named` member cannot start alone, unlike `best`.
     Unfit { named: MemberId, best: MemberId },
 }
@@ -130,9 +132,20 @@ impl Member {
         self.note.as_ref().is_some_and(|it| it.source == Source::Disk) && self.problem().is_none()
     }
 
-    /// Returns whether the member is stopped, and no disk with data can be read there.
+    /// Returns whether the member is stopped, and its disk is known to hold no data.
     fn is_emptied(&self) -> bool {
-        self.is_read() && !(self.has_disk() && self.position() > Some(0))
+        let is_gone = self.problem().and_then(DiskProblem::decode) == Some(DiskProblem::DataGone);
+        self.is_read() && (is_gone || self.has_disk() && self.position() <= Some(0))
+    }
+
+    /// Returns whether the member is stopped, and its agent has failed to tell what its disk holds.
+    pub fn has_failed_reading(&self) -> bool {
+        self.is_read() && !self.has_disk() && !self.is_emptied()
+    }
+
+    /// Returns whether the member is stopped, and its disk has yet to be read.
+    pub fn awaits_reading(&self) -> bool {
+        !self.is_read() && (self.is_held || self.fresh_note().is_some_and(ReadingNote::is_stopped))
     }
 }
 
@@ -272,7 +285,9 @@ impl<'a> Start<'a> {
     }
 
     fn can_start(&self, member: &Member) -> bool {
-        self.listed(member).is_none() && (self.kind == StartKind::First || !member.is_emptied())
+        self.listed(member).is_none()
+            && !member.has_failed_reading()
+            && (self.kind == StartKind::First || !member.is_emptied())
     }
 
     fn choose(&self, named: Option<&'a Member>) -> Result<&'a Member, StartRefusal> {
@@ -280,7 +295,13 @@ impl<'a> Start<'a> {
         let best = state.best_survivor(state.select(|member| self.can_start(member)), log);
         let Some(best) = best.filter(|_| self.kind != StartKind::First || !state.has_run(log))
         else {
-            return Err(StartRefusal::NoData { dead: self.dead.clone() });
+            let unreadable =
+                state.select(|member| self.listed(member).is_none() && member.has_failed_reading());
+            return Err(if unreadable.is_empty() {
+                StartRefusal::NoData { dead: self.dead.clone() }
+            } else {
+                StartRefusal::Unreadable(ids(&unreadable))
+            });
         };
         match named {
             Some(named) if !self.can_start(named) => {

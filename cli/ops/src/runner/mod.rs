@@ -6,6 +6,7 @@
 pub mod confirm;
 pub mod console;
 pub mod declare_dead;
+mod disks;
 pub mod exit;
 pub mod intent;
 pub mod limits;

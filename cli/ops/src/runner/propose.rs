@@ -13,10 +13,11 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
     self as pb, Assessment, Expectations, OpenProposalRequest, OpenProposalResponse, Refusal,
 };
-use quorate_proto::planner::takes_precedence;
+use quorate_proto::planner::{Member, takes_precedence};
 
 use super::confirm::{Question, danger_of, warn_of_attestations};
 use super::console::{Console, Output, Pending};
+use super::disks::read_disks;
 use super::exit::{CommandResult, Exit};
 use super::intent::Intent;
 use super::preflight::{show, show_cost, with_cost};
@@ -252,6 +253,10 @@ async fn assess(
     };
     if !submit.dry_run && !is_limited && proposal.kind.class() != Class::Irreversible {
         return Ok((proposal, DryRun::default(), assessed));
+    }
+    if Declaration::declares(&proposal) {
+        let cluster = &proposal.cluster;
+        Box::pin(read_disks(session, charter, cluster, Member::awaits_reading, console)).await?;
     }
     let dry_run = DryRun::ask(session, charter, &proposal, |text| console.explain(text)).await?;
     if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {

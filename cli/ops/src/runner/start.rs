@@ -21,6 +21,7 @@ use tokio::time::Instant;
 
 use super::confirm::{Confirm, Danger, Question, warn_of_attestations};
 use super::console::{Console, Output};
+use super::disks::read_disks;
 use super::exit::{CommandResult, Exit};
 use super::intent::parse_param;
 use super::propose::proposer;
@@ -125,8 +126,18 @@ fn has_failed(preflight: &pb::Preflight) -> bool {
 
 impl Start<'_> {
     async fn run(mut self) -> CommandResult {
-        let state = self.await_agents().await?;
+        let mut state = self.await_agents().await?;
         let log = read::log(&self.session, &self.cluster).await?;
+        if matches!(state.start_need(&log), StartNeed::Alone(_))
+            && state.declaration_in_slot().is_none()
+        {
+            // The operator may have corrected the cause of a failure.
+            let is_due = |member: &Member| member.awaits_reading() || member.has_failed_reading();
+            let Self { session, charter, cluster, console, .. } = &self;
+            if Box::pin(read_disks(session, charter, cluster, is_due, *console)).await? {
+                state = self.read().await?;
+            }
+        }
         self.start(state, &log).await
     }
 

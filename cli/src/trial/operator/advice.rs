@@ -23,6 +23,8 @@ const START_MAX: Duration = Duration::from_secs(45);
 const AUTOMATION_MAX: Duration = Duration::from_secs(20);
 /// The time that members which do not participate get to form a quorum.
 const ELECTION_MAX: Duration = Duration::from_secs(60);
+/// The time for which a person tries to have a disk read, before following the advice without it.
+const DISK_MAX: Duration = Duration::from_secs(15);
 /// How long a person watches a start that waits at its gate.
 const GATE_MAX: Duration = Duration::from_secs(10);
 
@@ -48,7 +50,14 @@ impl Operator<'_, '_> {
         } else {
             self.waits.remove("election");
         }
+        if !advice.iter().any(|step| step.awaits_disk()) {
+            self.waits.remove("disk");
+        }
         for step in &advice {
+            if step.awaits_disk() && !is_starting && !self.has_waited("disk", DISK_MAX) {
+                self.run(Host::WORKSTATION, self.next(&step.why, "doctor")?, COMMAND_MAX);
+                return Ok(false);
+            }
             if let Some(has_acted) = self.take(page, step, goal, &mut is_starting)? {
                 return Ok(has_acted);
             }

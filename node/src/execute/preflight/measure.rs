@@ -19,7 +19,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_proto::cost::UNIT_CHECK;
 
-use super::start;
+use super::{requests, start};
 use crate::action::plan;
 use crate::action::{self, Action, ConditionResult, PrepareRefused, measure_preflight, plan_of};
 use crate::adapters::Adapters;
@@ -49,6 +49,9 @@ impl Measurer {
         proposal: &Proposal,
         purpose: Purpose,
     ) -> Signed<Preflight> {
+        if purpose == Purpose::DryRun {
+            Box::pin(requests::read_for_dry_run(&self.adapters, &self.readings, proposal)).await;
+        }
         let charter = history.charter();
         let (mut measured, mut checks) = match self.ask_adapter(charter, proposal, purpose).await {
             Ok(measured) => (measured, Vec::new()),

@@ -2,11 +2,12 @@
 //!
 //! The agent keeps checking in with every coordinator, with the signed reading of its member.
 //! The answer lists the preflights that the coordinator is waiting for: operators' dry runs, and open
-//! proposals that this agent would execute. A preflight changes nothing in the guarded system, so it
+//! proposals that this agent would execute. A preflight at most has a stopped member's disk read, so it
 //! runs beside the worker.
 
 mod measure;
 mod poll;
+mod requests;
 pub(super) mod start;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -111,8 +112,11 @@ impl Preflighter {
     /// Runs until `stop`.
     pub async fn run(self, stop: CancellationToken) {
         let (publish, notes) = watch::channel(Notes::default());
-        let both = async { tokio::join!(Box::pin(self.poller.run(publish)), self.check_in(notes)) };
-        stop.run_until_cancelled(both).await;
+        let Poller { adapters, readings, data_dir, .. } = &self.poller;
+        let requested = Box::pin(requests::read_for_proposals(adapters, readings, data_dir));
+        let polled = Box::pin(self.poller.run(publish));
+        let all = async { tokio::join!(polled, requested, self.check_in(notes)) };
+        stop.run_until_cancelled(all).await;
     }
 
     /// Checks in with each coordinator on its own, so that one that hangs delays no other.

@@ -34,6 +34,8 @@ const SAVE_AFTER: Span = Span::from_secs(5);
 const DISK_MAX: Duration = Duration::from_secs(600);
 /// The pause after a disk could not be read.
 const DISK_RETRY: Duration = Duration::from_secs(60);
+/// The pause between two checks whether a disk that is read only on request still has data.
+const UNREAD_RETRY: Duration = Duration::from_secs(3);
 
 /// The newest signed notes, which the check-ins carry. The position is for released programs.
 #[derive(Debug, Clone, Default)]
@@ -103,7 +105,8 @@ impl Poller {
             let Some(history) = view.history() else { continue };
             let slot = history.cluster(cluster).and_then(|known| known.slot());
             let is_acting = slot.is_some_and(|slot| slot.executors.contains(name));
-            if was_acting && !is_acting || is_acting && !matches!(disk, Disk::Read(..)) {
+            let is_outdated = self.adapters.agent().take_disk_opened() || was_acting;
+            if is_outdated && !is_acting || is_acting && !matches!(disk, Disk::Read(..)) {
                 disk = Disk::Unread;
             }
             was_acting = is_acting;
@@ -178,6 +181,9 @@ impl Poller {
             Disk::Unread if is_stopped && self.adapters.starts().is_some() => {
                 Attempt::Failed { why: Some(DiskProblem::Pending.to_string()), is_stopped }
             }
+            Disk::Failed { why: cause, .. } if awaits_request(cause) => {
+                Attempt::Failed { why: Some(cause.clone()), is_stopped }
+            }
             Disk::Failed { why: cause, .. } if !is_unsupported(cause) => {
                 let why = format!("{}: {cause}", DiskProblem::Unreadable);
                 Attempt::Failed { why: Some(why), is_stopped }
@@ -204,6 +210,7 @@ impl Poller {
                     read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
                 };
                 match read().await {
+                    Err(why) if awaits_request(&why) => Err(why),
                     // A start that failed at once may have had the disk open.
                     Err(why) if !is_unsupported(&why) && adapters.starts().is_some() => {
                         tokio::time::sleep(INTERVAL * 2).await;
@@ -220,6 +227,9 @@ impl Poller {
         };
         *disk = match joined.unwrap_or_else(|failure| Err(failure.to_string())) {
             Ok(reading) => Disk::Read(reading, self.stamp().await),
+            Err(why) if awaits_request(&why) => {
+                Disk::Failed { retry: Instant::now() + UNREAD_RETRY, why }
+            }
             Err(why) => {
                 tracing::debug!(why, "cannot read the stopped member's disk");
                 Disk::Failed { retry: Instant::now() + DISK_RETRY, why }
@@ -286,6 +296,11 @@ fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
 /// Returns whether a reader's `error` means that its system has no reading from a disk.
 fn is_unsupported(error: &str) -> bool {
     DiskProblem::decode(error) == Some(DiskProblem::Unsupported)
+}
+
+/// Returns whether a reader's `error` means that the disk is read only when an operator asks.
+fn awaits_request(error: &str) -> bool {
+    DiskProblem::decode(error) == Some(DiskProblem::Pending)
 }
 
 #[cfg(test)]

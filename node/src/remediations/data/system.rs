@@ -87,7 +87,12 @@ impl System {
         };
         let mut reading = match self.commanded_role(Some(directory), deadline).await {
             Some(role) => {
-                let mut reading = own.unwrap_or_default();
+                let mut reading = own.unwrap_or_else(|why| {
+                    let mut unread = Reading::default();
+                    let is_pending = DiskProblem::decode(&why) == Some(DiskProblem::Pending);
+                    unread.problem = is_pending.then_some(why);
+                    unread
+                });
                 reading.role = Some(role?);
                 reading
             }

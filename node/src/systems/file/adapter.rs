@@ -22,9 +22,9 @@ use super::script::Script;
 use super::settings::SystemFile;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
-    Action, Adapter, Description, Execution, Measure, MemberReader as _, Observation, Order,
-    Parameter, Parameters, PermitOffers, Plan, Preflight, PrepareRefused, Prepared, RestartJudge,
-    Verdict, Witness,
+    Action, Adapter, Description, DiskOpener as _, Execution, Measure, MemberReader as _,
+    Observation, Order, Parameter, Parameters, PermitOffers, Plan, Preflight, PrepareRefused,
+    Prepared, RestartJudge, Verdict, Witness,
 };
 use crate::host::GateConfig;
 use crate::host::place::{MarkerGuard, resolved};
@@ -214,6 +214,9 @@ impl Adapter for FileAdapter {
         plan: &Plan,
         _deadline: Duration,
     ) -> Result<(Prepared, Option<Preflight>), PrepareRefused> {
+        if self.survives(action) && self.agent.is_executing() {
+            self.open_disk().await;
+        }
         let (witness, preflight) = Box::pin(self.examine(action)).await?;
         let (action, plan) = (action.clone(), plan.clone());
         let preconditions = preflight.preconditions.clone();

@@ -1,14 +1,16 @@
 //! The reading of a stopped member's disk.
 //!
 //! Its command may open and change the data, as a crash recovery does, and a copy of the data would
-//! take hours. So it runs on the data itself, under the lock that every gate takes before a start. It
-//! runs to its end even if its caller leaves, and its result counts until the data changes.
+//! take hours. So it runs on the data itself, only on request, and under the lock that every gate takes
+//! before a start. It runs to its end even if its caller leaves, and its result counts until the data
+//! changes.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::Reading;
 use quorate_attest::wording::DiskProblem;
@@ -18,13 +20,16 @@ use tokio_util::sync::CancellationToken;
 
 use super::adapter::FileAdapter;
 use super::settings::Source;
+use crate::action::DiskOpener;
 use crate::host::held;
 use crate::host::orphan::kill_orphans;
 use crate::toolkit::wait::Wait;
 
 const READ_MAX: Duration = Duration::from_secs(600);
-/// The time for which a failure stands, unless the data changes.
-const FAILURE_STANDS: Duration = Duration::from_secs(30);
+/// The time for which a failure answers further requests, unless the data changes.
+const FAILURE_STANDS: Duration = Duration::from_secs(5);
+/// The time for which the files must not change before a request opens them.
+const SETTLE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(100);
 
 /// The last result, with its time and the digest of the data's file times after it.
@@ -33,6 +38,13 @@ pub(super) struct LastReading {
     result: Result<Reading, String>,
     at: Instant,
     stamp: u64,
+}
+
+impl LastReading {
+    /// Returns whether a request for the files with this `stamp` needs no new reading.
+    fn answers(&self, stamp: u64) -> bool {
+        self.stamp == stamp && (self.result.is_ok() || self.at.elapsed() < FAILURE_STANDS)
+    }
 }
 
 /// The right to work on the member's files. Clones share it.
@@ -72,49 +84,102 @@ impl Disk {
     }
 }
 
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl DiskOpener for FileAdapter {
+    async fn open_disk(&self) -> bool {
+        if self.service.is_starting_or_running().await {
+            return false;
+        }
+        let this = self.clone();
+        tokio::spawn(async move { Box::pin(this.open_if_settled()).await }).await.unwrap_or(false)
+    }
+}
+
 impl FileAdapter {
+    /// Returns what is known of the disk without running the command for a stopped member.
     pub(super) async fn read_stopped(&self) -> Result<Reading, String> {
         if self.service.is_starting_or_running().await {
             return Err(DiskProblem::InUse.to_string());
         }
-        let this = self.clone();
-        let reading = tokio::spawn(async move {
-            let mut last = this.disk.last.lock().await;
-            Box::pin(this.read_held(&mut last, READ_MAX)).await
-        });
-        reading.await.unwrap_or_else(|stopped| Err(stopped.to_string()))
+        let mut last = self.disk.last.lock().await;
+        if self.stopped_command().await?.is_none() {
+            return Ok(Reading::at(Some(0)));
+        }
+        if last.is_some() {
+            let now = stamp(self.here.data.clone()).await;
+            last.take_if(|last| last.stamp != now);
+        }
+        self.reading_in(last.as_ref())
     }
 
-    /// Reads the disk for the holder of [`Disk`].
+    /// Reads the disk for the holder of [`Disk`], who carries out a decision.
     pub(super) async fn read_held(
         &self,
         last: &mut Option<LastReading>,
         deadline: Duration,
     ) -> Result<Reading, String> {
+        let Some(source) = self.stopped_command().await? else { return Ok(Reading::at(Some(0))) };
+        let now = stamp(self.here.data.clone()).await;
+        if !last.as_ref().is_some_and(|last| last.answers(now)) {
+            *last = Some(Box::pin(self.open(source, deadline)).await?);
+        }
+        self.reading_in(last.as_ref())
+    }
+
+    /// Serves a request, unless somebody is working on the files. Returns whether there is a result.
+    async fn open_if_settled(&self) -> bool {
+        let mut last = self.disk.last.lock().await;
+        let Ok(Some(source)) = self.stopped_command().await else {
+            // `read_stopped` gives this result by itself, but the agent may still report an older one.
+            self.agent.set_disk_opened();
+            return true;
+        };
+        let before = stamp(self.here.data.clone()).await;
+        if last.as_ref().is_some_and(|last| last.answers(before)) {
+            return true;
+        }
+        tokio::time::sleep(SETTLE).await;
+        if stamp(self.here.data.clone()).await != before {
+            tracing::warn!("the stopped member's disk is not read while its files are changing");
+            return false;
+        }
+        let opened = Box::pin(self.open(source, READ_MAX)).await;
+        *last =
+            opened.inspect_err(|why| tracing::warn!(%why, "the member's disk is not read")).ok();
+        last.is_some()
+    }
+
+    /// Returns the command that reads the disk, or `None` if the disk is known to hold no data.
+    async fn stopped_command(&self) -> Result<Option<&Source>, String> {
         if !self.here.has_data(&self.values()).await? {
-            return Ok(Reading::at(Some(0)));
+            return Ok(None);
         }
         let source =
             self.here.file.read.stopped.as_ref().ok_or(DiskProblem::Unsupported.sentence())?;
-        let now = stamp(self.here.data.clone()).await;
-        let stands = |it: &&LastReading| {
-            it.stamp == now && (it.result.is_ok() || it.at.elapsed() < FAILURE_STANDS)
-        };
-        let result = match last.as_ref().filter(stands) {
-            Some(last) => last.result.clone(),
-            None => {
-                let _no_start = self.exclude_starts().await?;
-                let stop = CancellationToken::new();
-                let result = self.run_stopped(source, deadline, &stop).await;
-                if stop.is_cancelled() {
-                    return Err(DiskProblem::InUse.to_string());
-                }
-                let stamp = stamp(self.here.data.clone()).await;
-                *last = Some(LastReading { result: result.clone(), at: Instant::now(), stamp });
-                result
-            }
-        };
-        let mut reading = result?;
+        // Another user's command, such as a local `doctor`'s, could leave files that the member cannot open.
+        if self.agent.data_dir().is_err() {
+            return Err(format!("{}, except by its running agent", DiskProblem::Unsupported));
+        }
+        Ok(Some(source))
+    }
+
+    /// Runs the command while no start is possible. An error says why it has not run to its end.
+    async fn open(&self, source: &Source, deadline: Duration) -> Result<LastReading, String> {
+        let _no_start = self.exclude_starts().await?;
+        let stop = CancellationToken::new();
+        let result = self.run_stopped(source, deadline, &stop).await;
+        if stop.is_cancelled() {
+            return Err(DiskProblem::InUse.to_string());
+        }
+        let stamp = stamp(self.here.data.clone()).await;
+        self.agent.set_disk_opened();
+        Ok(LastReading { result, at: Instant::now(), stamp })
+    }
+
+    /// Completes the command's result with what the agent knows of the history.
+    fn reading_in(&self, last: Option<&LastReading>) -> Result<Reading, String> {
+        let mut reading = last.ok_or(DiskProblem::Pending.sentence())?.result.clone()?;
         if reading.position.is_none() {
             return Err("the command for a stopped member printed no position".to_owned());
         }
@@ -128,10 +193,6 @@ impl FileAdapter {
 
     /// Takes the gates' lock, and checks that nothing of the member runs.
     async fn exclude_starts(&self) -> Result<std::fs::File, String> {
-        // Another user's command, such as a local `doctor`'s, could leave files that the member cannot open.
-        if self.agent.data_dir().is_err() {
-            return Err(format!("{}, except by its running agent", DiskProblem::Unsupported));
-        }
         let wait = Wait::at_most(POLL * 10, POLL);
         let lock = loop {
             match held::exclude_starts(&self.here.state) {

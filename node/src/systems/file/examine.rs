@@ -104,7 +104,7 @@ impl FileAdapter {
 
     /// Adds the room and the time that a copy of the data needs.
     pub(super) async fn add_space(&self, preflight: &mut Preflight) {
-        if !self.here.data.exists() {
+        if matches!(self.here.data.try_exists(), Ok(false)) {
             return;
         }
         let copies = self.copies.clone();
@@ -160,7 +160,11 @@ impl FileAdapter {
             Ok(reading) => return Ok((reading, "disk")),
             Err(why) => why,
         };
-        let next = match DiskProblem::decode(&why) {
+        let problem = DiskProblem::decode(&why);
+        let next = match problem {
+            Some(DiskProblem::Pending) => {
+                "its disk has not been read; end any work on its files, and propose this again"
+            }
             Some(DiskProblem::InUse) => "stop it, so that its disk can be read",
             Some(DiskProblem::Unsupported) => "start it, or add [read] stopped_position",
             _ => {
@@ -169,7 +173,9 @@ impl FileAdapter {
                 ));
             }
         };
-        let last = self.lineage.last().filter(|last| last.position.is_some());
+        // An unread disk holds data now, even if it was empty at the last reading.
+        let least = u64::from(problem == Some(DiskProblem::Pending));
+        let last = self.lineage.last().filter(|last| last.position >= Some(least));
         last.map(|last| (last, MEMORY))
             .ok_or_else(|| format!("cannot read {member}: {unread}; {next}"))
     }

@@ -2,6 +2,7 @@
 //! The adapter and the gate share it.
 
 use std::collections::BTreeMap;
+use std::io::{self, Read as _};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -127,10 +128,44 @@ impl Installation {
         match output.status.code() {
             Some(0) => Ok(true),
             // Many programs also fail with 1, and a member without data is overwritten.
-            Some(1) if !output.has_errors => Ok(false),
+            Some(1) if !output.has_errors => {
+                let (data, text) = (self.data.clone(), script.text());
+                let checked = quorate_proto::blocking::run(move || check_readable(&data, &text));
+                checked.await.map_err(|why| why.to_string())?.map(|()| false)
+            }
             Some(_) | None => Err(script.failure(&output)),
         }
     }
+}
+
+/// Checks that `script` could see what it looks for below `data`: `test -e` and `grep -s` answer "no"
+/// also when access is denied or the disk fails. Of the files, only those that it names are tried,
+/// because packages leave some that only root can read.
+fn check_readable(data: &Path, script: &str) -> Result<(), String> {
+    let entries = walkdir::WalkDir::new(data).into_iter();
+    for entry in entries.filter_entry(|entry| entry.file_name() != "lost+found") {
+        let (path, result) = match entry {
+            Ok(entry) => {
+                let is_named = script.contains(&*entry.file_name().to_string_lossy());
+                (entry.path().to_owned(), if is_named { try_reading(entry.path()) } else { Ok(()) })
+            }
+            Err(why) => (why.path().unwrap_or(data).to_owned(), Err(io::Error::from(why))),
+        };
+        if let Some(why) = result.err().filter(|why| why.kind() != io::ErrorKind::NotFound) {
+            return Err(format!(
+                "cannot read {}: {why}; check the disk, and give the agent's user access to it",
+                path.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn try_reading(path: &Path) -> io::Result<()> {
+    if path.metadata()?.is_file() {
+        io::copy(&mut std::fs::File::open(path)?.take(1), &mut io::sink())?;
+    }
+    Ok(())
 }
 
 impl Script {
@@ -157,5 +192,22 @@ impl Script {
     pub(super) fn success(&self, ended: Result<Output, CallFailed>) -> Result<Output, String> {
         let output = ended.map_err(|why| format!("{}: {why}", self.setting))?;
         if output.status.success() { Ok(output) } else { Err(self.failure(&output)) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_has_data_cannot_reach_is_not_taken_for_a_missing_one() {
+        let data = tempfile::tempdir().unwrap();
+        let check = || check_readable(data.path(), "test -e $data/raft.db");
+        // A link to itself fails for root too.
+        let break_file = |name| std::os::unix::fs::symlink(name, data.path().join(name)).unwrap();
+        break_file("upgrade_info");
+        assert_eq!(check(), Ok(()));
+        break_file("raft.db");
+        assert!(check().unwrap_err().contains("raft.db"));
     }
 }

@@ -126,7 +126,7 @@ impl Starts for FileAdapter {
         if self.now().await.is_ok_and(|now| now.participating == Some(true)) {
             return Ok(());
         }
-        let _disk = self.disk.take(PATIENCE).await;
+        let mut disk = self.disk.take(PATIENCE).await;
         let is_stopped = !self.service.is_starting_or_running().await;
         if start != StartKind::First {
             if !is_stopped {
@@ -137,13 +137,12 @@ impl Starts for FileAdapter {
         }
         if is_stopped {
             // No copy is taken here, so `before` must find no data to destroy.
-            let last = self.agent.readings().and_then(|readings| readings.own());
-            if last.is_some_and(|note| note.reading.position == Some(0))
-                || !self.here.has_data(&self.values()).await?
-            {
+            let held = Box::pin(self.read_held(&mut disk, self.step)).await;
+            if held.as_ref().is_ok_and(|reading| reading.position == Some(0)) {
                 self.prepare_join(&donor.values, None).await?;
             } else if !matches!(Pending::read(&self.here.state)?, Some(Pending::Join(_))) {
-                return Err("it already holds data; start it, or propose a rejoin".to_owned());
+                let why = held.err().unwrap_or_else(|| "it already holds data".to_owned());
+                return Err(format!("{why}; start it, or propose a rejoin"));
             }
         }
         Box::pin(self.enter(&donor.values, None)).await

@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::terminal;
+use quorate_attest::wording::DiskProblem;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::FileAdapter;
@@ -14,7 +15,7 @@ use super::pending::Pending;
 use super::placeholder::nearest;
 use super::script::Script;
 use super::settings::Source;
-use crate::action::MemberReader;
+use crate::action::{DiskOpener, MemberReader};
 use crate::host::join::join_all;
 
 const KEYS: [&str; 5] = ["participating", "serving", "role", "history", "position"];
@@ -46,6 +47,17 @@ impl MemberReader for FileAdapter {
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
         self.read_stopped().await
+    }
+
+    fn disk_opener(&self) -> Option<&dyn DiskOpener> {
+        Some(self)
+    }
+
+    async fn was_started(&self) -> Option<bool> {
+        // Only a disk with data stays unread. Without `has_data`, that may be a package's files.
+        self.here.file.has_data.as_ref()?;
+        let is_unread = self.lineage.last()?.disk_problem() == Some(DiskProblem::Pending);
+        (is_unread && self.here.has_data(&self.values()).await == Ok(true)).then_some(true)
     }
 
     fn interval(&self) -> Option<Duration> {

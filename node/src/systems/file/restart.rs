@@ -56,11 +56,13 @@ impl Data {
 }
 
 impl FileAdapter {
-    /// Returns whether another member holds data. Without any position, the log decides.
+    /// Returns whether another member holds data. If only an unread one may, the log decides.
     async fn cluster_has_data(&self) -> bool {
         let best = self.agent.cluster_readings().await.ok().and_then(|all| {
             let others = all.iter().filter(|(name, _)| **name != self.here.member);
-            others.filter_map(|(_, note)| note?.reading.position).max()
+            let positions = Vec::from_iter(others.map(|(_, note)| note?.reading.position));
+            let best = positions.iter().flatten().max().copied();
+            best.filter(|best| *best > 0 || !positions.contains(&None))
         });
         let has_run = self.agent.view().history().is_some_and(|it| it.has_run(&self.here.cluster));
         best.map_or(has_run, |position| position > 0)

@@ -9,6 +9,7 @@ use crate::position::Position;
 use crate::preflight::{PROSE_BYTES_MAX, printable};
 use crate::signed::Signed;
 use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word, unless, words};
+use crate::wording::DiskProblem;
 
 /// The age up to which a reading describes the present. Agents renew theirs within 7 s.
 pub const FRESH: Span = Span::from_secs(15);
@@ -96,6 +97,12 @@ impl ReadingNote {
     /// Returns whether its role, history and position describe the member at `now`.
     pub fn is_current(&self, now: LogTime) -> bool {
         self.source != Source::Memory && self.is_fresh(now)
+    }
+
+    /// Returns whether the member is stopped, on a disk that has been read or has yet to be.
+    #[doc(hidden)]
+    pub fn is_stopped(&self) -> bool {
+        self.source == Source::Disk || self.reading.disk_problem() == Some(DiskProblem::Pending)
     }
 
     /// Returns whether its agent still renewed it shortly before `now`.

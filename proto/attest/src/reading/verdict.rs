@@ -3,7 +3,7 @@
 //! It authorises nothing. `status`, `doctor`, the board, the metrics and notifications all show it.
 
 use super::report::{ClusterReport, Condition, HaltReport, MemberReport, Seat};
-use super::{AlarmKind, ClusterReadings, FRESH, ReadingNote, Role, Source};
+use super::{AlarmKind, ClusterReadings, FRESH, ReadingNote, Role};
 use crate::charter::QuorumKind;
 use crate::id::MemberId;
 use crate::log_time::{LogTime, Span};
@@ -190,7 +190,7 @@ impl ClusterReport {
     fn describe<'a>(&self, members: impl Iterator<Item = &'a MemberReport>) -> Vec<String> {
         let mut groups: Vec<([&str; 2], Vec<&MemberReport>)> = Vec::new();
         for one in members {
-            let is_stopped = one.live_note(self.now).is_some_and(|it| it.source == Source::Disk);
+            let is_stopped = one.live_note(self.now).is_some_and(ReadingNote::is_stopped);
             let verbs = match one.condition(self.now) {
                 _ if one.seat == Seat::Dead => ["is declared dead", "are declared dead"],
                 _ if one.seat == Seat::Joining => ["is joining", "are joining"],

@@ -2,7 +2,7 @@
 
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::leaf::Leaf;
-use quorate_attest::reading::{Cause, Source};
+use quorate_attest::reading::Cause;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{START_PARAM, StartKind, returning};
 
@@ -123,7 +123,7 @@ impl ClusterState {
         let is_on_its_way = if member.is_held {
             age < RELEASE_SECONDS
         } else {
-            age < JOIN_SECONDS && note.source != Source::Disk
+            age < JOIN_SECONDS && !note.is_stopped()
         };
         let may_start = member.has_agent() && !member.is_tombstoned();
         (is_on_its_way && may_start && self.brings_back(decision, member))

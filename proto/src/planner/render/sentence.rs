@@ -84,8 +84,8 @@ fn caution(caution: &Caution, reason: &Reason, name: &str) -> String {
             format!("{member} holds the data of another cluster, so do not start it.\n")
         }
         Caution::DiskBeingRead(member) => format!(
-            "The disk of {member} is still being read, which may change this advice. Look again \
-             first.\n"
+            "The disk of {member} has not been read, which may change this advice. Run \
+             `quorate doctor` first, and look again.\n"
         ),
         Caution::KeepFenced(members) => format!(
             "A fencing device reports {} as off. Leave it so until {name} {until}. Some devices \

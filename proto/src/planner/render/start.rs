@@ -125,6 +125,20 @@ impl Renderer {
                     ),
                 )
             }
+            StartRefusal::Unreadable(members) => {
+                let unreadable = state.members.iter().filter(|member| members.contains(&member.id));
+                (
+                    format!(
+                        "cluster {} cannot start, because no disk with data can be read: {}",
+                        self.cluster,
+                        Vec::from_iter(unreadable.map(Member::with_problem)).join("; ")
+                    ),
+                    format!(
+                        "keep the data, which may be intact. Correct the cause on each host, and \
+                         check that the agent may use all of the member's directories, then: {again}"
+                    ),
+                )
+            }
             StartRefusal::Unfit { named, best } => (
                 format!(
                     "{named} cannot start alone: it is listed as dead, or holds no readable data"

@@ -17,11 +17,11 @@ hold 3
 put 1 two
 echo given-up >> "$(data 2)/log"
 hold 2
-eventually reported 4 1
 
 # A step that fails is taken back, and the survivor runs as before.
 touch fail
 declare_n1 --accept-loss 1
+eventually reported 4 1
 if decide; then exit 1; fi
 recorded 1 'alone. before ended with exit status: 1'
 test ! -e "$(data 1)/unsafe"

@@ -11,9 +11,9 @@ found
 put 1 one
 
 hold 3
-# The agent takes a change during its reading of the disk for that reading's own.
-eventually holds 'any(.readings[].members[]; .member == "n3" and .source == "READING_SOURCE_DISK")' status
 printf '%s\n' other write > "$(data 3)/log"
+# The dry run has the disk read.
+quorate proposal create rejoin member:n3 --reason test --dry-run || true
 eventually says 'n3 holds the data of another cluster, so do not start it' quorate status
 holds 'all(.recovery[].next[]; .action != "start-member")' status
 rejoin 3

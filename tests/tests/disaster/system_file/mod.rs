@@ -57,3 +57,9 @@ fn a_member_with_the_data_of_another_cluster_is_not_started_and_its_rejoin_state
 fn a_cluster_whose_members_cannot_be_read_is_not_said_to_serve() {
     run("unread");
 }
+
+#[test]
+#[ignore = "starts a cluster twice"]
+fn a_stopped_member_is_read_only_on_request_and_an_unreadable_one_is_not_called_empty() {
+    run("looking");
+}

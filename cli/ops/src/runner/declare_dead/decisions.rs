@@ -6,7 +6,9 @@ use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::pb::v1::{Consistency, ListBudgetsRequest, Proposal, ProposalState};
-use quorate_proto::planner::{Agenda, ClusterState, Declare, Operation, PlannedStep, StopEvidence};
+use quorate_proto::planner::{
+    Agenda, ClusterState, Declare, Member, Operation, PlannedStep, StopEvidence,
+};
 
 use super::attested::Attested;
 use super::reporter::{Turn, more};
@@ -18,6 +20,7 @@ use crate::proposal::{fetch, start_wait};
 use crate::recovery::read;
 use crate::runner::confirm::Confirm;
 use crate::runner::console::Aside;
+use crate::runner::disks::read_disks;
 use crate::runner::exit::Exit;
 use crate::runner::intent::{Intent, typed_param};
 use crate::runner::propose::propose;
@@ -90,6 +93,15 @@ impl Guide<'_> {
         renderer.is_guided = true;
         let outlook = Box::new(Outlook { agenda: Agenda::of(&state), state, renderer });
         let agenda = &outlook.agenda;
+        // The choice of the survivor depends on what the stopped members hold.
+        if !agenda.serves && agenda.proposals.is_empty() && !self.memory.has_read_disks {
+            let is_due = Member::awaits_reading;
+            let reading = read_disks(self.session, &charter, &self.cluster, is_due, self.console);
+            if Box::pin(reading).await? {
+                self.memory.has_read_disks = true;
+                return Ok(Turn::Again);
+            }
+        }
         if agenda.serves && !self.has_waited() {
             self.memory.rejoins = agenda.dead.iter().map(|it| format!("member:{it}")).collect();
         }

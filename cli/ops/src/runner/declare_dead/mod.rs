@@ -174,6 +174,8 @@ async fn cluster(
 struct Memory {
     has_quorum: bool,
     has_planned: bool,
+    /// Whether this run has asked for the stopped members' disks.
+    has_read_disks: bool,
     /// The id of each proposal whose outcome is awaited, by its target.
     awaited: BTreeMap<String, String>,
     /// The targets for which this run has proposed, or followed a proposal to its end.

@@ -90,7 +90,7 @@ impl Declare {
         if let Err(stopped_not) = self.stop(Instant::now() + order.deadline).await {
             return stopped_not;
         }
-        if !self.copies.data_dir.exists() {
+        if matches!(self.copies.data_dir.try_exists(), Ok(false)) {
             return Execution::applied("there is no seat");
         }
         let file = self.copies.data_dir.file_name().unwrap_or_default().to_string_lossy();
