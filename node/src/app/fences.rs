@@ -1,15 +1,19 @@
-//! Reads the power devices of members whose probes fail, for the fact `fenced`.
+//! Tests the fences of members that work, and reads those of the others for the fact `fenced`.
 
 use std::collections::BTreeMap;
 use std::pin::pin;
 use std::time::Duration;
 
-use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::id::{ClusterId, Digest, MemberId};
+use quorate_attest::key::KeyId;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::host::confirmations::{Check, Standing};
+use crate::probe::Fence;
 use crate::remediations::failover::PowerProofs;
 use crate::telemetry::Readings;
+use crate::toolkit::agent_state::AgentState;
 
 /// The members that are fenced, each with the digest that a declaration cites.
 pub(super) type Fenced = BTreeMap<MemberId, Digest>;
@@ -22,11 +26,64 @@ const PAUSE: Duration = Duration::from_secs(3);
 const ANSWER_LASTS: Duration = Duration::from_secs(10);
 
 /// Publishes the newest answer about `member`.
-pub(super) fn publish(says: &watch::Sender<Fenced>, member: &MemberId, answer: Option<Digest>) {
+fn publish(says: &watch::Sender<Fenced>, member: &MemberId, answer: Option<Digest>) {
     says.send_if_modified(|known| match answer {
         Some(digest) => known.insert(member.clone(), digest) != answer,
         None => known.remove(member).is_some(),
     });
+}
+
+/// Compares the device of `member` with that member while it runs, for ever.
+pub(super) async fn test_power(member: MemberId, devices: PowerProofs) {
+    loop {
+        devices.test(&member).await;
+        tokio::time::sleep(LOOK / 2).await;
+    }
+}
+
+/// The program of a `[[fence]]` table, and the receivers of its answers.
+pub(super) struct FenceProbe {
+    pub(super) fence: Fence,
+    pub(super) host_key: Option<KeyId>,
+    pub(super) cluster: ClusterId,
+    pub(super) agent: AgentState,
+    /// Gets every answer.
+    pub(super) cut_off: watch::Sender<Fenced>,
+    /// Gets the answers that count.
+    pub(super) proofs: watch::Sender<Fenced>,
+}
+
+impl FenceProbe {
+    /// Runs the program until nobody reads its proofs.
+    pub(super) async fn run(self, interval: Duration, timeout: Duration) -> Result<(), String> {
+        let (member, checks) = (&self.fence.member, self.agent.confirmations());
+        let mut tick = tokio::time::interval(interval);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut told = None;
+        let mut disputed: Option<Instant> = None;
+        while !self.proofs.is_closed() {
+            tick.tick().await;
+            let answer = self.fence.read(timeout).await;
+            let runs = self.agent.answers(member);
+            disputed = (runs && answer.is_some()).then(|| disputed.unwrap_or_else(Instant::now));
+            // The member's probe needs some time to notice a true fence.
+            if disputed.is_some_and(|since| since.elapsed() > interval + timeout + ANSWER_LASTS) {
+                checks.record(Check::FenceProbe, member, Standing::Contradicted);
+            } else if runs && answer.is_none() {
+                checks.record(Check::FenceProbe, member, Standing::Confirmed);
+            }
+            let why = self.agent.check_device((&self.cluster, member), "[[fence]]", self.host_key);
+            let unreliable = checks.counts(Check::FenceProbe, member).map_err(|it| it.to_string());
+            let why = why.and(unreliable).err().filter(|_| answer.is_some());
+            if let Some(why) = why.as_ref().filter(|_| why != told) {
+                tracing::warn!(%member, why, "a fencing probe's answer does not count");
+            }
+            publish(&self.cut_off, member, answer);
+            publish(&self.proofs, member, answer.filter(|_| why.is_none()));
+            told = why;
+        }
+        Ok(())
+    }
 }
 
 /// Publishes for ever whether the host of `member` is off. The device of a working member is not asked.

@@ -24,6 +24,11 @@ const MARKER: &str = "member.unstarted";
 /// The longest delay of a probe by a look at the member's files.
 const LOOK_MAX: Duration = Duration::from_secs(1);
 
+/// Returns whether no agent has followed the log from this data directory.
+pub(super) fn is_new_agent(config: &Config, journal: &Journal) -> bool {
+    journal.pinned().is_none() && !GateState::path(&config.data_dir).exists()
+}
+
 /// The wait for the member's first sign of life.
 #[derive(Clone)]
 pub(super) struct FirstStart {
@@ -35,12 +40,11 @@ pub(super) struct FirstStart {
 impl FirstStart {
     /// Finds out whether the member has yet to run, and tells `adapters`. Call it before the agent
     /// follows the log.
-    pub(super) fn begin(config: &Config, journal: &Journal, adapters: &Adapters) -> Self {
+    pub(super) fn begin(config: &Config, is_new: bool, adapters: &Adapters) -> Self {
         let marker = config.data_dir.join(MARKER);
         let pid_file = config.member_process.as_ref().map(|process| process.pid_file.clone());
         // Only a probe can end the wait.
         let is_probed = config.probe.own.is_some() || pid_file.is_some();
-        let is_new = journal.pinned().is_none() && !GateState::path(&config.data_dir).exists();
         if is_probed
             && is_new
             && let Err(error) = durable::replace(&marker, b"")

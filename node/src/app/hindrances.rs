@@ -4,7 +4,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::shell;
 use quorate_proto::pb::v1::HostCheck;
 
-use super::peer_minimum;
+use super::{confirmations, peer_minimum};
 use crate::adapters::Adapters;
 use crate::config::{Automation, Config};
 use crate::execute::versions::Versions;
@@ -30,7 +30,8 @@ pub(super) fn programs(config: &Config, adapters: &Adapters) -> Vec<HostCheck> {
     problems.into_iter().map(|fact| HostCheck::failed("programs", fact, FIX)).collect()
 }
 
-/// Returns the checks `undo`, `upgrade`, `automation`, `log` and `peer-minimum`, where they find something.
+/// Returns the checks `undo`, `upgrade`, `automation`, `log` and `peer-minimum`, where they find something,
+/// and one for each configured check that does not count.
 pub(super) async fn checks(
     config: &Config,
     charter: &Charter,
@@ -58,6 +59,7 @@ pub(super) async fn checks(
         checks.push(HostCheck::failed("log", fact, "read the agent's log; `quorate log verify`"));
     }
     checks.extend(left_alone(config, adapters));
+    checks.extend(confirmations::findings(config, charter, adapters));
     checks.extend(peer_minimum::check(adapters, config.probe.timeout).await);
     checks
 }

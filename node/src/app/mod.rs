@@ -8,6 +8,7 @@
 
 mod backups;
 mod checks;
+mod confirmations;
 mod coordinators;
 mod fences;
 mod first_start;
@@ -42,7 +43,7 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use self::coordinators::Coordinators;
-use self::fences::Fenced;
+use self::fences::{FenceProbe, Fenced};
 use self::first_start::FirstStart;
 use self::offline::OfflineTasks;
 use self::parts::{can_hold, identify, pinned_charter, shelf, stopper, tell_gaps};
@@ -191,7 +192,9 @@ impl Agent {
         let identity = parts::host_identity(&config, &signer, &charter.statement);
         let (client, known) = (coordinators.client(), (&newest, &trust.view()));
         let offline = OfflineTasks::new(&config, &tls, client, known, identity.clone())?;
-        let first = FirstStart::begin(&config, &journal, &adapters);
+        let is_new = first_start::is_new_agent(&config, &journal);
+        confirmations::open(&config, &newest, &adapters, is_new);
+        let first = FirstStart::begin(&config, is_new, &adapters);
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
@@ -251,6 +254,7 @@ impl Agent {
             AgentHandles { signer, journal, adapters, quorum, view, clock, permits, records };
         let shelf = running.measure((&config, measuring), &mut shared, shelf);
         running.keep_up(&config);
+        running.confirm_checks(&shared.adapters);
         running.answer_inspections(&config, &shared, link.clone());
         let telemetry = shared.telemetry(&config, &running.reloader.tls, &link, probed.clone());
         let probe = config.probe.own.clone();
@@ -349,31 +353,15 @@ impl Running {
         // If the file has become unreadable, each probe is for its member's first host.
         let hosts = config.fence_hosts().unwrap_or_default();
         for fence in config.fence.iter().cloned() {
-            let key = hosts.iter().find(|(it, _)| *it == fence).map(|(_, key)| *key);
-            let (agent, cluster) = (adapters.agent().clone(), config.cluster.clone());
-            let (probes_say, says) = (probes_say.clone(), says.clone());
-            let (interval, timeout) = (config.probe.interval, config.probe.timeout);
-            self.spawn("fence", async move {
-                let mut tick = tokio::time::interval(interval);
-                tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-                let mut told = None;
-                loop {
-                    tick.tick().await;
-                    let answer = fence.read(timeout).await;
-                    let member = &fence.member;
-                    let why = agent.check_device((&cluster, member), "[[fence]]", key).err();
-                    let why = why.filter(|_| answer.is_some());
-                    if let Some(why) = why.as_ref().filter(|_| why != told) {
-                        tracing::warn!(%member, why, "a fencing probe's answer does not count");
-                    }
-                    fences::publish(&probes_say, member, answer);
-                    fences::publish(&says, member, answer.filter(|_| why.is_none()));
-                    told = why;
-                    if says.is_closed() {
-                        return Ok(());
-                    }
-                }
-            });
+            let probe = FenceProbe {
+                host_key: hosts.iter().find(|(it, _)| *it == fence).map(|(_, key)| *key),
+                fence,
+                cluster: config.cluster.clone(),
+                agent: adapters.agent().clone(),
+                cut_off: probes_say.clone(),
+                proofs: says.clone(),
+            };
+            self.spawn("fence", probe.run(config.probe.interval, config.probe.timeout));
         }
         (cut_off, fenced)
     }

@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::log_time::LogTime;
+use quorate_attest::reading::Source;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -12,9 +14,11 @@ use super::first_start::FirstStart;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::clock::Clock;
+use crate::host::confirmations::{Check, Standing};
 use crate::log::trust::View;
-use crate::probe::{Examination, Probe};
+use crate::probe::{Examination, Probe, Reading};
 use crate::telemetry::Readings;
+use crate::toolkit::agent_state::AgentState;
 use crate::voter::monitor::Seen;
 
 /// The agent's probes. Each member has its own task, so that one that hangs delays no other.
@@ -28,6 +32,7 @@ pub(super) struct Probes {
 
 #[derive(Clone)]
 struct Prober {
+    agent: AgentState,
     interval: Duration,
     timeout: Duration,
     clock: Clock,
@@ -35,6 +40,13 @@ struct Prober {
     readings: Readings,
     /// The own member, and the wait for its first start.
     own: (MemberId, FirstStart),
+}
+
+/// Returns the probes of `config`, the own member's first.
+pub(super) fn configured(config: &Config) -> Vec<(MemberId, Probe)> {
+    let process = config.member_process.as_ref().map(|p| Probe::Process(p.pid_file.clone()));
+    let own = config.probe.own.clone().or(process).map(|probe| (config.member.clone(), probe));
+    own.into_iter().chain(config.probe.peers.iter().cloned()).collect()
 }
 
 impl Probes {
@@ -46,15 +58,14 @@ impl Probes {
         first: FirstStart,
     ) -> (Self, mpsc::Receiver<Seen>) {
         let (seen, readings) = mpsc::channel(64);
-        let process = config.member_process.as_ref().map(|p| Probe::Process(p.pid_file.clone()));
-        let own = config.probe.own.clone().or(process).map(|probe| (config.member.clone(), probe));
         let (interval, timeout) = (config.probe.interval, config.probe.timeout);
         let probes = Self {
             cluster: config.cluster.clone(),
             own: config.member.clone(),
-            configured: own.into_iter().chain(config.probe.peers.iter().cloned()).collect(),
-            adapters,
+            configured: configured(config),
+            adapters: adapters.clone(),
             prober: Prober {
+                agent: adapters.agent().clone(),
                 interval,
                 timeout,
                 clock,
@@ -99,6 +110,8 @@ impl Probes {
                     running
                         .extract_if(.., |(of, _)| *of == member)
                         .for_each(|(_, old)| old.abort());
+                    let checks = self.adapters.agent().confirmations();
+                    checks.register(Check::Probe, &member, &probe.setting());
                     let probing = self.prober.clone().run(member.clone(), probe);
                     running.push((member.clone(), tasks.spawn(probing)));
                 }
@@ -113,16 +126,62 @@ impl Probes {
     }
 }
 
+/// Counts how often a member has participated between two failures of its probe.
+#[derive(Default)]
+struct Dispute {
+    /// The end of the failure after which the next reading must have begun.
+    failed: Option<LogTime>,
+    count: u32,
+}
+
+impl Dispute {
+    /// Takes a probe that ended at `now`, and the time at which the member was read as participating
+    /// before that probe. Returns what they show of the probe.
+    fn judge(
+        &mut self,
+        reading: Reading,
+        participated: Option<LogTime>,
+        now: LogTime,
+    ) -> Option<Standing> {
+        // Silence contradicts nothing: a server that hangs for new clients may still serve its reader.
+        if reading != Reading::Down {
+            *self = Self::default();
+            return (reading == Reading::Up).then_some(Standing::Confirmed);
+        }
+        if participated.is_none() || self.failed.is_none() {
+            *self = Self { failed: Some(now), count: 0 };
+        } else if participated > self.failed && participated <= Some(now) {
+            *self = Self { failed: Some(now), count: self.count.saturating_add(1) };
+        }
+        // Once is not enough, because the member may have started and crashed between two probes.
+        (self.count >= 2).then_some(Standing::Contradicted)
+    }
+}
+
 impl Prober {
+    /// Returns the time of the newest reading of `member`, if it is the own one and participated then.
+    /// The probe of another member may rightly fail because of the network between the hosts.
+    fn participated(&self, member: &MemberId) -> Option<LogTime> {
+        let note = self.agent.readings().filter(|_| *member == self.own.0)?.own()?;
+        let takes_part = note.source == Source::Running && note.reading.participating == Some(true);
+        takes_part.then_some(note.observed)
+    }
+
     async fn run(self, member: MemberId, probe: Probe) {
         let mut tick = tokio::time::interval(self.interval);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut warned = None;
+        let mut dispute = Dispute::default();
         loop {
             tick.tick().await;
             let began = tokio::time::Instant::now();
+            let participated = self.participated(&member);
             let Examination { reading, warning } = probe.examine(self.timeout).await;
             self.readings.record(&member, reading, warning.is_some(), began.elapsed());
+            self.agent.set_answers(&member, reading == Reading::Up);
+            if let Some(standing) = dispute.judge(reading, participated, self.clock.now()) {
+                self.agent.confirmations().record(Check::Probe, &member, standing);
+            }
             if let Some(why) = warning.as_ref().filter(|_| warning != warned) {
                 tracing::warn!(%member, %why, "the member is alive, but its health cannot be checked");
             }
@@ -134,6 +193,30 @@ impl Prober {
             if self.seen.send(found).await.is_err() {
                 return;
             }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_probe_is_contradicted_only_by_a_member_that_keeps_participating() {
+        let at = |seconds: u64| LogTime::new(1_790_000_000_000 + seconds * 1_000).unwrap();
+        for (reading, participated, expected) in [
+            (Reading::Down, [5, 15, 25], Some(Standing::Contradicted)),
+            // The member has crashed, and its last reading is not renewed.
+            (Reading::Down, [5, 5, 5], None),
+            (Reading::Down, [5, 15, 15], None),
+            (Reading::Unreachable, [5, 15, 25], None),
+            (Reading::Up, [5, 15, 25], Some(Standing::Confirmed)),
+        ] {
+            let (mut dispute, mut found) = (Dispute::default(), None);
+            for (read, probed) in participated.into_iter().zip([10, 20, 30]) {
+                found = dispute.judge(reading, Some(at(read)), at(probed));
+            }
+            assert_eq!(found, expected, "{reading:?} {participated:?}");
         }
     }
 }

@@ -72,6 +72,14 @@ impl Executor {
         else {
             return Err(waits("the charter no longer has this cluster"));
         };
+        // The voters usually have the same probe, but only the member's own agent can contradict it.
+        if let Some(why) =
+            self.adapters.agent().unreliable_probe(charter, &order.decision().proposal)
+            && why.is_contradicted
+            && order.orders == Orders::Action
+        {
+            return Err(PrepareError::Never(why.to_string()));
+        }
         let plan = plan_of(&line.adapter, &order.action);
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare_to_execute(&order.action, &plan, self.deadlines.measure);

@@ -3,6 +3,7 @@
 
 mod boot;
 pub mod clock;
+pub(crate) mod confirmations;
 pub(crate) mod durable;
 pub(crate) mod held;
 pub mod hold;

@@ -296,6 +296,12 @@ impl Probe {
         })
     }
 
+    /// Returns the values that determine its answer: its address, and the command of a system file.
+    pub(crate) fn setting(&self) -> Vec<String> {
+        let command = self.shell().into_iter().flat_map(|(shell, _)| shell.command());
+        [self.to_string()].into_iter().chain(command).collect()
+    }
+
     /// Returns false if it has a command that passes where no member can be.
     pub(crate) async fn can_fail(&self) -> bool {
         let Some((shell, authority)) = self.shell() else { return true };

@@ -54,6 +54,10 @@ impl ShellProbe {
         Self { member: member.clone(), ..self.clone() }
     }
 
+    pub(super) fn command(&self) -> impl Iterator<Item = String> {
+        self.program.command.iter().map(|word| word.to_string_lossy().into_owned())
+    }
+
     fn at(&self, authority: &str) -> Program {
         let (host, port) = authority.rsplit_once(':').unwrap_or((authority, ""));
         let values = [

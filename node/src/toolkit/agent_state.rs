@@ -1,15 +1,19 @@
 //! The running agent's verified log, data directory and readings, for adapters that depend on them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
-use quorate_attest::charter::MemberAddress;
+use quorate_attest::charter::{Charter, MemberAddress};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::key::KeyId;
+use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ClusterReadings;
+use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
+use crate::host::confirmations::{Check, Confirmations, Unreliable};
 use crate::log::trust::View;
 use crate::reading::{ChainSight, Readings};
 
@@ -22,6 +26,9 @@ pub(crate) struct AgentState {
     unstarted: Arc<AtomicBool>,
     fails_probe: Arc<AtomicBool>,
     disk_opened: Arc<AtomicBool>,
+    /// The members whose newest probe has passed.
+    answering: Arc<watch::Sender<BTreeSet<MemberId>>>,
+    confirmations: Confirmations,
 }
 
 const NOT_RUNNING: &str = "the agent is not running";
@@ -71,6 +78,43 @@ impl AgentState {
              host_key = \"{}\" there, and restart this agent",
             agent.key.id()
         ))
+    }
+
+    pub(crate) const fn confirmations(&self) -> &Confirmations {
+        &self.confirmations
+    }
+
+    /// Returns the target's probe, if `proposal` is automation's answer to its failure and it does not count.
+    pub(crate) fn unreliable_probe(
+        &self,
+        charter: &Charter,
+        proposal: &Proposal,
+    ) -> Option<Unreliable> {
+        let rests_on_probe = charter.agent(&proposal.proposer).is_some()
+            && !proposal.is_planned_restart()
+            && matches!(
+                proposal.kind,
+                Kind::Restart | Kind::IsolateMember | Kind::RemoveMember | Kind::Failover
+            );
+        let target = proposal.target_member().filter(|_| rests_on_probe)?;
+        self.confirmations.counts(Check::Probe, &target).err()
+    }
+
+    /// Returns whether the newest probe of `member` has passed.
+    pub(crate) fn answers(&self, member: &MemberId) -> bool {
+        self.answering.borrow().contains(member)
+    }
+
+    pub(crate) fn set_answers(&self, member: &MemberId, answers: bool) {
+        self.answering.send_if_modified(|all| {
+            if answers { all.insert(member.clone()) } else { all.remove(member) }
+        });
+    }
+
+    /// Returns whether the own member has held data on this host, as a part of its cluster.
+    pub(crate) fn has_held_data(&self) -> bool {
+        let view = self.view();
+        self.readings().zip(view.history()).is_some_and(|(readings, log)| readings.has_run(log))
     }
 
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {

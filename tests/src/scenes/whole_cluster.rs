@@ -253,6 +253,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     let mut violations = refusals(&mut chance);
     violations.extend(histories(&mut chance));
     violations.extend(rejoins(&mut chance));
+    violations.extend(restore_without_writer(&mut chance));
     for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot()) {
         violations.extend(verdicts(kind, &mut chance));
     }
@@ -316,6 +317,17 @@ fn verdicts(kind: Kind, chance: &mut Seed) -> Vec<String> {
         }
     }
     violations
+}
+
+/// Restores a follower's backup on the crashed writer, so that the cluster has only followers.
+fn restore_without_writer(chance: &mut Seed) -> Option<String> {
+    let (mut case, _) = Case::harmless(Kind::RestoreBackup);
+    case.after = all(&running(Role::Follower, FULL));
+    case.before.clone_from(&case.after);
+    case.before[0] = stopped(Source::Disk, Role::Writer, FULL);
+    let effect = case.run(chance).effect;
+    (effect != Effect::Ineffective)
+        .then(|| format!("honest-outcome: a restore is {effect}, and no member takes writes"))
 }
 
 /// Plays the cases in which positions alone hide a loss.

@@ -36,8 +36,12 @@ const TIMEOUT: Duration = Duration::from_secs(180);
 /// The time for which a client writes before the loss: two of Patroni's default cycles.
 const AGE: Duration = Duration::from_secs(20);
 const PLAYBOOK: &str = include_str!("../../../../deploy/playbooks/s43-unattended-failover.toml");
-/// A fake fence agent for a host that is off already.
-const FENCE: &str = "#!/bin/sh\nif grep -qx action=status; then exit 2; fi\n";
+/// A fake fence agent that switches nothing. It reports n1 as on until the file [`LOST`] lies beside it.
+const FENCE: &str = r#"#!/bin/sh
+input=$(cat)
+case $input in *action=status*plug=n1*) [ ! -e "${0%/*}/primary.lost" ] || exit 2 ;; esac
+"#;
+const LOST: &str = "primary.lost";
 
 /// Measures both tools, with their own detection timeouts or with `timeout` seconds.
 fn compare(quorate: &Path, directory: &Path, timeout: Option<u32>) -> Result<f64> {
@@ -58,7 +62,7 @@ fn with_quorate(quorate: &Path, dir: &Path, timeout: Option<u32>) -> Result<f64>
     let fence = dir.join("fake-fence");
     write_executable(&fence, FENCE);
     let fence = fence.to_string_lossy();
-    let mut options = vec!["--fence-agent", &fence];
+    let mut options = vec!["--fence-agent", &fence, "--fence-option", "plug={member}"];
     if let Some(seconds) = timeout {
         let playbook = PLAYBOOK.replace("for = \"5s\"", &format!("for = \"{seconds}s\""));
         ensure!(playbook != PLAYBOOK, "the playbook's detection time was not found");
@@ -131,6 +135,7 @@ fn lose_primary(hosts: &Hosts) -> Result<(f64, Vec<u64>)> {
     hosts.network.set_connected(0, false).map_err(anyhow::Error::msg)?;
     let lost = Instant::now();
     hosts.power_off(0);
+    std::fs::write(hosts.dir.join(LOST), "")?;
     let after = Client::start(hosts, &[1, 2]);
     poll(TIMEOUT, || (after.count() > 0).then_some(())).context("no member takes a write")?;
     let seconds = lost.elapsed().as_secs_f64();

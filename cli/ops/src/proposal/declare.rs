@@ -119,7 +119,7 @@ fn filled(word: &str, facts: &[Fact]) -> Result<String, Failure> {
             "no agent's fencing probe reports it as off",
             format!(
                 "if {member} has a fence device, the agents' logs show its answer; otherwise \
-                 configure [[fence]] for it at an agent, or attest: {member}=attest:HOW"
+                 attest: {member}=attest:HOW"
             ),
         ),
     };

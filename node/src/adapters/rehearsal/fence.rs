@@ -12,8 +12,8 @@ const REPAIR: &str = "repair the device or its options in [adapter.fence.devices
 const UNTIL_THEN: &str = "until the device counts, two operators must attest that this host is off";
 
 impl Rehearsal<'_> {
-    /// Checks that no device is for a former host. An agent that `declares` also asks the device of every
-    /// other member, if it has any. Nothing is switched.
+    /// Asks the device of every other member, if this agent has any. An agent that `declares` needs one
+    /// for each member. Nothing is switched.
     pub(super) async fn devices(&self, declares: bool) -> Vec<HostCheck> {
         let Some(devices) = self.adapters.power_proofs().filter(|it| it.members().next().is_some())
         else {
@@ -23,13 +23,10 @@ impl Rehearsal<'_> {
             if let Err(why) = devices.check_host(&member) {
                 return Some(HostCheck::failed(NAME, why, UNTIL_THEN));
             }
-            if !declares {
-                return None;
-            }
             if devices.members().all(|it| *it != member) {
                 let fact = format!("this agent has no fence device for {member}");
                 let fix = format!("add [adapter.fence.devices.{member}], and restart the agent");
-                return Some(HostCheck::warning(NAME, fact, fix));
+                return declares.then(|| HostCheck::warning(NAME, fact, fix));
             }
             Some(match devices.check(&member).await {
                 Ok(fact) => HostCheck::passed(NAME, fact),

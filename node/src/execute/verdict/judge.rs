@@ -17,6 +17,7 @@ use quorate_attest::wording::DiskProblem;
 use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Measure, Verdict};
 use crate::log::trust::{Isolation, Succession};
+use crate::probe::{self, detect::Agreement};
 use crate::reading::{Discard, Readings, declared_loss, discards_data};
 use crate::remediations::data::RUN_HISTORY;
 use crate::toolkit::text::list;
@@ -83,8 +84,34 @@ pub(super) struct Judge<'a> {
 }
 
 impl Judge<'_> {
-    pub(super) fn findings(&self, all: &ClusterReadings) -> Findings {
-        let writers: Vec<MemberId> = all.writers().into_iter().cloned().collect();
+    /// Returns the writers that the action was to end, that have no new reading, and that still pass the
+    /// probe of a live agent. A partition may hide them from the executor and the coordinators.
+    pub(super) async fn answering_writers(&self, all: &ClusterReadings) -> Vec<MemberId> {
+        let is_unheard_writer = |member: &&MemberId| {
+            all.of(member).is_some_and(|note| note.reading.role == Some(Role::Writer))
+                && all.current().all(|(read, _)| read != *member)
+        };
+        let mut writers: Vec<MemberId> =
+            self.ended.iter().filter(is_unheard_writer).cloned().collect();
+        if writers.is_empty() {
+            return writers;
+        }
+        let Readings { quorum, cluster, .. } = self.readings;
+        let facts = quorum.facts_about(cluster, &writers).await.unwrap_or_default();
+        let mut newest = Agreement::default();
+        facts.into_iter().for_each(|fact| newest.take(fact));
+        // An agent publishes every change at once, so its newest fact holds while the agent lives.
+        writers.retain(|writer| {
+            let live = self.charter.agents(cluster).filter(|it| all.renewed(&it.member).is_some());
+            live.filter_map(|agent| newest.of(agent.key.name(), writer))
+                .any(|(seen, _)| seen == probe::Reading::Up)
+        });
+        writers
+    }
+
+    /// Judges the readings, together with the result of [`Self::answering_writers`].
+    pub(super) fn findings(&self, all: &ClusterReadings, answering: Vec<MemberId>) -> Findings {
+        let writers: Vec<MemberId> = all.writers().into_iter().cloned().chain(answering).collect();
         let mut rest = all.clone();
         self.readings.drop_given_up(&mut rest);
         let loss = self.loss(all, &rest);
@@ -101,7 +128,7 @@ impl Judge<'_> {
             faults.push((if is_new { Effect::Harmful } else { Effect::Ineffective }, why));
         }
         if !suspends && !mutant::is("verdict-ignores-service") {
-            faults.extend(self.outage(&rest));
+            faults.extend(self.outage(&rest).or_else(|| self.restored_without_service(&rest)));
         }
         if !mutant::is("verdict-ignores-history") {
             faults.extend(self.other_data(&rest).map(|why| (Effect::Ineffective, why)));
@@ -161,6 +188,18 @@ impl Judge<'_> {
         is_down.then(|| (Effect::Harmful, format!("the cluster has stopped serving{cause}")))
     }
 
+    /// Returns the fault of a restore after which no member takes writes, even if none did before.
+    fn restored_without_service(&self, rest: &ClusterReadings) -> Option<(Effect, String)> {
+        let is_restore = self.proposal.kind == Kind::RestoreBackup && !self.is_partial();
+        // A silent member may still serve, but then the restored one would follow it.
+        let is_alone = rest.renewed(self.own).is_some_and(|note| {
+            (note.reading.serving, note.reading.participating) == (Some(false), Some(false))
+        });
+        let why = "no member takes writes after the restore; `quorate status` has the next step";
+        (is_restore && !rest.serves().unwrap_or(!is_alone))
+            .then(|| (Effect::Ineffective, why.to_owned()))
+    }
+
     /// Describes a history or an empty member that the action was not meant to leave.
     fn other_data(&self, rest: &ClusterReadings) -> Option<String> {
         let (kind, own) = (self.proposal.kind, self.own);
@@ -212,7 +251,13 @@ impl Judge<'_> {
         let is_live = |it: &ReadingNote| !it.is_position() && all.now().since(it.observed) <= LIVE;
         let awaits_any =
             all.iter().any(|(member, it)| it.is_some_and(is_live) && is_missing(member));
-        awaits_server || awaits_any && waited < RENEWAL
+        // A writer that was to be ended may still run, which its next reading would show.
+        let awaits_ended = self.before.writers.iter().any(|member| {
+            self.ended.contains(member)
+                && all.renewed(member).is_none()
+                && all.of(member).is_some_and(is_live)
+        });
+        awaits_server || (awaits_any || awaits_ended) && waited < RENEWAL
     }
 
     /// Returns whether the action can change what the readings tell. A ban on a chain without writers cannot.

@@ -81,7 +81,8 @@ impl Executor {
             if let Ok(Ok(mut all)) = tokio::time::timeout(left, readings.fetch(history)).await {
                 all.current_since(since.max(all.now().saturating_sub(LIVE)));
                 is_awaited = judge.awaits(&all, began.elapsed());
-                findings = Some(judge.findings(&all));
+                let answering = tokio::time::timeout(left, judge.answering_writers(&all)).await;
+                findings = Some(judge.findings(&all, answering.unwrap_or_default()));
             }
             // An outage that the action has failed to end is not waited out.
             let worsens = |(effect, _): &(Effect, String)| *effect != verdict.effect;

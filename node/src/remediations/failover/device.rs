@@ -44,6 +44,16 @@ pub(super) struct DeviceTable {
     host_key: Option<String>,
 }
 
+impl DeviceTable {
+    /// Returns the values that determine which host the device reports on, and how.
+    pub(super) fn setting(&self) -> Vec<String> {
+        let options = self.options.iter().map(|(key, value)| format!("{key}={value}"));
+        let files = self.secret_files.iter().map(|(key, path)| format!("{key}={}", path.display()));
+        let host = self.host_key.clone().unwrap_or_default();
+        [self.agent.clone(), host].into_iter().chain(options).chain(files).collect()
+    }
+}
+
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Power {
     On,

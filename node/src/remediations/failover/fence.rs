@@ -9,6 +9,7 @@ use serde::Deserialize;
 
 use super::device::{Device, DeviceTable, Power};
 use crate::action::{Action, Execution, Order, Precondition, PrepareRefused, fencing};
+use crate::host::confirmations::{Check, Standing};
 use crate::log::trust::Isolation;
 use crate::probe::{Presence, Probe, Reading};
 use crate::toolkit::agent_state::AgentState;
@@ -43,6 +44,7 @@ impl Fence {
     pub(super) fn new(site: &Site<'_>, table: &Table) -> Result<Self, AdapterConfigError> {
         let peers = Peers::of(site, table);
         let probes = peers.all();
+        let agent = table.guarded().agent;
         let mut devices = BTreeMap::new();
         for (name, device) in table.clone().read::<FenceTable>()?.devices {
             let member = name.parse::<MemberId>().ok();
@@ -50,10 +52,13 @@ impl Fence {
                 member.filter(|it| probes.iter().any(|(of, _)| of == it) || it == site.member);
             let unknown = "it is neither this agent's member nor a [[peer]]";
             let member = member.ok_or_else(|| table.refuse("devices", &name, unknown))?;
+            if member != *site.member {
+                agent.confirmations().register(Check::Device, &member, &device.setting());
+            }
             devices.insert(member, Device::new(site, table, device)?);
         }
         let (cluster, own) = (site.cluster.clone(), site.member.clone());
-        Ok(Self { cluster, own, agent: table.guarded().agent, devices, peers })
+        Ok(Self { cluster, own, agent, devices, peers })
     }
 
     pub(super) fn has_probe(&self, member: &MemberId) -> bool {
@@ -89,6 +94,25 @@ impl Fence {
                  an isolate-member with --param attest=power-off"
             )
         })
+    }
+
+    /// Asks the device of `member`. If the member runs, the answer confirms or contradicts the device.
+    pub(super) async fn power(&self, member: &MemberId) -> Result<Power, String> {
+        let record = |standing| self.agent.confirmations().record(Check::Device, member, standing);
+        // This comes first, because the "off" of a slow device may precede the host's boot.
+        let has_answered = self.agent.answers(member);
+        let power = self.device(member)?.status().await?;
+        if has_answered && power == Power::On {
+            record(Standing::Confirmed);
+        } else if has_answered {
+            self.is_gone(member).await.inspect_err(|_| record(Standing::Contradicted))?;
+        }
+        Ok(power)
+    }
+
+    /// Checks that an "off" from the device of `member` counts.
+    pub(super) fn check_confirmed(&self, member: &MemberId) -> Result<(), String> {
+        self.agent.confirmations().counts(Check::Device, member).map_err(|why| why.fact())
     }
 
     pub(super) fn isolation(&self, member: &MemberId) -> Option<Isolation> {
@@ -177,12 +201,8 @@ impl Fence {
             return Ok(format!("{member} is fenced already"));
         }
         let device = self.device(member)?;
-        let power = device.status().await.map_err(|why| {
-            format!(
-                "{why}; repair the device, or power {member} off and have two operators approve \
-                 an isolate-member with --param attest=power-off"
-            )
-        })?;
+        let power = self.power(member).await.map_err(|why| attest_instead(member, &why))?;
+        self.check_confirmed(member).map_err(|why| attest_instead(member, &why))?;
         Ok(format!("{} reports {member} as {power}", device.name()))
     }
 
@@ -226,13 +246,22 @@ impl Fence {
             format!("{member} was fenced earlier")
         } else {
             let device = self.device(member)?;
-            if device.status().await? == Power::On {
+            if self.power(member).await? == Power::On {
                 return Err(format!("{} reports {member} as on", device.name()));
             }
+            self.check_confirmed(member)?;
             format!("{} reports {member} as off", device.name())
         };
         self.is_gone(member).await.map(|()| how)
     }
+}
+
+/// Adds the next step to the reason why the device of `member` cannot fence it.
+pub(super) fn attest_instead(member: &MemberId, why: &str) -> String {
+    format!(
+        "{why}; repair the device, or power {member} off and have two operators approve an \
+         isolate-member with --param attest=power-off"
+    )
 }
 
 #[cfg(test)]
@@ -284,6 +313,21 @@ mod tests {
             devices: devices
                 .map(|(name, device)| (name.parse::<MemberId>().unwrap(), device))
                 .into(),
+        }
+    }
+
+    #[tokio::test]
+    async fn only_a_confirmed_device_fences_a_member_or_proves_that_it_is_off() {
+        let (fence, folder) = (fence(&replaced().0, None), tempfile::tempdir().unwrap());
+        let (checks, n3) = (fence.agent.confirmations(), "n3".parse().unwrap());
+        checks.register(Check::Device, &n3, &[]);
+        checks.open(folder.path(), true);
+        for standing in [Standing::Unconfirmed, Standing::Confirmed, Standing::Contradicted] {
+            checks.record(Check::Device, &n3, standing);
+            let proof = PowerProofs(fence.clone()).read(&n3).await.map(|it| it.to_string());
+            for result in [fence.can_fence(&n3).await, fence.confirm(&n3).await, proof] {
+                assert_eq!(result.is_ok(), standing == Standing::Confirmed, "{result:?}");
+            }
         }
     }
 

@@ -13,7 +13,7 @@ use quorate_attest::remediation::Kind;
 use tokio::sync::Mutex;
 
 use super::detect::Watch;
-use super::fence::{Fence, POLL};
+use super::fence::{Fence, POLL, attest_instead};
 use super::loss;
 use super::replication::Group;
 use super::survey::Survey;
@@ -127,11 +127,22 @@ impl Promote {
         None
     }
 
+    /// Returns whether one of `members` answers as a primary.
+    async fn any_is_primary(&self, members: &[MemberId]) -> bool {
+        for member in members {
+            if self.group.driver.status(member, ASK).await.is_ok_and(|status| status.is_primary()) {
+                return true;
+            }
+        }
+        false
+    }
+
     fn has_fences(&self, lost: &[MemberId]) -> Result<String, String> {
         // The target's own agent votes too, and has no use for its own device.
         let others = lost.iter().filter(|it| **it != self.fence.own && !self.fence.is_fenced(it));
         for member in others {
             self.fence.device(member)?;
+            self.fence.check_confirmed(member).map_err(|why| attest_instead(member, &why))?;
         }
         Ok("each lost member is fenced or has a device".to_owned())
     }
@@ -427,6 +438,9 @@ impl Adapter for Promote {
             let has_primary = matches!(survey.primary(), Ok(Some(_)));
             let (effect, difference) = match (&fenced, survey.primary()) {
                 (_, Err(why)) => (Effect::Harmful, why),
+                (Err(why), _) if has_primary && self.any_is_primary(&lost).await => {
+                    (Effect::Harmful, format!("two members are primaries; isolate one: {why}"))
+                }
                 (Err(why), _) if has_primary => {
                     (Effect::Ineffective, format!("a standby is promoted, but now {why}"))
                 }

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use super::device::Power;
 use super::fence::Fence;
+use crate::host::confirmations::Check;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 /// The power devices of the other members' hosts.
@@ -29,14 +30,27 @@ impl PowerProofs {
         self.0.check_host(member)
     }
 
-    /// Checks that the device of `member` answers, and does not report a running member as off.
+    /// Checks that the device of `member` answers, counts, and does not report a running member as off.
     pub(crate) async fn check(&self, member: &MemberId) -> Result<String, String> {
         let device = self.0.device(member)?;
-        let power = device.status().await?;
+        let power = self.0.power(member).await?;
         if power == Power::Off {
             self.0.is_gone(member).await?;
         }
+        self.0.check_confirmed(member)?;
         Ok(format!("{} reports {member} as {power}", device.name()))
+    }
+
+    /// Compares the device with `member` if that runs, and a test is due.
+    pub(crate) async fn test(&self, member: &MemberId) {
+        let agent = &self.0.agent;
+        if agent.answers(member)
+            && self.check_host(member).is_ok()
+            && agent.confirmations().begin_test(Check::Device, member)
+            && let Err(why) = self.0.power(member).await
+        {
+            tracing::warn!(%member, why, "the power device has failed its test");
+        }
     }
 
     /// Asks the device of `member` now. Returns the digest that a declaration cites, which is the
@@ -45,9 +59,10 @@ impl PowerProofs {
         self.check_host(member)?;
         let missing = |_| format!("this agent has no [adapter.fence.devices.{member}]");
         let device = self.0.device(member).map_err(missing)?;
-        if device.status().await? == Power::On && !mutant::is("proof-is-not-taken-again") {
+        if self.0.power(member).await? == Power::On && !mutant::is("proof-is-not-taken-again") {
             return Err(format!("{} reports {member} as on", device.name()));
         }
+        self.0.check_confirmed(member)?;
         self.0.is_gone(member).await?;
         // The host may have been replaced while the device was asked.
         self.check_host(member)?;

@@ -27,6 +27,7 @@ use crate::action::{
     Prepared, RestartJudge, Verdict, Witness,
 };
 use crate::host::GateConfig;
+use crate::host::confirmations::Check;
 use crate::host::place::{MarkerGuard, resolved};
 use crate::probe::Probe;
 use crate::profile::HostPort;
@@ -96,6 +97,9 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         ));
     }
     let agent = table.guarded().agent;
+    let command = here.file.has_data.as_ref().map(Script::text).unwrap_or_default();
+    let setting = [here.data.display().to_string(), command];
+    agent.confirmations().register(Check::HasData, site.member, &setting);
     Ok(Arc::new(FileAdapter {
         config: resolved(site.file),
         own: site.probe.own.clone().ok_or_else(|| needs("[probe] address"))?,

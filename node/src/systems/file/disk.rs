@@ -152,7 +152,7 @@ impl FileAdapter {
 
     /// Returns the command that reads the disk, or `None` if the disk is known to hold no data.
     async fn stopped_command(&self) -> Result<Option<&Source>, String> {
-        if !self.here.has_data(&self.values()).await? {
+        if !self.has_data().await? {
             return Ok(None);
         }
         let source =

@@ -81,7 +81,7 @@ impl FileAdapter {
             let is_empty = kept.position == Some(0);
             preflight.preconditions.push(Precondition::check("no-data", is_empty, fact));
         } else {
-            let has_data = self.here.has_data(&self.values()).await.and_then(|has| {
+            let has_data = self.has_data().await.and_then(|has| {
                 let none =
                     format!("{member} holds no data; mount its volume, or choose another survivor");
                 has.then(|| format!("{member} holds data")).ok_or(none)

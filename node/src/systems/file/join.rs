@@ -168,7 +168,7 @@ impl Joiner {
         conditions.push(Precondition::of("gated-start", startable));
         let mut preflight = Preflight::new(conditions);
         preflight.estimate = Some(USUAL);
-        if it.here.has_data(&it.values()).await != Ok(false) {
+        if it.has_data().await != Ok(false) {
             let (data, aside) = (&it.here.data, &it.copies.forensic_dir);
             preflight
                 .warnings

@@ -2,12 +2,13 @@
 //!
 //! * The file: `settings`, `parse`, and for its commands `script`, `placeholder` and `quoting`.
 //! * On a host: `init` configures it, `installation` runs its commands, and `start` is the gate's part.
-//! * The `adapter`: `reading` and `disk`; `examine` and `declare`; `join`; `restart`.
+//! * The `adapter`: `reading`, `has_data` and `disk`; `examine` and `declare`; `join`; `restart`.
 
 mod adapter;
 mod declare;
 mod disk;
 mod examine;
+mod has_data;
 mod init;
 mod installation;
 mod join;

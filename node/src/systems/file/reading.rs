@@ -36,6 +36,7 @@ impl MemberReader for FileAdapter {
         }
         reading.forks = self.lineage.forks_of(reading.history.as_ref());
         reading.serving = reading.serving.or(reading.participating);
+        self.test_has_data(&reading);
         if reading.participating == Some(true) {
             self.note_participation();
         } else if reading.participating == Some(false) {
@@ -57,7 +58,7 @@ impl MemberReader for FileAdapter {
         // Only a disk with data stays unread. Without `has_data`, that may be a package's files.
         self.here.file.has_data.as_ref()?;
         let is_unread = self.lineage.last()?.disk_problem() == Some(DiskProblem::Pending);
-        (is_unread && self.here.has_data(&self.values()).await == Ok(true)).then_some(true)
+        (is_unread && self.has_data().await == Ok(true)).then_some(true)
     }
 
     fn interval(&self) -> Option<Duration> {

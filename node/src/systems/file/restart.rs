@@ -145,7 +145,7 @@ impl RestartJudge for FileAdapter {
             drop(self.disk.take(PATIENCE).await);
         }
         let last = self.lineage.last().unwrap_or_default();
-        let has_data = self.here.has_data(&self.values()).await != Ok(false);
+        let has_data = self.has_data().await != Ok(false);
         let mut conditions = vec![Precondition::of("rejoins", self.rejoins(has_data).await)];
         conditions.extend(self.lacks_data(has_data).await);
         (witness_of(&last), conditions)

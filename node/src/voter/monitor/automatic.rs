@@ -17,6 +17,7 @@ use tokio::sync::mpsc;
 use super::{CallResult, Monitor, MonitorState, Question, beside};
 use crate::action::plan::{ROLLBACK_PARAM, plan};
 use crate::config::Automation;
+use crate::host::confirmations::Check;
 use crate::log::trust::View;
 use crate::playbook::{Due, Lookup, Playbook, Step};
 use crate::probe::Reading;
@@ -113,6 +114,15 @@ impl Monitor {
         for suspicion in state.liveness.suspicions(now) {
             // Its gate would refuse a restart.
             if view.isolations().closed_by(&self.cluster, &suspicion.member).is_some() {
+                continue;
+            }
+            if self
+                .adapters
+                .agent()
+                .confirmations()
+                .counts(Check::Probe, &suspicion.member)
+                .is_err()
+            {
                 continue;
             }
             if self.is_joining(state, history, (&suspicion.member, suspicion.since), now) {

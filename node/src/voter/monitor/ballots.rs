@@ -120,6 +120,9 @@ impl Monitor {
             let why = format!("decision {decision} closed its gate; propose an unisolate-member");
             return Ok(Evidence::Missing(why));
         }
+        if let Some(why) = self.adapters.agent().unreliable_probe(history.charter(), proposal) {
+            return Ok(Evidence::Missing(why.to_string()));
+        }
         let ballot = {
             let (name, cluster) = (&self.name, &self.cluster);
             let (liveness, agreement) = (&state.liveness, &state.agreement);

@@ -11,6 +11,9 @@ power 2 3
 eventually finds failed 'the device of n2: .* status ended with'
 eventually finds failed 'n3 still accepts connections'
 power 0 2 3
+# The inspection asks every device again, which ends the contradiction.
+eventually finds passed 'reports n3 as on'
+eventually grep -q '^device n3 .* confirmed$' prod/agent-n1/data/checks.state
 
 stop prod/agent-n2 prod/agent-n3
 touch device.slow

@@ -46,6 +46,12 @@ fn a_fence_device_replaces_the_attestation_and_the_wait_and_doctor_checks_it() {
 }
 
 #[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn a_device_that_said_off_of_a_running_member_proves_nothing_after_a_restart() {
+    with_device("says_off");
+}
+
+#[test]
 #[ignore = "three minutes, mostly the default charter's waits; needs etcd, etcdctl and jq"]
 fn a_device_that_says_on_or_fails_proves_nothing_and_the_plain_attestation_waits() {
     with_device("device_on");

@@ -34,3 +34,4 @@ power 0 1 2 3
 init_etcd --fence-agent "$PWD/device" --fence-option 'plug={member}'
 start_etcd
 write 1 before
+for n in 2 3; do eventually grep -q "^device n$n .* confirmed$" prod/agent-n1/data/checks.state; done

@@ -39,6 +39,13 @@ async fn a_standby_that_does_not_stream_and_a_refused_login_are_found() {
     ];
     reports(|| doctor(&guarded), 0, &healthy).await;
 
+    let power = dir.path().join("n1.power");
+    fs::write(&power, "off").expect("a file");
+    let expected = [("fence:agent/n2", "failed", "n1 still accepts connections")];
+    reports(|| doctor(&guarded), 3, &expected).await;
+    fs::write(&power, "on").expect("a file");
+    reports(|| doctor(&guarded), 0, &healthy).await;
+
     let sql = |at: u8, text: &str| guarded.hosts.sql(&[at], text).expect("the server answers");
     let primary = guarded.hosts.network.address(0);
     sql(1, &format!("ALTER SYSTEM SET primary_conninfo = 'host={primary} password=former'"));

@@ -1,0 +1,316 @@
+//! Which of this agent's checks count, kept across restarts in the file `checks.state`.
+//!
+//! A broken check often answers "no" instead of failing: `fence_virsh` says off for any output that it
+//! does not know. While a member works, the true answer is "yes". So a "no" counts only from a check
+//! that said "yes" then, with its present setting, and has not been contradicted since.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_attest::id::{Digest, MemberId};
+use quorate_proto::{blocking, file};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::durable;
+
+const FILE: &str = "checks.state";
+const FIRST_LINE: &str = "quorate-checks-state/v1";
+/// The pause between two tests of a check that is not confirmed doubles from this one.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// The pause between two tests of a confirmed check.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
+const SAVE_RETRY: Duration = Duration::from_secs(10);
+
+/// A kind of check. An agent has at most one of each kind for a member.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Check {
+    Probe,
+    /// A power device of `[adapter.fence]`.
+    Device,
+    /// The program of a `[[fence]]` table.
+    FenceProbe,
+    /// The look at the data directory of a system file's member.
+    HasData,
+}
+
+impl Check {
+    const fn word(self) -> &'static str {
+        match self {
+            Self::Probe => "probe",
+            Self::Device => "device",
+            Self::FenceProbe => "fence-probe",
+            Self::HasData => "has-data",
+        }
+    }
+}
+
+/// The result of comparing a check with a member that worked.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Standing {
+    Unconfirmed,
+    /// A release that confirmed no checks relied on this one, so it counts until it is tested.
+    Inherited,
+    Confirmed,
+    Contradicted,
+}
+
+impl Standing {
+    const ALL: [Self; 4] =
+        [Self::Unconfirmed, Self::Inherited, Self::Confirmed, Self::Contradicted];
+
+    const fn word(self) -> &'static str {
+        match self {
+            Self::Unconfirmed => "unconfirmed",
+            Self::Inherited => "inherited",
+            Self::Confirmed => "confirmed",
+            Self::Contradicted => "contradicted",
+        }
+    }
+}
+
+/// A check whose "no" does not count.
+#[derive(Debug, Clone, thiserror::Error)]
+#[error("{}; {}", self.fact(), self.next_step())]
+pub(crate) struct Unreliable {
+    pub(crate) check: Check,
+    pub(crate) member: MemberId,
+    /// Otherwise it has never been confirmed.
+    pub(crate) is_contradicted: bool,
+}
+
+impl Unreliable {
+    pub(crate) fn fact(&self) -> String {
+        let (name, yes, no) = match self.check {
+            Check::Probe => ("the probe", "passed", "failed"),
+            Check::Device => ("the fence device", "said on", "said off"),
+            Check::FenceProbe => ("the [[fence]] program", "denied a fence", "reported a fence"),
+            Check::HasData => ("has_data", "found data", "found no data"),
+        };
+        let (never, answer) = if self.is_contradicted { ("", no) } else { ("has never ", yes) };
+        format!("{name} of {0} {never}{answer} while {0} worked, so it does not count", self.member)
+    }
+
+    pub(crate) fn next_step(&self) -> String {
+        const ATTEST: &str = "two operators must attest that the host is off";
+        let (setting, meanwhile) = match self.check {
+            Check::Probe => ("its probe", "only operators restart the member"),
+            Check::Device => ("its table in [adapter.fence.devices]", ATTEST),
+            Check::FenceProbe => ("its [[fence]] and [[peer]] tables", ATTEST),
+            Check::HasData => ("has_data or [gate] directory", "the disk counts as unreadable"),
+        };
+        let start = if self.is_contradicted { "" } else { "start the member, or " };
+        format!("{start}correct {setting} and restart the agent; until then, {meanwhile}")
+    }
+}
+
+#[derive(Debug)]
+struct Entry {
+    setting: Digest,
+    standing: Standing,
+    /// The start of the last test, and the pause after it unless the check is confirmed.
+    tested: Option<(Instant, Duration)>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    /// The file, once the agent runs. Outside a running agent nothing relies on a check, so all count.
+    path: Option<PathBuf>,
+    entries: BTreeMap<(Check, MemberId), Entry>,
+}
+
+impl State {
+    fn text(&self) -> String {
+        let lines = self.entries.iter().map(|(key, entry)| {
+            format!("{} {}\n", identity(key, entry.setting), entry.standing.word())
+        });
+        format!("{FIRST_LINE}\n{}", lines.collect::<String>())
+    }
+}
+
+/// Returns the part of a check's line that precedes its standing.
+fn identity((check, member): &(Check, MemberId), setting: Digest) -> String {
+    format!("{} {member} {setting}", check.word())
+}
+
+/// Reads the saved standings by their checks' [`identity`]; `None` if there is no file.
+fn load(path: &Path) -> io::Result<Option<BTreeMap<String, Standing>>> {
+    let Some(bytes) = file::read_optional(path, file::TEXT_BYTES_MAX)? else { return Ok(None) };
+    let parse = |line: &str| {
+        let (identity, word) = line.rsplit_once(' ')?;
+        Some((identity.to_owned(), Standing::ALL.into_iter().find(|it| it.word() == word)?))
+    };
+    let text = String::from_utf8_lossy(&bytes);
+    let mut lines = text.lines();
+    let saved: Option<BTreeMap<_, _>> =
+        if lines.next() == Some(FIRST_LINE) { lines.map(parse).collect() } else { None };
+    saved.map(Some).ok_or_else(|| io::Error::other("it is damaged, or of a newer version"))
+}
+
+/// The standing of each check. Clones share it.
+#[derive(Debug, Clone, Default)]
+pub(crate) struct Confirmations(Arc<watch::Sender<State>>);
+
+impl Confirmations {
+    /// Adds a check with the values that determine its answer. Other values make it unconfirmed again.
+    pub(crate) fn register(&self, check: Check, member: &MemberId, setting: &[String]) {
+        let (key, setting) = ((check, member.clone()), Digest::of(setting.join("\0").as_bytes()));
+        self.0.send_if_modified(|state| {
+            let is_new = state.entries.get(&key).is_none_or(|entry| entry.setting != setting);
+            if is_new {
+                let entry = Entry { setting, standing: Standing::Unconfirmed, tested: None };
+                state.entries.insert(key, entry);
+            }
+            is_new
+        });
+    }
+
+    /// Gives the registered checks their saved standings. An agent that has no file, although it is not
+    /// new, has been upgraded. This call blocks.
+    pub(crate) fn open(&self, data_dir: &Path, is_new_agent: bool) {
+        let path = data_dir.join(FILE);
+        let saved = load(&path).unwrap_or_else(|why| {
+            tracing::warn!(%why, path = %path.display(), "every check must be confirmed again");
+            Some(BTreeMap::new())
+        });
+        let is_upgraded = saved.is_none() && !is_new_agent;
+        let unsaved = if is_upgraded { Standing::Inherited } else { Standing::Unconfirmed };
+        let saved = saved.unwrap_or_default();
+        self.0.send_modify(|state| {
+            for (key, entry) in &mut state.entries {
+                entry.standing = *saved.get(&identity(key, entry.setting)).unwrap_or(&unsaved);
+            }
+            state.path = Some(path);
+        });
+        // Without the file, the next start of a new agent would look like an upgrade.
+        self.save();
+    }
+
+    /// Writes the file, and returns whether that has worked. This call blocks.
+    fn save(&self) -> bool {
+        let Some(path) = self.0.borrow().path.clone() else { return true };
+        let text = self.0.borrow().text();
+        let saved = durable::replace(&path, text.as_bytes());
+        saved.inspect_err(|why| tracing::warn!(%why, "cannot save {}", path.display())).is_ok()
+    }
+
+    /// Saves every change, for ever. No probe waits for the disk.
+    pub(crate) async fn keep_saved(self) {
+        let mut changes = self.0.subscribe();
+        loop {
+            let this = self.clone();
+            if !blocking::run(move || this.save()).await.unwrap_or(false) {
+                tokio::time::sleep(SAVE_RETRY).await;
+            } else if changes.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Records the result of comparing a check with a member that works.
+    pub(crate) fn record(&self, check: Check, member: &MemberId, standing: Standing) {
+        let has_changed = self.0.send_if_modified(|state| {
+            let Some(entry) = state.entries.get_mut(&(check, member.clone())) else { return false };
+            let has_changed = std::mem::replace(&mut entry.standing, standing) != standing;
+            if has_changed {
+                entry.tested = Some((Instant::now(), PAUSE_MIN));
+            }
+            has_changed
+        });
+        if has_changed && let Err(why) = self.counts(check, member) {
+            tracing::warn!(%why, "a check is contradicted");
+        }
+    }
+
+    /// Returns whether the next test of a costly check is due, and if so counts it as begun.
+    pub(crate) fn begin_test(&self, check: Check, member: &MemberId) -> bool {
+        let mut is_due = false;
+        self.0.send_if_modified(|state| {
+            let Some(entry) = state.entries.get_mut(&(check, member.clone())) else { return false };
+            let is_confirmed = entry.standing == Standing::Confirmed;
+            is_due = state.path.is_some()
+                && entry.tested.is_none_or(|(began, pause)| {
+                    began.elapsed() >= if is_confirmed { PAUSE_MAX } else { pause }
+                });
+            if is_due {
+                let pause = entry.tested.map_or(PAUSE_MIN, |(_, pause)| PAUSE_MAX.min(pause * 2));
+                entry.tested = Some((Instant::now(), pause));
+            }
+            // The times are not saved.
+            false
+        });
+        is_due
+    }
+
+    /// Checks that a "no" of this check counts.
+    pub(crate) fn counts(&self, check: Check, member: &MemberId) -> Result<(), Unreliable> {
+        let state = self.0.borrow();
+        let entry = state.entries.get(&(check, member.clone())).filter(|_| state.path.is_some());
+        let is_contradicted = match entry.map(|entry| entry.standing) {
+            None | Some(Standing::Inherited | Standing::Confirmed) => return Ok(()),
+            Some(Standing::Unconfirmed) => false,
+            Some(Standing::Contradicted) => true,
+        };
+        Err(Unreliable { check, member: member.clone(), is_contradicted })
+    }
+
+    /// Lists the checks that do not count.
+    pub(crate) fn unreliable(&self) -> Vec<Unreliable> {
+        let all: Vec<_> = self.0.borrow().entries.keys().cloned().collect();
+        all.iter().filter_map(|(check, member)| self.counts(*check, member).err()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Starts an agent that has one check of each kind for n2, all with this setting.
+    fn start(folder: &Path, setting: &str, is_new_agent: bool) -> Confirmations {
+        let checks = Confirmations::default();
+        for check in [Check::Probe, Check::Device, Check::FenceProbe, Check::HasData] {
+            checks.register(check, &"n2".parse().unwrap(), &[setting.to_owned()]);
+        }
+        checks.open(folder, is_new_agent);
+        checks
+    }
+
+    #[test]
+    fn a_check_counts_from_its_yes_until_it_is_contradicted_or_changed() {
+        let (folder, n2) = (tempfile::tempdir().unwrap(), "n2".parse().unwrap());
+        let counts_after_restart =
+            |setting| start(folder.path(), setting, false).counts(Check::Device, &n2).is_ok();
+        let checks = start(folder.path(), "a", true);
+        assert!(!counts_after_restart("a"), "a restart is no upgrade");
+        for standing in [Standing::Confirmed, Standing::Contradicted, Standing::Confirmed] {
+            checks.record(Check::Device, &n2, standing);
+            assert!(checks.save());
+            assert_eq!(counts_after_restart("a"), standing == Standing::Confirmed);
+        }
+        assert!(!counts_after_restart("b"));
+    }
+
+    #[test]
+    fn an_upgrade_keeps_the_existing_checks_and_a_damaged_file_keeps_none() {
+        let folder = tempfile::tempdir().unwrap();
+        for (setting, unreliable) in [("a", 0), ("a", 0), ("b", 4)] {
+            assert_eq!(start(folder.path(), setting, false).unreliable().len(), unreliable);
+        }
+        std::fs::write(folder.path().join(FILE), "damaged").unwrap();
+        assert_eq!(start(folder.path(), "a", false).unreliable().len(), 4);
+    }
+
+    #[test]
+    fn the_frozen_checks_file_opens_and_is_written_back_unchanged() {
+        let frozen = include_str!("../../../tests/fixtures/checks-state-1/checks.state");
+        let folder = tempfile::tempdir().unwrap();
+        std::fs::write(folder.path().join(FILE), frozen).unwrap();
+        let checks = start(folder.path(), "a", false);
+        let found = Vec::from_iter(checks.unreliable().iter().map(|it| it.check));
+        assert_eq!(found, [Check::Device, Check::HasData]);
+        assert_eq!(checks.0.borrow().text(), frozen);
+    }
+}
