@@ -21,6 +21,12 @@ use crate::telemetry::Readings;
 use crate::toolkit::agent_state::AgentState;
 use crate::voter::monitor::Seen;
 
+/// For this long after its start, an unconfirmed probe of another member is repeated between its rounds.
+/// Members often start just after their agents, and one that crashes soon after must have been seen up.
+const EAGER_FOR: Duration = Duration::from_secs(60);
+/// The pause between those repetitions. A probe that takes over a fifth of it is not repeated.
+const EAGER_PAUSE: Duration = Duration::from_millis(100);
+
 /// The agent's probes. Each member has its own task, so that one that hangs delays no other.
 pub(super) struct Probes {
     cluster: ClusterId,
@@ -167,13 +173,27 @@ impl Prober {
         takes_part.then_some(note.observed)
     }
 
+    /// Repeats `probe` until it passes. These failures do not count towards a suspicion.
+    async fn until_up(&self, probe: &Probe) {
+        loop {
+            tokio::time::sleep(EAGER_PAUSE).await;
+            if probe.read(self.timeout).await == Reading::Up {
+                return;
+            }
+        }
+    }
+
     async fn run(self, member: MemberId, probe: Probe) {
         let mut tick = tokio::time::interval(self.interval);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         let mut warned = None;
         let mut dispute = Dispute::default();
+        let (started, mut is_eager) = (tokio::time::Instant::now(), false);
         loop {
-            tick.tick().await;
+            tokio::select! {
+                _ = tick.tick() => {}
+                () = self.until_up(&probe), if is_eager => {}
+            }
             let began = tokio::time::Instant::now();
             let participated = self.participated(&member);
             let Examination { reading, warning } = probe.examine(self.timeout).await;
@@ -182,6 +202,10 @@ impl Prober {
             if let Some(standing) = dispute.judge(reading, participated, self.clock.now()) {
                 self.agent.confirmations().record(Check::Probe, &member, standing);
             }
+            is_eager = member != self.own.0
+                && started.elapsed() < EAGER_FOR
+                && began.elapsed() < EAGER_PAUSE / 5
+                && self.agent.confirmations().counts(Check::Probe, &member).is_err();
             if let Some(why) = warning.as_ref().filter(|_| warning != warned) {
                 tracing::warn!(%member, %why, "the member is alive, but its health cannot be checked");
             }
