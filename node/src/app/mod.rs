@@ -61,7 +61,7 @@ use crate::execute::starter::Starter;
 use crate::execute::work::Worker;
 use crate::execute::{Executor, process_nonce};
 use crate::gate::stopper::Stopper;
-use crate::gate::{Gatekeeper, GatekeeperContext, Holding, Who};
+use crate::gate::{Gatekeeper, GatekeeperContext, Holding};
 use crate::host::clock::Clock;
 use crate::host::hold::Standstill;
 use crate::host::identity::HostIdentity;
@@ -200,13 +200,8 @@ impl Agent {
             TrustKeeper::new(trust, config.cluster.clone(), journal.clone(), clock.clone());
 
         adapters.attach(view.clone(), &config.data_dir);
-        let who = Who {
-            cluster: config.cluster.clone(),
-            member: config.member.clone(),
-            agent: config.name.clone(),
-        };
         let context = GatekeeperContext {
-            who,
+            who: parts::who(&config),
             journal: journal.clone(),
             permits: permits.clone(),
             clock: clock.clone(),

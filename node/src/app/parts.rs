@@ -17,8 +17,8 @@ use tokio::sync::watch;
 use super::AgentError;
 use crate::adapters::Adapters;
 use crate::config::{Config, EndpointConfig};
-use crate::gate::Gate;
 use crate::gate::stopper::{Brake, Means, Stopper};
+use crate::gate::{Gate, Who};
 use crate::host::clock::Clock;
 use crate::host::hold::{Standstill, StopDelivery};
 use crate::host::identity::HostIdentity;
@@ -82,6 +82,15 @@ pub(super) fn host_identity(
 /// Returns the agent's vote guard, which lies in its data directory.
 pub(super) fn guard(config: &Config, signer: &NoteSigner) -> Guard {
     Guard::beside(&config.vote_key).in_directory(&config.data_dir, signer.vkey())
+}
+
+/// Returns the names by which the gate knows this member and its agent.
+pub(super) fn who(config: &Config) -> Who {
+    Who {
+        cluster: config.cluster.clone(),
+        member: config.member.clone(),
+        agent: config.name.clone(),
+    }
 }
 
 pub(super) fn endpoints(config: &Config) -> impl Iterator<Item = Endpoint> {
