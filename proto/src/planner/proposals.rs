@@ -7,12 +7,19 @@ use super::service::Service;
 use super::state::{ClusterState, is_start};
 use crate::pb::v1::{Proposal, ProposalState};
 
+/// Returns whether an approved proposal waits for something that may take another text to mend.
+fn is_held_up(proposal: &Proposal) -> bool {
+    proposal
+        .waiting_for
+        .iter()
+        .any(|wait| matches!(wait.rule.as_str(), "preflight" | "stop-proven"))
+}
+
 /// Returns whether votes can complete a declaration. Only `system start` completes a start that its
 /// operator has not approved, or that its preflight holds up, as after a member has moved on.
 pub(super) fn awaits_votes(proposal: &Proposal) -> bool {
     let is_approved = proposal.tally.as_ref().is_some_and(|tally| tally.operators_have > 0);
-    let mut rules = proposal.waiting_for.iter().map(|wait| wait.rule.as_str());
-    !is_start(proposal) || is_approved && !rules.any(|it| matches!(it, "preflight" | "stop-proven"))
+    !is_start(proposal) || is_approved && !is_held_up(proposal)
 }
 
 /// Returns whether `first` makes `second` needless: both ask for the same act, and `first` has come
@@ -46,7 +53,7 @@ impl ClusterState {
     /// Returns whether an undecided proposal needs no votes, because another does or has done its job.
     pub(super) fn is_spare(&self, proposal: &Proposal) -> bool {
         let mut all = self.answers.running.iter().chain(&self.answers.proposals);
-        all.any(|other| takes_precedence(other, proposal))
+        all.any(|other| !is_held_up(other) && takes_precedence(other, proposal))
             || proposal.kind == Kind::DeclareDead.as_str() && self.is_recovered()
     }
 }

@@ -7,7 +7,7 @@
 //! | `system ADAPTER`, `rules N`, `bft` | the charter; by default, a system that declares, under version 3 |
 //! | `recovery WORDS` | the agents' fact of that name: `first`, `cold`, `declare`, `has-run` |
 //! | `verdict STATE [CAUSE]` | the coordinator's verdict; by default none, as from an older one |
-//! | `proposal ID KIND TARGET [start] [signed] [approved] [running] [lacks=OPERATOR]...` | oldest first |
+//! | `proposal ID KIND TARGET [start] [signed] [approved] [held-up] [running] [lacks=OPERATOR]...` | oldest first |
 //! | `slot KIND TARGET [stuck] [awaits=MEMBER]` | the decision in the slot |
 //! | `declared STATE [by=MEMBER] [rollback]` | a declaration as the coordinators list it, oldest first |
 //! | `log start`, `log declaration`, `log new-host MEMBER` | effective changes of the verified log, which has four members. The start is the one that is planned at that point |
@@ -30,7 +30,7 @@ use quorate_attest::reading::ClusterReadings;
 use quorate_attest::start::{RECOVERY_FACT, START_PARAM};
 use quorate_proto::pb::v1::{
     Action, ClusterStatus, ClusterVerdict, Decision, DecisionState, Execution, Param, Proposal,
-    ProposalState, ServiceState, Tally, ValidatorRole, Voter,
+    ProposalState, Refusal, ServiceState, Tally, ValidatorRole, Voter,
 };
 use quorate_proto::planner::{Answers, ClusterState, Renderer, StartNeed, VerifiedLog};
 use quorate_proto::wkt::Timestamp;
@@ -217,6 +217,10 @@ fn propose(answers: &mut Answers, mut proposal: Proposal, words: &[&str]) {
             }
             "signed" => tally.operators_have = 1,
             "approved" => proposal.set_state(ProposalState::Approved),
+            "held-up" => {
+                let rule = "preflight".to_owned();
+                proposal.waiting_for.push(Refusal { rule, ..Refusal::default() });
+            }
             "running" => proposal.set_state(ProposalState::Decided),
             _ => tally.missing.push(Voter {
                 name: format!("{NETWORK}/operator/{}", word.strip_prefix("lacks=").expect(word)),
