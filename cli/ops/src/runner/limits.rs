@@ -27,11 +27,15 @@ pub struct Limits {
 
 /// Returns the most data that an approval of `proposal` lets its executors give up.
 fn approved_loss(proposal: &Proposal, preflights: &[pb::Preflight]) -> AcceptedLoss {
+    // An agent that could not fetch the positions states no loss either.
+    let is_lossless = |preflight: &pb::Preflight| {
+        preflight.loss.is_empty() && preflight.checks.iter().all(|check| check.name != "positions")
+    };
     // The text of a routine rejoin states no loss, which alone would count as an unknown one.
     let is_routine = proposal.kind == Kind::Readmit
         && proposal.params(ACCEPT_LOSS_PARAM).next().is_none()
         && preflights.len() >= proposal.executor.len()
-        && preflights.iter().all(|preflight| preflight.loss.is_empty());
+        && preflights.iter().all(is_lossless);
     if is_routine { AcceptedLoss::UpTo(Loss::NONE) } else { AcceptedLoss::of(proposal) }
 }
 
@@ -142,6 +146,11 @@ mod tests {
         assert!(limits.check(&rejoin, &found("")).is_ok());
         assert!(limits.check(&rejoin, &found("unknown")).is_err());
         assert!(limits.check(&rejoin, &[]).is_err());
+        let mut unread = found("");
+        unread[0]
+            .checks
+            .push(pb::PreflightCheck { name: "positions".to_owned(), ..Default::default() });
+        assert!(limits.check(&rejoin, &unread).is_err());
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::MemberId;
+use quorate_attest::preflight::Loss;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
@@ -111,6 +112,8 @@ impl Guide<'_> {
         let mut intent =
             Intent::new(Kind::Readmit, target.clone(), &self.cluster, "back to full size");
         intent.rejoin.join = agenda.advises(|it| matches!(it, Operation::Rejoin(_)));
+        // A text without a limit accepts an unknown loss, which a later preflight may still find.
+        intent.accept_loss = self.args.accept_loss.filter(|limit| !limit.covers(Loss::UNKNOWN));
         let (key, _) = self.keys()?.swap_remove(0);
         let submit = one_vote(key, self.consent(&target, &Attested::NONE)?);
         self.propose(intent, submit, &Attested::NONE, agenda).await.map(Some)
