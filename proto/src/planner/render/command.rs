@@ -137,10 +137,11 @@ impl Renderer {
         command.arguments().into_iter().map(str::to_owned).collect()
     }
 
-    /// Lists the words in [`Self::arguments`] that the reader replaces with a new host's address.
+    /// Lists the words in [`Self::arguments`] that the reader has to replace.
     #[doc(hidden)]
     pub fn placeholders(operation: &Operation) -> &'static [&'static str] {
-        if matches!(operation, Operation::Join { .. }) { &["HOST", "PORT"] } else { &[] }
+        let Operation::Join { network, .. } = operation else { return &[] };
+        if network.is_some() { &["HOST", "PORT"] } else { &["NETWORK", "HOST", "PORT"] }
     }
 
     /// Completes a command that talks to the coordinators as the reader.

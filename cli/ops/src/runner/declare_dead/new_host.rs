@@ -134,7 +134,8 @@ fn daemons(accepted: &Accepted, member: &str, directory: &Path) -> Vec<Next> {
             let why =
                 format!("Have your authority sign {folder}/tls.csr, and install the certificate:");
             let line = shell::quorate("tls install").argument(&folder).argument("CERTIFICATE");
-            steps.push(Next::new(Place::NewHost, Some(member), &why, &line.option("--ca", "CA")));
+            let install = Next::new(Place::NewHost, Some(member), &why, &line.option("--ca", "CA"));
+            steps.push(install.with_placeholders(&["CERTIFICATE", "CA"]));
         }
         let role = joined.identity.role();
         let line =
