@@ -46,9 +46,11 @@ impl Advice {
         self.when == when.word()
     }
 
-    /// Returns whether the step may change once a disk has been read.
-    pub(super) fn awaits_disk(&self) -> bool {
-        self.cautions.iter().any(|caution| caution == "disk-being-read")
+    /// Returns the command that has the survivor's disk read, if this step asks for that first.
+    pub(super) fn disk_request(&self) -> Option<&str> {
+        let is_unread = self.cautions.iter().any(|caution| caution == "disk-being-read");
+        super::printed::find(&self.why, "proposal create rejoin")
+            .filter(|_| is_unread && self.operation != Operation::StartMember)
     }
 
     /// Returns whether the operator may attest that the hosts stay off.

@@ -18,6 +18,9 @@ pub trait DiskOpener: Send + Sync {
     ///
     /// Returns `false` if there is no result, because the member runs or its files are changing.
     async fn open_disk(&self) -> bool;
+
+    /// Reads an unread disk within a few seconds, just before a decided start of its member.
+    async fn open_before_start(&self);
 }
 
 /// The role of an adapter that reads its own member's role, history and position.

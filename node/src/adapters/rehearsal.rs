@@ -1,6 +1,6 @@
 //! Checks, while the cluster is healthy, that this agent could restart its member, make it the survivor
 //! of a declaration and execute a failover (*true-forecast*). It runs the real preflights with their real
-//! limits. Nothing in the guarded system changes, except by the reading of a stopped member's disk.
+//! limits. Nothing in the guarded system changes.
 
 mod cluster;
 mod failover;
@@ -45,7 +45,6 @@ pub(crate) struct Rehearsal<'a> {
 impl Rehearsal<'_> {
     /// Adds the checks `gate`, `restart`, `declare-dead`, `fence`, `failover`, `reading`, `disk-reading` and `adapter`.
     pub(crate) async fn run(&self, inspection: &mut Inspection) {
-        Box::pin(self.open_disk()).await;
         inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
         inspection.checks.push(self.gate(inspection.declares).await);
         inspection.checks.extend(self.start_programs().await);

@@ -3,6 +3,7 @@
 use quorate_attest::history::Orders;
 use quorate_attest::mutant;
 use quorate_attest::preflight::{self, AcceptedLoss, Loss, PreflightFailure};
+use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use tokio::sync::watch;
@@ -12,7 +13,7 @@ use super::preflight::start;
 use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
 use crate::action::{Adapter, Precondition, Preflight, Prepared, measure_preflight};
-use crate::reading::{Discard, Forecast, Readings};
+use crate::reading::{Discard, Forecast, Readings, restarts_no_writer};
 
 impl Executor {
     /// Returns the access to the cluster's readings. Outside a running agent it lacks the own member's.
@@ -25,6 +26,17 @@ impl Executor {
             clock: self.clock.clone(),
             memory: watch::channel(Default::default()).1,
         })
+    }
+
+    /// Returns the reading of a disk that is otherwise read only on request, if a restart is due on it.
+    async fn read_before_restart(&self, kind: Kind) -> Option<Reading> {
+        let opener = self.adapters.disk_opener().filter(|_| kind == Kind::Restart)?;
+        if !self.adapters.is_member_stopped().await {
+            return None;
+        }
+        opener.open_before_start().await;
+        let reader = self.adapters.reader()?;
+        reader.read_disk(self.deadlines.measure).await.ok()
     }
 
     /// Adds the cluster's state to the witness, and checks that the action stays within the voted loss
@@ -56,6 +68,7 @@ impl Executor {
             measured =
                 Some(measure_preflight(adapter, action, plan, self.deadlines.measure).await?);
         }
+        let disk = Box::pin(self.read_before_restart(proposal.kind)).await;
         let mut all = match readings.fetch(history).await {
             Ok(all) => all,
             Err(_) if discard.is_none() && proposal.kind != Kind::UnisolateMember => return Ok(()),
@@ -97,9 +110,11 @@ impl Executor {
             }
         }
         let reader = (self.adapters.reader(), self.deadlines.measure);
-        prepared
-            .preconditions
-            .extend(readings.check_start((&order.action, own), &all, reader).await);
+        let one_writer = match &disk {
+            Some(disk) => restarts_no_writer(&all, own, disk),
+            None => readings.check_start((&order.action, own), &all, reader).await,
+        };
+        prepared.preconditions.extend(one_writer);
         let ended = ended_by(charter, proposal, &order.action);
         let forecast =
             forecast.or_else(|| Forecast::of_rejoin((proposal, own), (&all, &readings, history)));

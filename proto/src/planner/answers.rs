@@ -20,6 +20,8 @@ pub struct System {
     pub reseats: bool,
     /// Whether a rejoin moves the member's old data aside by itself.
     pub keeps_old_data: bool,
+    /// Whether a stopped member's disk is read only on request, because the reader may write.
+    pub reads_on_request: bool,
     /// Whether it has one primary, which a standby replaces.
     pub fails_over: bool,
     /// Whether it is a chain.

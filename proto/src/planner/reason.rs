@@ -109,7 +109,7 @@ pub enum Caution {
     Behind { member: MemberId, by: u64 },
     UnrelatedData,
     ForeignData(MemberId),
-    DiskBeingRead(MemberId),
+    DiskBeingRead { member: MemberId, needs_request: bool },
     KeepFenced(Vec<MemberId>),
     KeepPoweredOff(Vec<MemberId>),
     MayAttestStaysOff { saves_seconds: u64 },

@@ -116,6 +116,7 @@ pub fn system(adapter: &str) -> System {
     system.rejoins = declaration.is_some();
     system.reseats = declaration.is_some_and(|it| it.reseats());
     system.keeps_old_data = adapter == systems::file::NAME;
+    system.reads_on_request = adapter == systems::file::NAME;
     system.fails_over =
         profile.and_then(|it| it.template.as_ref()).is_some_and(|it| it.fails_over());
     system.is_chain = profile.is_some_and(|profile| profile.is_chain);

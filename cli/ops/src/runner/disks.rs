@@ -8,7 +8,6 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
-use quorate_node::systems;
 use quorate_proto::planner::Member;
 use tokio::time::Instant;
 
@@ -32,9 +31,10 @@ pub(super) async fn read_disks(
     is_due: fn(&Member) -> bool,
     console: &dyn Console,
 ) -> Result<bool, Failure> {
-    let has_system_file =
-        charter.cluster(cluster).is_some_and(|line| line.adapter.as_str() == systems::file::NAME);
-    let Some(identity) = session.identity.as_ref().filter(|_| has_system_file) else {
+    let needs_request = charter
+        .cluster(cluster)
+        .is_some_and(|line| read::system(line.adapter.as_str()).reads_on_request);
+    let Some(identity) = session.identity.as_ref().filter(|_| needs_request) else {
         return Ok(false);
     };
     let list_due = || async {

@@ -50,12 +50,15 @@ impl Operator<'_, '_> {
         } else {
             self.waits.remove("election");
         }
-        if !advice.iter().any(|step| step.awaits_disk()) {
+        if advice.iter().all(|step| step.disk_request().is_none()) {
             self.waits.remove("disk");
         }
         for step in &advice {
-            if step.awaits_disk() && !is_starting && !self.has_waited("disk", DISK_MAX) {
-                self.run(Host::WORKSTATION, self.next(&step.why, "doctor")?, COMMAND_MAX);
+            if let Some(request) = step.disk_request()
+                && !is_starting
+                && !self.has_waited("disk", DISK_MAX)
+            {
+                self.run(Host::WORKSTATION, request, COMMAND_MAX);
                 return Ok(false);
             }
             if let Some(has_acted) = self.take(page, step, goal, &mut is_starting)? {

@@ -5,22 +5,12 @@ use quorate_proto::pb::v1::HostCheck;
 
 use super::Rehearsal;
 use crate::action::{MemberReader, PREFLIGHT_MAX};
-use crate::host::held::{self, HeldFile};
 use crate::host::patience;
 use crate::probe;
 
 const FIX: &str = "correct this on the member's host; until then a recovery cannot state its loss";
 
 impl Rehearsal<'_> {
-    /// Runs a reader that may write, unless a hold shows that somebody may be working on the files.
-    pub(super) async fn open_disk(&self) {
-        let hold = self.adapters.agent().data_dir().map(held::read);
-        if matches!(hold, Ok(Ok(HeldFile::None))) {
-            // The check `disk-reading` reports a reading that takes longer.
-            let _late = tokio::time::timeout(PREFLIGHT_MAX, self.adapters.open_disk()).await;
-        }
-    }
-
     pub(super) async fn readings(&self) -> Vec<HostCheck> {
         let Some(reader) = self.adapters.reader() else { return Vec::new() };
         let (running, disk) = tokio::join!(self.read_running(reader), self.read_disk(reader));
@@ -57,7 +47,7 @@ impl Rehearsal<'_> {
                     Some(DiskProblem::Pending) => vec![HostCheck::warning(
                         NAME,
                         "the member's disk has not been read, because that may change its files",
-                        "end any work on the files, release any hold, and run this again",
+                        "once nobody works on the files, follow `quorate status`",
                     )],
                     _ => vec![unreadable(&why)],
                 };

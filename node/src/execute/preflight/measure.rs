@@ -126,6 +126,9 @@ impl Measurer {
             let own = self.readings.own();
             start::disk_in(own.as_ref(), "the survivor")
                 .map_err(|why| Check::new(CheckResult::Unknown, "stopped", &why))?;
+        } else if purpose == Purpose::Opened {
+            requests::check_survivor(&self.adapters, &self.readings, proposal)
+                .map_err(|why| Check::new(CheckResult::Unknown, "readable", why))?;
         }
         let measured = match self.adapters.named_by(&line.adapter, action.kind) {
             Ok(adapter) => {

@@ -28,6 +28,22 @@ fn weighs_data(proposal: &Proposal, agent: &KeyName) -> bool {
     proposal.kind == Kind::DeclareDead || replaces_data && proposal.executor.contains(agent)
 }
 
+/// Checks that the declaration `proposal` does not go on from an unread disk. Its decision would
+/// declare the other members dead before that disk proves damaged.
+pub(super) fn check_survivor(
+    adapters: &Adapters,
+    readings: &Readings,
+    proposal: &Proposal,
+) -> Result<(), &'static str> {
+    let problem = readings.own().and_then(|note| note.reading.disk_problem());
+    let is_unread = adapters.disk_opener().is_some() && problem == Some(DiskProblem::Pending);
+    if is_unread && proposal.kind == Kind::DeclareDead {
+        return Err("its disk is not read yet; if this lasts, end any work on its files, and \
+                    propose this again");
+    }
+    Ok(())
+}
+
 /// Reads the disk for a dry run of `proposal`, and waits until the agent reports the result.
 pub(super) async fn read_for_dry_run(
     adapters: &Adapters,

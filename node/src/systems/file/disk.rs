@@ -18,10 +18,10 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::adapter::FileAdapter;
+use super::adapter::{FileAdapter, PATIENCE};
 use super::settings::Source;
 use crate::action::DiskOpener;
-use crate::host::held;
+use crate::host::held::{self, HeldFile};
 use crate::host::orphan::kill_orphans;
 use crate::toolkit::wait::Wait;
 
@@ -93,6 +93,18 @@ impl DiskOpener for FileAdapter {
         }
         let this = self.clone();
         tokio::spawn(async move { Box::pin(this.open_if_settled()).await }).await.unwrap_or(false)
+    }
+
+    async fn open_before_start(&self) {
+        let is_free = matches!(held::read(&self.here.state), Ok(HeldFile::None));
+        let unread = Box::pin(self.read_stopped()).await.err();
+        if is_free && unread.as_deref().and_then(DiskProblem::decode) == Some(DiskProblem::Pending)
+        {
+            let mut last = self.disk.take(PATIENCE).await;
+            if let Err(why) = Box::pin(self.read_held(&mut last, PATIENCE)).await {
+                tracing::warn!(%why, "cannot read the member's disk before its start");
+            }
+        }
     }
 }
 

@@ -72,7 +72,12 @@ impl FileAdapter {
     /// its probe outside the cluster, and a member that answers is not rejoined.
     async fn lacks_data(&self, has_data: bool) -> Option<Precondition> {
         let own = self.agent.readings().and_then(|readings| readings.own());
-        let last = own.and_then(|note| Some((note.source, note.reading.position?)));
+        let mut last = own.and_then(|note| Some((note.source, note.reading.position?)));
+        // The agent reports no new reading of the disk while it executes a decision.
+        if self.is_restarting() && matches!(last, None | Some((_, 0))) {
+            let disk = Box::pin(self.read_stopped()).await.ok().and_then(|disk| disk.position);
+            last = disk.map(|position| (Source::Disk, position)).or(last);
+        }
         let why = match Data::of(has_data, last) {
             Data::Present => return None,
             Data::Lost => "has lost its data, which no restart brings back",

@@ -38,7 +38,7 @@ impl ClusterState {
         };
         let mut holds: Vec<PlannedStep> = running.into_iter().map(hold).collect();
         let Some(first) = holds.first_mut() else { return vec![self.declare(best).when(when)] };
-        first.cautions.extend(being_read(best).into_iter().chain(self.known_loss(best)));
+        first.cautions.extend(self.being_read(best).into_iter().chain(self.known_loss(best)));
         holds
     }
 
@@ -75,16 +75,19 @@ impl ClusterState {
             }),
             (self.unrelated_members(survivor) > 0).then_some(Caution::UnrelatedData),
             self.known_loss(survivor),
-            being_read(survivor),
+            self.being_read(survivor),
             (!reseats && !survivor.is_up()).then_some(Caution::MayNeedBackup),
         ];
         let reason = if reseats { Reason::Reseats } else { Reason::GoesOnAlone };
         let cautions = cautions.into_iter().flatten().collect();
         PlannedStep { cautions, ..Operation::Declare(declare).because(reason) }
     }
-}
 
-/// Returns a warning if the disk of `member` may yet prove unreadable.
-fn being_read(member: &Member) -> Option<Caution> {
-    member.is_being_read().then(|| Caution::DiskBeingRead(member.id.clone()))
+    /// Returns a warning if the disk of `member` may yet prove unreadable or foreign.
+    pub(super) fn being_read(&self, member: &Member) -> Option<Caution> {
+        let needs_request = self.answers.system.reads_on_request;
+        member
+            .is_being_read()
+            .then(|| Caution::DiskBeingRead { member: member.id.clone(), needs_request })
+    }
 }

@@ -77,6 +77,12 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
         });
         plan.steps
             .push(Operation::Collect.because(Reason::NoCoordinatorQuorum).when(When::IfHostLost));
+    } else if state.answers.system.reads_on_request {
+        for step in &mut plan.steps {
+            if let Operation::StartMember(id) = &step.operation {
+                step.cautions.extend(state.member(id.as_str()).and_then(|it| state.being_read(it)));
+            }
+        }
     }
     Some(plan)
 }

@@ -83,9 +83,16 @@ fn caution(caution: &Caution, reason: &Reason, name: &str) -> String {
         Caution::ForeignData(member) => {
             format!("{member} holds the data of another cluster, so do not start it.\n")
         }
-        Caution::DiskBeingRead(member) => format!(
-            "The disk of {member} has not been read, which may change this advice. Run \
-             `quorate doctor` first, and look again.\n"
+        Caution::DiskBeingRead { member, needs_request: false } => format!(
+            "The disk of {member} is still being read, which may change this advice. Look again \
+             first.\n"
+        ),
+        Caution::DiskBeingRead { member, needs_request: true } => format!(
+            "The disk of {member} has not been read, and may hold damaged or foreign data. Once \
+             nobody works on its files, have it read with `{} --dry-run`, and look again first.\n",
+            quorate("proposal create rejoin")
+                .argument(format_args!("member:{member}"))
+                .option("--reason", "read its disk")
         ),
         Caution::KeepFenced(members) => format!(
             "A fencing device reports {} as off. Leave it so until {name} {until}. Some devices \

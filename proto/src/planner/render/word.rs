@@ -58,7 +58,7 @@ impl Caution {
             Self::Behind { .. } => "behind",
             Self::UnrelatedData => "unrelated-data",
             Self::ForeignData(..) => "foreign-data",
-            Self::DiskBeingRead(..) => "disk-being-read",
+            Self::DiskBeingRead { .. } => "disk-being-read",
             Self::KeepFenced(..) => "keep-fenced",
             Self::KeepPoweredOff(..) => "keep-powered-off",
             Self::MayAttestStaysOff { .. } => "may-attest-stays-off",

@@ -12,7 +12,7 @@ put 1 one
 
 hold 3
 printf '%s\n' other write > "$(data 3)/log"
-# The dry run has the disk read.
+eventually says 'disk of n3 has not been read.*rejoin member:n3 .*--dry-run' quorate status
 quorate proposal create rejoin member:n3 --reason test --dry-run || true
 eventually says 'n3 holds the data of another cluster, so do not start it' quorate status
 holds 'all(.recovery[].next[]; .action != "start-member")' status

@@ -14,10 +14,10 @@ eventually reported 2 3
 hold 3
 touch "$(data 3)/copied"
 eventually says 'it is stopped, and its disk has not been read' quorate status -o json
+eventually quorate agent release --config "$(config 3)" --wait
 quorate doctor > said || true
 has 'disk has not been read, because'
 test ! -e "$(data 3).reads"
-eventually quorate agent release --config "$(config 3)" --wait
 
 touch broken
 kill_member 1
