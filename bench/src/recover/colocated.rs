@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep};
 
 use super::site::{COORDINATOR_PORT, LOST, MEMBERS, SURVIVOR, Site};
 
-/// The time for which the old hosts are watched after their gates have refused.
+/// The time for which the old hosts are watched after their gates have stayed closed.
 const WATCHED: Duration = Duration::from_secs(20);
 /// The time that the old coordinators get to elect a leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(90);

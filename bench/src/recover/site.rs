@@ -31,6 +31,8 @@ pub(super) const LOST: [usize; 2] = [1, 2];
 pub(super) const COORDINATOR_PORT: u16 = 7700;
 /// The exit code of a gate that refuses.
 const GATE_REFUSED: i32 = 7;
+/// The time for which a gate that waits for other hosts must stay closed.
+const GATE_WATCHED: Duration = Duration::from_secs(60);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
@@ -305,10 +307,17 @@ impl Site {
         self.spawn(at, "agent", MEMBERS[at], self.agent_config(at).as_ref())
     }
 
-    /// Tries to start member `at` from its old disk, which its gate must refuse.
+    /// Tries to start member `at` from its old disk, which its gate must refuse or keep waiting.
     pub(super) async fn expect_closed_gate(&self, at: usize) -> Result<()> {
         let words = ["agent", "start-member", "--config", &self.agent_config(at)];
-        let (status, name) = (self.run(Some(at), &words).await?.status, MEMBERS[at]);
+        let name = MEMBERS[at];
+        let Ok(output) = tokio::time::timeout(GATE_WATCHED, self.run(Some(at), &words)).await
+        else {
+            ensure!(self.etcd.is_down(at).await, "the old {name} has started etcd");
+            return self
+                .note(&format!("the start of the old {name} still waits, and is cancelled"));
+        };
+        let status = output?.status;
         let is_refused = status.code() == Some(GATE_REFUSED);
         ensure!(is_refused, "the start of the old {name} ended with {status}");
         Ok(())
