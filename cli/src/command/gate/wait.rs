@@ -2,10 +2,6 @@
 //!
 //! Waiting grants nothing: every round decides anew, and no lock is kept between two rounds.
 
-use std::os::unix::fs::MetadataExt as _;
-use std::os::unix::process::CommandExt as _;
-use std::path::PathBuf;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_node::config::Config;
@@ -23,6 +19,9 @@ use crate::service::notify_systemd;
 pub(in crate::command) const ROUND: Duration = Duration::from_millis(500);
 /// The longest wait of a normal boot. Until then, no permit is requested.
 const NORMAL_WAIT: Duration = Duration::from_secs(10);
+/// The time after which a new request replaces the last. A permit has no expiry of its own, and one
+/// that was signed before a declaration would otherwise start the member at any later time.
+const REQUEST_LIFETIME: Duration = Duration::from_secs(3_600);
 /// The start timeout that a unit has left after each round, and so for the member's own start.
 const START_TIMEOUT_US: u32 = 15 * 60 * 1_000_000;
 
@@ -92,9 +91,13 @@ pub(super) fn until_decided(
     env: &Env,
 ) -> Result<Result<Allowed, Closed>, Failure> {
     let mut waiter = Waiter::new(gate, env);
-    let program = OwnProgram::find();
-    let mut has_request = false;
+    let mut requested: Option<Instant> = None;
+    let request =
+        |gate: &mut Gate| permit::request(gate, None, config, env).ok().map(|()| Instant::now());
     let decided = loop {
+        if requested.is_some_and(|at| at.elapsed() >= REQUEST_LIFETIME) {
+            requested = request(gate).or(requested);
+        }
         let status = gate.check_hosts();
         let cause = if waiter.awaits_hosts(gate, &status) {
             status.to_string()
@@ -109,13 +112,13 @@ pub(super) fn until_decided(
                         break Ok(allowed);
                     }
                     // A permit may have been used up.
-                    has_request = false;
+                    requested = requested.and_then(|at| request(gate).or(Some(at)));
                     status.to_string()
                 }
                 Err(closed) if waiter.can_pass(&closed) => {
-                    let is_due = !has_request && waiter.began.elapsed() >= NORMAL_WAIT;
+                    let is_due = requested.is_none() && waiter.began.elapsed() >= NORMAL_WAIT;
                     if is_due && matches!(closed, Closed::Liftable { .. }) {
-                        has_request = permit::request(gate, None, config, env).is_ok();
+                        requested = request(gate);
                     }
                     format!("waiting: {}", Refusal::from(closed))
                 }
@@ -130,34 +133,9 @@ pub(super) fn until_decided(
         ]);
         waiter.report(cause);
         std::thread::sleep(ROUND);
-        if let Some(program) = &program {
-            program.follow_upgrade();
-        }
     };
     if !waiter.said.is_empty() {
         notify_systemd(&[NotifyState::Status("")]);
     }
     Ok(decided)
-}
-
-/// The file from which this process was started.
-struct OwnProgram {
-    path: PathBuf,
-    inode: u64,
-}
-
-impl OwnProgram {
-    fn find() -> Option<Self> {
-        let path = std::env::current_exe().ok()?;
-        Some(Self { inode: path.metadata().ok()?.ino(), path })
-    }
-
-    /// Continues as the file that has replaced this one, if any: an upgraded agent may write a
-    /// state that this version cannot read.
-    fn follow_upgrade(&self) {
-        if self.path.metadata().is_ok_and(|file| file.ino() != self.inode && file.len() > 0) {
-            // This fails while the file is being written, and the next round tries again.
-            let _busy = Command::new(&self.path).args(std::env::args_os().skip(1)).exec();
-        }
-    }
 }
