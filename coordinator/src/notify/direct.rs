@@ -52,7 +52,7 @@ pub(super) async fn run(notifier: Notifier, verdicts: Verdicts, hosts: Wait) {
         let mut services = streaks.see(&all, notifier.handle.clock().now());
         discard_old_starts(&mut services, &notifier.own.read());
         discard_old_starts(&mut services, &notifier.outboxes.read());
-        host_waits.explain(&mut services, &hosts.report(), Instant::now());
+        host_waits.see(&mut services, &hosts.report(), Instant::now());
         let services = Arc::new(services);
         notifier.services.send_replace(Arc::clone(&services));
         let contact = if !notifier.handle.may_be_behind() {

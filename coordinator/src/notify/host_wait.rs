@@ -1,37 +1,30 @@
-//! The page of an outage while shared hosts wait for a missing one.
-//!
-//! The verdict sees only members that do not run, and may name a declaration. But their gates are
-//! waiting, and their data is intact.
+//! Keeps the page of an outage unchanged while members start after the wait of shared hosts.
 
 use std::{collections::BTreeMap, time::Duration};
 
-use quorate_attest::{id::ClusterId, reading::Cause, shell};
+use quorate_attest::{id::ClusterId, reading::Cause};
 use quorate_proto::pb::v1::{HostReport, HostStatus};
 use tokio::time::Instant;
 
-use super::{
-    event::clip,
-    service::{Condition, Facts, Services},
-};
+use super::service::{Condition, Services};
+use crate::tasks::host_wait::needs_permits;
 
 /// The time that members get to start after the wait, before the page names another command.
 const START_WITHIN: Duration = Duration::from_secs(30);
-/// The most bytes of the verdict before the description of the wait.
-const VERDICT_BYTES_MAX: usize = 240;
 
 /// The clusters whose pages ask for permits, each with the last time at which it did.
 #[derive(Default)]
 pub(super) struct HostWaits(BTreeMap<ClusterId, Instant>);
 
 impl HostWaits {
-    /// Adds the wait in this coordinator's `report` to each outage.
-    pub(super) fn explain(&mut self, services: &mut Services, report: &HostReport, now: Instant) {
+    /// Takes this coordinator's next `report`, and marks an outage as unclear right after a wait.
+    pub(super) fn see(&mut self, services: &mut Services, report: &HostReport, now: Instant) {
         self.0.retain(|_, asked| now.saturating_duration_since(*asked) < START_WITHIN);
         for (cluster, service) in services {
             if service.condition == Condition::Up || service.has_cause(Cause::TwoWriters) {
                 self.0.remove(cluster);
             } else if report.status() == HostStatus::Waiting {
-                if describe(&mut service.facts, report) && service.is_out() {
+                if needs_permits(report) && service.is_out() {
                     self.0.insert(cluster.clone(), now);
                 }
             } else if self.0.contains_key(cluster) {
@@ -39,30 +32,6 @@ impl HostWaits {
             }
         }
     }
-}
-
-/// Adds the wait to `facts`, and returns whether permits would help. A minority of the hosts has no
-/// quorum even with permits, so it keeps the verdict's command.
-fn describe(facts: &mut Facts, report: &HostReport) -> bool {
-    let missing = report.hosts.iter().filter(|host| !report.confirmed.contains(host));
-    let missing: Vec<String> = missing.map(u64::to_string).collect();
-    let hosts = if missing.len() == 1 { "host of coordinator" } else { "hosts of coordinators" };
-    facts.verdict = format!(
-        "{}. After a restart, the shared hosts wait for the {hosts} {}, and start no member until \
-         then. The wait ends by itself once every host is back",
-        clip(&facts.verdict, VERDICT_BYTES_MAX),
-        missing.join(", ")
-    );
-    let has_majority = missing.len() * 2 < report.hosts.len();
-    if has_majority {
-        facts.verdict += &format!(
-            ". To go on without a host that was not recovered alone, {} operators each run this \
-             page's command",
-            report.permits_needed
-        );
-        facts.command = shell::quorate("hosts permit").into();
-    }
-    has_majority
 }
 
 #[cfg(test)]
@@ -77,12 +46,14 @@ mod tests {
             hosts: vec![1, 2, 3],
             confirmed: confirmed.to_vec(),
             status: status.into(),
-            permits_needed: 2,
             ..HostReport::default()
         };
         let mut scene = Scene::new(Condition::Down, 0);
+        if needs_permits(&report) {
+            "quorate hosts permit".clone_into(&mut scene.service.facts.command);
+        }
         let mut services = Services::from([(scene.cluster.clone(), scene.service.clone())]);
-        waits.explain(&mut services, &report, now);
+        waits.see(&mut services, &report, now);
         scene.service = services[&scene.cluster].clone();
         scene
     }
@@ -92,21 +63,10 @@ mod tests {
         let (mut waits, now) = (HostWaits::default(), Instant::now());
         let page = outage(&mut waits, &[1, 2], now).pager(10).current(None).unwrap();
         assert_eq!(page.command, "quorate hosts permit");
-        for words in ["host of coordinator 3,", "2 operators each", "Run `quorate hosts permit`"] {
-            assert!(page.summary.contains(words), "{}", page.summary);
-        }
         let mut next = |after: Duration| {
             outage(&mut waits, &[1, 2, 3], now + after).pager(99).current(Some(&page)).unwrap()
         };
         assert_eq!(next(START_WITHIN / 2), page);
         assert_eq!(next(START_WITHIN).command, "quorate declare-dead kv");
-    }
-
-    #[test]
-    fn a_waiting_minority_names_the_wait_and_keeps_its_command() {
-        let scene = outage(&mut HostWaits::default(), &[1], Instant::now());
-        let page = scene.pager(10).current(None).unwrap();
-        assert_eq!(page.command, "quorate declare-dead kv");
-        assert!(page.summary.contains("hosts of coordinators 2, 3,"), "{}", page.summary);
     }
 }

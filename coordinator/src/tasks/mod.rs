@@ -3,6 +3,7 @@
 pub(crate) mod activity;
 pub(crate) mod alarms;
 pub(crate) mod handover;
+pub(crate) mod host_wait;
 pub(crate) mod hosts;
 pub(crate) mod inspections;
 pub mod leader;

@@ -17,6 +17,7 @@ use quorate_core::{Ledger, Machine, Seen, seen};
 use quorate_proto::{blocking, pb::v1::AgentState};
 
 use super::{
+    host_wait,
     presence::Presence,
     restrictions::{Restriction, Restrictions},
 };
@@ -59,6 +60,7 @@ impl Verdicts {
         let Ok(machine) = self.handle.machine(Machine::clone) else { return BTreeMap::new() };
         let (presence, restrictions) = (self.presence.clone(), self.restrictions.clone());
         let now = self.handle.clock().now();
+        let hosts = self.signer.hosts().report();
         let judged = blocking::run(move || {
             let Some(ledger) = machine.state().ledger() else { return BTreeMap::new() };
             let newest = newest(&machine, &held);
@@ -66,7 +68,8 @@ impl Verdicts {
             let names = ledger.charter().cluster.iter().map(|line| &line.name);
             let names = names.filter(|name| only.as_ref().is_none_or(|only| only == *name));
             let judge = |name: &ClusterId| {
-                (name.clone(), verdict(&sources.report(name, &restrictions.of(name, now))))
+                let report = sources.report(name, &restrictions.of(name, now));
+                (name.clone(), host_wait::explain(verdict(&report), &hosts))
             };
             names.map(judge).collect()
         });

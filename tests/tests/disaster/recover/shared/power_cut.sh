@@ -12,6 +12,7 @@ boot_two() {
     (cd host2/agent && exec quorate gate --config=agent.toml -- "${command[@]}") > start2.log 2>&1 &
     echo $! > host2/agent/data/member.pid
     eventually grep -q 'wait for the host of coordinator 3.*quorate hosts permit' events.jsonl
+    eventually refused 'host of coordinator 3,.* next quorate hosts permit' quorate status --check
 }
 
 install_hosts "$SHORT"
