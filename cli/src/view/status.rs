@@ -219,10 +219,12 @@ impl View for StatusPage {
         draw_status(&self.status, &self.readings, &self.restrictions, paper);
         // Last, where it stays on the screen above the prompt.
         for recovery in &self.recovery {
-            let own = self.readings.iter().filter(|it| it.cluster == recovery.cluster);
-            let mut verdicts = own.filter_map(|it| it.verdict.as_ref());
-            let has_guide = verdicts.any(|it| it.first_step() == Some(FirstStep::DeclareDead));
-            draw_recovery(recovery, has_guide, paper);
+            let mut own = self.readings.iter().filter(|it| it.cluster == recovery.cluster);
+            let step = own.find_map(|it| it.verdict.as_ref()?.first_step());
+            // The advice does not know that the members only wait for a host.
+            if step != Some(FirstStep::PermitHosts) {
+                draw_recovery(recovery, step == Some(FirstStep::DeclareDead), paper);
+            }
         }
         self.unheard.iter().for_each(|unheard| unheard.draw(paper));
         self.settlement.iter().for_each(|open| open.draw(paper));

@@ -17,6 +17,8 @@ pub enum FirstStep {
     Start,
     /// End a stall by a view change.
     ViewChange,
+    /// Let shared hosts go on without a missing one.
+    PermitHosts,
 }
 
 impl FirstStep {
@@ -28,6 +30,7 @@ impl FirstStep {
             Self::DeclareDead => shell::quorate("declare-dead").argument(cluster),
             Self::Start => shell::quorate("system start").option("--cluster", cluster),
             Self::ViewChange => shell::quorate("view-change").option("--cluster", cluster),
+            Self::PermitHosts => shell::quorate("hosts permit"),
         })
     }
 
@@ -39,6 +42,7 @@ impl FirstStep {
             ["quorate", "declare-dead", ..] => Some(Self::DeclareDead),
             ["quorate", "system", "start", ..] => Some(Self::Start),
             ["quorate", "view-change", ..] => Some(Self::ViewChange),
+            ["quorate", "hosts", "permit"] => Some(Self::PermitHosts),
             _ => None,
         }
     }
@@ -56,6 +60,7 @@ mod tests {
             (FirstStep::DeclareDead, "quorate declare-dead kv"),
             (FirstStep::Start, "quorate system start --cluster kv"),
             (FirstStep::ViewChange, "quorate view-change --cluster kv"),
+            (FirstStep::PermitHosts, "quorate hosts permit"),
         ] {
             assert_eq!(step.command(&"kv".parse().unwrap()), command);
             assert_eq!(FirstStep::decode(command), Some(step));

@@ -13,6 +13,7 @@ boot_two() {
     echo $! > host2/agent/data/member.pid
     eventually grep -q 'wait for the host of coordinator 3.*quorate hosts permit' events.jsonl
     eventually refused 'host of coordinator 3,.* next quorate hosts permit' quorate status --check
+    if has 'create declare-dead'; then exit 1; fi
 }
 
 install_hosts "$SHORT"
