@@ -30,3 +30,9 @@ pub(super) fn install(root: &Path) -> Result<[(&'static str, String); 2]> {
     let option = format!("status_file={}", power_file(&root, "{member}").display());
     Ok([("--fence-agent", agent.display().to_string()), ("--fence-option", option)])
 }
+
+/// Returns whether the agent on `host` has a device that proves nothing yet. Older releases confirm none.
+pub(super) fn is_unconfirmed(host: &Path) -> bool {
+    let checks = std::fs::read_to_string(host.join("agent/data/checks.state")).unwrap_or_default();
+    checks.lines().any(|line| line.starts_with("device ") && !line.ends_with(" confirmed"))
+}

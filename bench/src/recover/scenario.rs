@@ -225,6 +225,9 @@ pub(super) async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)
     .await?;
     until_full_size(site).await;
     site.etcd.enable_authentication().await?;
+    while plan.scenario == Scenario::Fenced && fake_fence::is_unconfirmed(&site.host(0)) {
+        sleep(POLL).await;
+    }
     let healthy = Instant::now();
     Ok((Writers::start(&site.etcd).await?, healthy))
 }
