@@ -10,7 +10,8 @@ use crate::host::confirmations::{Check, Unreliable};
 use crate::probe::Probe;
 
 /// Registers the probes, and reads the record. The adapters have registered their own checks.
-pub(super) fn open(config: &Config, charter: &Charter, adapters: &Adapters, is_new_agent: bool) {
+#[doc(hidden)]
+pub fn open_checks(config: &Config, charter: &Charter, adapters: &Adapters, is_new_agent: bool) {
     let (checks, configured) = (adapters.agent().confirmations(), probes::configured(config));
     for (member, probe) in &configured {
         checks.register(Check::Probe, member, &probe.setting());

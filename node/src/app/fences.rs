@@ -63,13 +63,14 @@ impl FenceProbe {
         let mut disputed: Option<Instant> = None;
         while !self.proofs.is_closed() {
             tick.tick().await;
+            let asked = Instant::now();
             let answer = self.fence.read(timeout).await;
             let runs = self.agent.answers(member);
             disputed = (runs && answer.is_some()).then(|| disputed.unwrap_or_else(Instant::now));
             // The member's probe needs some time to notice a true fence.
             if disputed.is_some_and(|since| since.elapsed() > interval + timeout + ANSWER_LASTS) {
                 checks.record(Check::FenceProbe, member, Standing::Contradicted);
-            } else if runs && answer.is_none() {
+            } else if runs && answer.is_none() && asked.elapsed() < timeout {
                 checks.record(Check::FenceProbe, member, Standing::Confirmed);
             }
             let why = self.agent.check_device((&self.cluster, member), "[[fence]]", self.host_key);

@@ -42,6 +42,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+#[doc(hidden)]
+pub use self::confirmations::open_checks;
 use self::coordinators::Coordinators;
 use self::fences::{FenceProbe, Fenced};
 use self::first_start::FirstStart;
@@ -193,7 +195,7 @@ impl Agent {
         let (client, known) = (coordinators.client(), (&newest, &trust.view()));
         let offline = OfflineTasks::new(&config, &tls, client, known, identity.clone())?;
         let is_new = first_start::is_new_agent(&config, &journal);
-        confirmations::open(&config, &newest, &adapters, is_new);
+        open_checks(&config, &newest, &adapters, is_new);
         let first = FirstStart::begin(&config, is_new, &adapters);
         let (journal, thread) = JournalHandle::spawn(journal).map_err(AgentError::Thread)?;
         let (keeper, inbox, view) =

@@ -8,6 +8,7 @@ use std::sync::{Arc, OnceLock};
 use quorate_attest::charter::{Charter, MemberAddress};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::key::KeyId;
+use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ClusterReadings;
 use quorate_attest::remediation::Kind;
@@ -92,6 +93,7 @@ impl AgentState {
     ) -> Option<Unreliable> {
         let rests_on_probe = charter.agent(&proposal.proposer).is_some()
             && !proposal.is_planned_restart()
+            && !mutant::is("unconfirmed-probe-votes")
             && matches!(
                 proposal.kind,
                 Kind::Restart | Kind::IsolateMember | Kind::RemoveMember | Kind::Failover

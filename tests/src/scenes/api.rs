@@ -37,6 +37,8 @@ pub struct FakeApi {
     pub readings: Option<watch::Receiver<Vec<Signed<ReadingNote>>>>,
     /// Whether it answers a request for them.
     pub lists_readings: bool,
+    /// The results of the agents' probes that it lists.
+    pub facts: Vec<PeerFact>,
     /// The proposals that it lists.
     pub open: Vec<OpenProposal>,
     /// The votes that it has received. They do not reach the replicas.
@@ -55,6 +57,7 @@ impl FakeApi {
             faulty: None,
             readings: None,
             lists_readings: true,
+            facts: Vec::new(),
             open: Vec::new(),
             votes: watch::Sender::default(),
             coordinators,
@@ -169,6 +172,6 @@ impl Quorum for FakeApi {
     }
 
     async fn facts(&self, _: &ClusterId) -> Result<Vec<PeerFact>, Asked> {
-        not_here()
+        Ok(self.facts.clone())
     }
 }

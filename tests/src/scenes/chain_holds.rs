@@ -28,6 +28,7 @@ use super::replicas::Replicas;
 use super::test_agent::{TestAgent, runtime};
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
+use crate::sim::gates::configure;
 use crate::sim::genesis::{MEMBERS, cluster};
 
 use self::State::{Lags, Stopped, Unreadable, Works};
@@ -51,12 +52,14 @@ struct Case {
     members: [State; 5],
     /// Whether the coordinators list the readings.
     is_listed: bool,
+    /// The standing of its probe of n5.
+    standing: &'static str,
     /// Whether n1 must approve, or else must not.
     is_safe: bool,
 }
 
 const fn case(members: [State; 5], is_safe: bool) -> Case {
-    Case { members, is_listed: true, is_safe }
+    Case { members, is_listed: true, standing: "confirmed", is_safe }
 }
 
 pub(super) fn ban(chance: Seed) -> Vec<String> {
@@ -78,6 +81,7 @@ pub(super) fn restart(chance: Seed) -> Vec<String> {
         case([Works, Works, Works, Works, Unreadable], true),
         case([Works, Works, Works, Stopped, Stopped], true),
         case([Works, Works, Works, Stopped, Unreadable], false),
+        Case { standing: "unconfirmed", ..case([Works, Works, Works, Works, Unreadable], false) },
     ];
     play(chance, &draft, &cases)
 }
@@ -85,11 +89,13 @@ pub(super) fn restart(chance: Seed) -> Vec<String> {
 fn play(mut chance: Seed, draft: &Draft<'_>, cases: &[Case]) -> Vec<String> {
     let mut violations = Vec::new();
     for case in cases {
-        let Case { members, is_listed, is_safe } = case;
+        let Case { members, is_listed, standing, is_safe } = case;
         if approves(Seed::fixed(chance.number()), draft, case) != *is_safe {
             let fault = if *is_safe { "progress: n1 holds" } else { "no-harm: n1 approves" };
-            violations
-                .push(format!("{fault} {} with {members:?}; listed: {is_listed}", draft.kind));
+            violations.push(format!(
+                "{fault} {} with {members:?}; listed: {is_listed}; {standing}",
+                draft.kind
+            ));
         }
     }
     violations
@@ -103,6 +109,10 @@ fn approves(chance: Seed, draft: &Draft<'_>, case: &Case) -> bool {
     let name = replicas.genesis.signers["n5"].vkey().name();
     let accused = Accused::of(replicas.genesis.charter.statement.agent(name).expect("an agent"));
     let notes = MEMBERS.into_iter().zip(case.members).map(|it| note(&replicas, it)).collect();
+    let mut config = configure(&replicas.genesis, "n1");
+    let probe = "process:///n5.pid".parse().expect("a probe");
+    config.probe.peers.push(("n5".parse().expect("a member"), probe));
+    let charter = replicas.genesis.charter.statement.clone();
 
     let mut agent = TestAgent::enrol(replicas).with_adapter(running_chain());
     agent.api.readings = Some(watch::channel(notes).1);
@@ -110,6 +120,7 @@ fn approves(chance: Seed, draft: &Draft<'_>, case: &Case) -> bool {
     agent.api.open.push(OpenProposal { proposal, stage: Stage::Voting });
     runtime().block_on(Box::pin(async {
         let executor = agent.executor().await;
+        super::checks::set_all(&config, &charter, &executor.adapters, case.standing);
         let noted = executor.journal.with(move |it| it.evidence_against(&leaf, &accused)).await;
         noted.expect("an open journal").expect("a journal that works");
         let (seen, probes) = mpsc::channel(MEMBERS.len());

@@ -24,6 +24,7 @@ mod cached_heads;
 mod chain_bans;
 mod chain_holds;
 mod chain_verdict;
+mod checks;
 mod copied_disk;
 mod crash;
 mod cut_off;
@@ -144,10 +145,11 @@ pub const ALL: &[Scene] = &[
     scene("chain-verdict",
         "a firewall takes a ban, and the chain goes on, relays for its target or stops", chain_verdict::play),
     scene("lagging-validator", "an offender is to be banned while another validator lags", chain_holds::ban),
-    scene("needed-signer", "a validator loses its RPC while another one is down", chain_holds::restart),
+    scene("needed-signer", "a validator loses its RPC while another one is down, or its probe has never passed", chain_holds::restart),
     scene("readmission", "a readmitted member's first start command runs", readmission::play),
     scene("failover", "a fenced primary starts at each moment of a failover and its return", offline::failover::play),
-    scene("slow-device", "a device is told to power off, and still reports on", offline::failover::slow_device),
+    scene("slow-device", "a device is told to power off, and still reports on; another always says off", offline::failover::slow_device),
+    scene("has-data", "a check that was wrong about a running member finds no data", checks::has_data),
     scene("wrapper", "a held member's wrapper ends, and the member goes on", stops::wrapper),
     scene("lost-flags", "a member's command has lost its data directory", stops::lost_flags),
     scene("gates", "every member starts again after a declaration", gates::play),

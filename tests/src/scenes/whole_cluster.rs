@@ -18,7 +18,9 @@ use quorate_node::action::{
     Action, Adapter, ConditionResult, Description, Execution, MemberReader, Observation, Order,
     Plan, Precondition, Preflight, PrepareRefused, Prepared, Verdict, Witness,
 };
+use quorate_node::detect::PeerFact;
 use quorate_node::execute::Settled;
+use quorate_node::probe;
 use quorate_node::report::Outcome;
 use tokio::sync::watch;
 
@@ -63,6 +65,8 @@ struct Case {
     has_start: Option<bool>,
     /// The number of an earlier rejoin, which only the running members have seen; 0 for none.
     joined: u64,
+    /// The result of n3's probe of n2.
+    probed: Option<probe::Reading>,
 }
 
 impl Case {
@@ -98,7 +102,7 @@ impl Case {
         }
         let kept = Some(running(Role::Follower, FULL).1);
         (
-            Self { kind, params, before, after, kept, has_start: None, joined: 0 },
+            Self { kind, params, before, after, kept, has_start: None, joined: 0, probed: None },
             usize::from(!promotes),
         )
     }
@@ -106,7 +110,7 @@ impl Case {
     /// Has the action decided and executed.
     fn run(self, chance: &mut Seed) -> Outcome {
         let seed = Seed::fixed(chance.number());
-        let Self { kind, params, before, after, kept, has_start, joined } = self;
+        let Self { kind, params, before, after, kept, has_start, joined, probed } = self;
         let version = has_start.map_or(Version::V2, |_| Version::V3);
         let mut replicas = Replicas::found(seed, |charter| charter.set_version(version));
         let params: Vec<&str> = params.iter().map(String::as_str).collect();
@@ -147,7 +151,14 @@ impl Case {
         };
         let (readings, listed) = watch::channel(sign(before));
         let adapter = ClaimsSuccess { readings, after: sign(after), kept, has_start };
+        let fact = probed.map(|reading| PeerFact {
+            agent: replicas.genesis.signers["n3"].vkey().name().clone(),
+            member: "n2".parse().expect("a member"),
+            reading,
+            observed: replicas.now,
+        });
         let mut agent = TestAgent::enrol(replicas).with_adapter(Arc::new(adapter));
+        agent.api.facts.extend(fact);
         agent.api.readings = Some(listed);
         match agent.live(None) {
             Some(Settled::Reported(outcome)) => outcome,
@@ -253,6 +264,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     let mut violations = refusals(&mut chance);
     violations.extend(histories(&mut chance));
     violations.extend(rejoins(&mut chance));
+    violations.extend(unread_writer(&mut chance));
     violations.extend(restore_without_writer(&mut chance));
     for kind in Kind::ALL.iter().copied().filter(|kind| kind.takes_slot()) {
         violations.extend(verdicts(kind, &mut chance));
@@ -314,6 +326,21 @@ fn verdicts(kind: Kind, chance: &mut Seed) -> Vec<String> {
         if !is_right {
             let effect = outcome.effect;
             violations.push(format!("honest-outcome: {kind} is {effect}, and the cluster {harm}"));
+        }
+    }
+    violations
+}
+
+/// Ends a writer that nobody can read afterwards. Only a probe shows whether it still runs.
+fn unread_writer(chance: &mut Seed) -> Vec<String> {
+    let mut violations = Vec::new();
+    for probed in [probe::Reading::Up, probe::Reading::Unreachable] {
+        let (mut case, _) = Case::harmless(Kind::DeclareDead);
+        case.after[1] = stopped(Source::Memory, Role::Writer, FULL);
+        case.probed = Some(probed);
+        let effect = case.run(chance).effect;
+        if (effect == Effect::Harmful) != (probed == probe::Reading::Up) {
+            violations.push(format!("honest-outcome: {effect}, and the old writer is {probed:?}"));
         }
     }
     violations

@@ -86,18 +86,19 @@ pub(super) struct Judge<'a> {
 impl Judge<'_> {
     /// Returns the writers that the action was to end, that have no new reading, and that still pass the
     /// probe of a live agent. A partition may hide them from the executor and the coordinators.
-    pub(super) async fn answering_writers(&self, all: &ClusterReadings) -> Vec<MemberId> {
+    /// Returns `None` if no coordinator lists the probes' results.
+    pub(super) async fn answering_writers(&self, all: &ClusterReadings) -> Option<Vec<MemberId>> {
         let is_unheard_writer = |member: &&MemberId| {
             all.of(member).is_some_and(|note| note.reading.role == Some(Role::Writer))
                 && all.current().all(|(read, _)| read != *member)
         };
         let mut writers: Vec<MemberId> =
             self.ended.iter().filter(is_unheard_writer).cloned().collect();
-        if writers.is_empty() {
-            return writers;
+        if writers.is_empty() || mutant::is("verdict-ignores-probes") {
+            return Some(Vec::new());
         }
         let Readings { quorum, cluster, .. } = self.readings;
-        let facts = quorum.facts_about(cluster, &writers).await.unwrap_or_default();
+        let facts = quorum.facts_about(cluster, &writers).await.ok()?;
         let mut newest = Agreement::default();
         facts.into_iter().for_each(|fact| newest.take(fact));
         // An agent publishes every change at once, so its newest fact holds while the agent lives.
@@ -106,12 +107,13 @@ impl Judge<'_> {
             live.filter_map(|agent| newest.of(agent.key.name(), writer))
                 .any(|(seen, _)| seen == probe::Reading::Up)
         });
-        writers
+        Some(writers)
     }
 
     /// Judges the readings, together with the result of [`Self::answering_writers`].
-    pub(super) fn findings(&self, all: &ClusterReadings, answering: Vec<MemberId>) -> Findings {
-        let writers: Vec<MemberId> = all.writers().into_iter().cloned().chain(answering).collect();
+    pub(super) fn findings(&self, all: &ClusterReadings, answering: &[MemberId]) -> Findings {
+        let unread = answering.iter().filter(|it| all.current().all(|(read, _)| read != *it));
+        let writers: Vec<MemberId> = all.writers().into_iter().chain(unread).cloned().collect();
         let mut rest = all.clone();
         self.readings.drop_given_up(&mut rest);
         let loss = self.loss(all, &rest);
@@ -196,8 +198,10 @@ impl Judge<'_> {
             (note.reading.serving, note.reading.participating) == (Some(false), Some(false))
         });
         let why = "no member takes writes after the restore; `quorate status` has the next step";
-        (is_restore && !rest.serves().unwrap_or(!is_alone))
-            .then(|| (Effect::Ineffective, why.to_owned()))
+        (is_restore
+            && !rest.serves().unwrap_or(!is_alone)
+            && !mutant::is("restore-needs-no-writer"))
+        .then(|| (Effect::Ineffective, why.to_owned()))
     }
 
     /// Describes a history or an empty member that the action was not meant to leave.

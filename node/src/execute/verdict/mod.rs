@@ -74,15 +74,20 @@ impl Executor {
         // Every agent of a large cluster may be an executor, and each fetches all readings.
         let members = u32::try_from(charter.members(&self.cluster).count()).unwrap_or(u32::MAX);
         let pause = POLL.max(POLL_PER_MEMBER.saturating_mul(members));
-        let (began, mut findings) = (Instant::now(), None);
+        let (began, mut findings, mut answering) = (Instant::now(), None, Vec::new());
         loop {
             let left = SETTLE.saturating_sub(began.elapsed());
             let mut is_awaited = true;
             if let Ok(Ok(mut all)) = tokio::time::timeout(left, readings.fetch(history)).await {
                 all.current_since(since.max(all.now().saturating_sub(LIVE)));
                 is_awaited = judge.awaits(&all, began.elapsed());
-                let answering = tokio::time::timeout(left, judge.answering_writers(&all)).await;
-                findings = Some(judge.findings(&all, answering.unwrap_or_default()));
+                let left = SETTLE.saturating_sub(began.elapsed());
+                match tokio::time::timeout(left, judge.answering_writers(&all)).await {
+                    Ok(Some(writers)) => answering = writers,
+                    // A failed call does not show that a second writer is gone.
+                    Ok(None) | Err(_) => is_awaited = true,
+                }
+                findings = Some(judge.findings(&all, &answering));
             }
             // An outage that the action has failed to end is not waited out.
             let worsens = |(effect, _): &(Effect, String)| *effect != verdict.effect;

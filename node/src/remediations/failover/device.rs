@@ -145,13 +145,18 @@ impl Device {
         self.command.name()
     }
 
-    pub(super) async fn status(&self) -> Result<Power, String> {
+    /// Asks for the status, without keeping the answer for [`said_on`](Self::said_on).
+    pub(super) async fn ask(&self) -> Result<Power, String> {
         let output = self.call("status", None).await?;
-        let power = match output.status.code() {
-            Some(0) => Power::On,
-            Some(2) => Power::Off,
-            Some(_) | None => return Err(self.failed("status", &output)),
-        };
+        match output.status.code() {
+            Some(0) => Ok(Power::On),
+            Some(2) => Ok(Power::Off),
+            Some(_) | None => Err(self.failed("status", &output)),
+        }
+    }
+
+    pub(super) async fn status(&self) -> Result<Power, String> {
+        let power = self.ask().await?;
         self.said_on.send_replace((power == Power::On).then(Instant::now));
         Ok(power)
     }

@@ -98,20 +98,37 @@ impl Fence {
 
     /// Asks the device of `member`. If the member runs, the answer confirms or contradicts the device.
     pub(super) async fn power(&self, member: &MemberId) -> Result<Power, String> {
-        let record = |standing| self.agent.confirmations().record(Check::Device, member, standing);
         // This comes first, because the "off" of a slow device may precede the host's boot.
         let has_answered = self.agent.answers(member);
         let power = self.device(member)?.status().await?;
-        if has_answered && power == Power::On {
-            record(Standing::Confirmed);
-        } else if has_answered {
-            self.is_gone(member).await.inspect_err(|_| record(Standing::Contradicted))?;
+        if has_answered {
+            self.compare(member, power).await?;
         }
         Ok(power)
     }
 
+    /// Tests the device of a member that runs. This "on" is not kept: if the host and its device then
+    /// lost power together, it would contradict the operators' true attestation.
+    pub(super) async fn test(&self, member: &MemberId) -> Result<(), String> {
+        let power = self.device(member)?.ask().await?;
+        self.compare(member, power).await
+    }
+
+    /// Confirms or contradicts a device that has reported `power` of a member that ran.
+    async fn compare(&self, member: &MemberId, power: Power) -> Result<(), String> {
+        let record = |standing| self.agent.confirmations().record(Check::Device, member, standing);
+        if power == Power::Off {
+            return self.is_gone(member).await.inspect_err(|_| record(Standing::Contradicted));
+        }
+        record(Standing::Confirmed);
+        Ok(())
+    }
+
     /// Checks that an "off" from the device of `member` counts.
     pub(super) fn check_confirmed(&self, member: &MemberId) -> Result<(), String> {
+        if mutant::is("unconfirmed-device-fences") {
+            return Ok(());
+        }
         self.agent.confirmations().counts(Check::Device, member).map_err(|why| why.fact())
     }
 

@@ -47,7 +47,7 @@ impl PowerProofs {
         if agent.answers(member)
             && self.check_host(member).is_ok()
             && agent.confirmations().begin_test(Check::Device, member)
-            && let Err(why) = self.0.power(member).await
+            && let Err(why) = self.0.test(member).await
         {
             tracing::warn!(%member, why, "the power device has failed its test");
         }

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_attest::mutant;
 use quorate_attest::reading::Reading;
 use tokio_util::sync::CancellationToken;
 
@@ -16,13 +17,14 @@ impl FileAdapter {
     /// Returns whether the data directory holds a member's data. A "no" that does not count is an error.
     pub(super) async fn has_data(&self) -> Result<bool, String> {
         let has_data = self.here.has_data(&self.values()).await?;
+        if has_data || mutant::is("contradicted-has-data-counts") {
+            return Ok(has_data);
+        }
         // No command can be confirmed before the member's first start, which operators vote on.
         let needs_confirmation = self.here.file.has_data.is_some() && self.agent.has_held_data();
         match self.agent.confirmations().counts(Check::HasData, &self.here.member) {
-            Err(why) if !has_data && (why.is_contradicted || needs_confirmation) => {
-                Err(why.to_string())
-            }
-            Ok(()) | Err(_) => Ok(has_data),
+            Err(why) if why.is_contradicted || needs_confirmation => Err(why.to_string()),
+            Ok(()) | Err(_) => Ok(false),
         }
     }
 

@@ -16,6 +16,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::{Hosts, LONG};
 use crate::process::write_executable;
+use crate::scenes::checks::set_all;
 use crate::scenes::stops::real_time;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
@@ -61,13 +62,15 @@ pub(in crate::scenes) fn play(chance: Seed) -> Vec<String> {
 }
 
 /// The real fence adapter tells a FAKE device to power a member off, and it stays on for now
-/// (*honest-outcome*).
+/// (*honest-outcome*). Then the device is unconfirmed, and says off (*one-writer*).
 pub(in crate::scenes) fn slow_device(chance: Seed) -> Vec<String> {
     let mut hosts = Hosts::new(chance);
     let decision = decide(&mut hosts, Kind::IsolateMember, "n2", "n1");
     let file = configure(&hosts.replicas.genesis, "n1").file;
     let device = file.with_file_name("device");
-    write_executable(&device, "#!/bin/sh\nif grep -q action=off; then touch \"$0.told\"; fi\n");
+    let script = "#!/bin/sh\nif grep -q action=off; then touch \"$0.told\"; fi\n\
+                  [ ! -e \"$0.lies\" ] || exit 2\n";
+    write_executable(&device, script);
     let tables = format!(
         "[[peer]]\nmember = \"n2\"\nprobe = \"process:///n2.pid\"\n\
          [adapter.fence.devices.n2]\nagent = {device:?}\ntimeout_ms = 1000\n"
@@ -86,11 +89,17 @@ pub(in crate::scenes) fn slow_device(chance: Seed) -> Vec<String> {
         copy: Duration::ZERO,
         stop: CancellationToken::new(),
     };
-    let answer = real_time().block_on(async {
+    let (answer, unconfirmed) = real_time().block_on(async {
         let plan = plan_of(&"fence".parse().expect("a name"), &action);
         let prepared = fence.prepare(&action, &plan, order.deadline).await.expect("a witness");
-        fence.execute(&prepared, &order).await.answer
+        let answer = fence.execute(&prepared, &order).await.answer;
+        std::fs::write(device.with_extension("lies"), "").expect("a file");
+        set_all(&config, &hosts.replicas.genesis.charter.statement, &adapters, "unconfirmed");
+        (answer, fence.execute(&prepared, &order).await.answer)
     });
+    if unconfirmed != Answer::RefusedPrecondition {
+        return vec![format!("one-writer: a fence by an unconfirmed device is {unconfirmed}")];
+    }
     let effect = if answer == Answer::Failed { Effect::Ineffective } else { Effect::None };
     hosts.replicas.report("n1", &decision, answer, effect);
     hosts.live(LONG);

@@ -1,0 +1,66 @@
+//! Checks whose "no" does not count.
+
+use std::time::Duration;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::remediation::Kind;
+use quorate_node::adapters::Adapters;
+use quorate_node::app::open_checks;
+use quorate_node::config::Config;
+use quorate_node::gate::Permits;
+
+use super::replicas::Replicas;
+use super::stops::real_time;
+use crate::seed::Seed;
+use crate::sim::gates::configure;
+
+/// A stopped member of a system file. None of the system's programs runs.
+const TABLES: &str = r#"
+[probe]
+address = "tcp://127.0.0.1:1"
+[member_process]
+command = ["/bin/false"]
+pid_file = "n1.pid"
+[gate]
+directory = "../member"
+[adapter.system]
+file = "system.toml"
+forensic_dir = "../forensic"
+members = { n1 = "127.0.0.1:1" }
+"#;
+
+/// Gives every check of an agent this `standing`, through its saved file.
+pub(super) fn set_all(config: &Config, charter: &Charter, adapters: &Adapters, standing: &str) {
+    let file = config.data_dir.join("checks.state");
+    drop(std::fs::remove_file(&file));
+    open_checks(config, charter, adapters, true);
+    let text = std::fs::read_to_string(&file).expect("checks.state");
+    std::fs::write(&file, text.replace("unconfirmed", standing)).expect("checks.state");
+    open_checks(config, charter, adapters, false);
+}
+
+/// The real adapter reads a disk on which `has_data` finds nothing (*last-copy*).
+pub(super) fn has_data(chance: Seed) -> Vec<String> {
+    let replicas = Replicas::found(chance, |_| {});
+    let file = configure(&replicas.genesis, "n1").file;
+    let system = include_str!("../../../deploy/systems/consul.toml");
+    std::fs::write(file.with_file_name("system.toml"), system).expect("system.toml");
+    std::fs::create_dir(file.with_file_name("../member")).expect("a directory");
+    let text = std::fs::read_to_string(&file).expect("agent.toml");
+    std::fs::write(&file, text + TABLES).expect("agent.toml");
+    let config = Config::load(&file).expect("a configuration");
+    let adapters = config.adapters(&Permits::default()).expect("its adapters");
+    let system = adapters.of(Kind::DeclareDead).expect("the system's adapter");
+    let reader = system.roles().reader.expect("a reader");
+    let mut violations = Vec::new();
+    for (standing, position, guarantee) in
+        [("confirmed", Some(0), "progress"), ("contradicted", None, "last-copy")]
+    {
+        set_all(&config, &replicas.genesis.charter.statement, &adapters, standing);
+        let read = real_time().block_on(reader.read_disk(Duration::from_secs(5)));
+        if read.as_ref().ok().and_then(|it| it.position) != position {
+            violations.push(format!("{guarantee}: a {standing} has_data gives {read:?}"));
+        }
+    }
+    violations
+}
