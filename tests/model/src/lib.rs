@@ -8,13 +8,17 @@
 //! * [`lifecycle`]: the rules of version 3: replaced hosts, changed keys, restores, and a second choice of survivor.
 //! * [`power`]: a declaration that does not wait for a host that is off, and that host's boot.
 //! * [`start`]: the first start and cold starts, after which the other members come back with their data.
+//! * [`data`]: emptied, rolled-back, foreign and unreadable disks. The product does not have these rules yet.
+//! * [`fence`]: fence devices that say "off" of a running host.
 //! * [`commit`]: a dBFT validator's Commit, the freeze before its restart, and the evidence that agents withhold.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
 //! `docs/explanation/model.md` lists what it omits.
 
 pub mod commit;
+pub mod data;
 pub mod declaration;
+pub mod fence;
 pub mod hosts;
 pub mod lifecycle;
 pub mod power;

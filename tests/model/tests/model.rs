@@ -5,7 +5,9 @@ use std::hash::Hash;
 use std::time::Instant;
 
 use quorate_model::commit::{self, Commits};
+use quorate_model::data::{self, Disks};
 use quorate_model::declaration::{self, Declaration};
+use quorate_model::fence::{self, Fences};
 use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::lifecycle::{self, Lifecycle};
 use quorate_model::power::{self, PowerOff};
@@ -293,5 +295,210 @@ fn every_weaker_rule_for_a_host_without_power_breaks_a_guarantee() {
         let found = checker.finish_when(broken).spawn_bfs().join().discovery(power::ALONE);
         let path = found.unwrap_or_else(|| panic!("without {guard:?} one-writer still holds"));
         eprintln!("without {guard:?}: {:?}", path.into_actions());
+    }
+}
+
+const fn disks(members: usize, writes: u8, faults: u8) -> Disks {
+    Disks { members, writes, faults, may_declare: true, without: &[] }
+}
+
+/// Returns whether `property` holds after `events`, of which the impossible ones are skipped.
+fn holds_after<M>(model: &M, events: &[M::Action], property: &'static str) -> bool
+where
+    M: Model,
+    M::Action: Copy + PartialEq,
+{
+    let mut state = model.init_states().remove(0);
+    for event in events {
+        let mut offered = Vec::new();
+        model.actions(&state, &mut offered);
+        if offered.contains(event) {
+            state = model.next_state(&state, *event).unwrap_or(state);
+        }
+    }
+    (model.property(property).condition)(model, &state)
+}
+
+/// Asserts that `events` break `property`, but only once the given checks are removed.
+#[track_caller]
+fn assert_needs(
+    without: &'static [data::Guard],
+    events: &[&[data::Action]],
+    property: &'static str,
+) {
+    let (model, events) = (disks(3, 2, 3), events.concat());
+    assert!(holds_after(&model, &events, property), "{events:?} breaks {property}");
+    let mutant = Disks { without, ..model };
+    assert!(!holds_after(&mutant, &events, property), "{property} holds after {events:?}");
+}
+
+#[test]
+fn intact_disks_start_and_wrong_disks_never_win_in_any_order_of_events() {
+    explore("disks", disks(3, 1, 2)).assert_properties();
+}
+
+#[test]
+#[ignore = "a minute or two"]
+fn the_rules_for_disks_keep_their_guarantees_at_full_size() {
+    explore("disks-three-faults", disks(3, 1, 3)).assert_properties();
+    explore("disks-two-writes", disks(3, 2, 2)).assert_properties();
+}
+
+#[test]
+#[ignore = "a minute"]
+fn five_members_with_damaged_disks_keep_the_guarantees_at_full_size() {
+    explore("five-disks", disks(5, 1, 1)).assert_properties();
+    explore("five-disks-two-faults", Disks { may_declare: false, ..disks(5, 1, 2) })
+        .assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_disks_breaks_a_guarantee() {
+    use data::{Guard, HONEST, KNOWN, SINGLE, STARTS, VOTED};
+    for (without, writes, faults, broken) in [
+        (&[Guard::HistoryByDecision], 0, 1, SINGLE),
+        (&[Guard::MarkIsCommitted], 0, 1, STARTS),
+        (&[Guard::SurvivorIsCommitted], 1, 1, HONEST),
+        (&[Guard::AgentMarkRises], 1, 1, KNOWN),
+        (&[Guard::CoordinatorMarkRises], 1, 1, KNOWN),
+        (&[Guard::MarksPerHistory], 1, 1, STARTS),
+        (&[Guard::AskAgent], 1, 1, KNOWN),
+        (&[Guard::AskCoordinators], 1, 1, KNOWN),
+        (&[Guard::KeepHeardMark], 1, 1, KNOWN),
+        (&[Guard::DecideOffline], 0, 0, STARTS),
+        (&[Guard::OwnMark], 1, 0, STARTS),
+        (&[Guard::KeepFinding], 1, 1, KNOWN),
+        (&[Guard::UnreadStarts], 0, 0, STARTS),
+        (&[Guard::UnreadNeverBootstraps], 1, 1, KNOWN),
+        (&[Guard::EmptyNeedsNoMark], 1, 1, KNOWN),
+        (&[Guard::PastForkIsForeign], 1, 1, SINGLE),
+        (&[Guard::ForkIsFloor], 1, 2, KNOWN),
+        (&[Guard::EmptiedWaits], 1, 1, KNOWN),
+        (&[Guard::RolledBackWaits], 1, 1, KNOWN),
+        (&[Guard::WaitsThoughIntactWins], 2, 1, KNOWN),
+        (&[Guard::WaitsThoughBest], 1, 2, VOTED),
+        (&[Guard::ForeignIsRefused], 0, 1, SINGLE),
+        (&[Guard::CommitNotHealth], 1, 1, KNOWN),
+        (&[Guard::CommitAfterFinding], 1, 1, KNOWN),
+        (&[Guard::EvidenceOnce], 1, 2, KNOWN),
+        (&[Guard::ReadAgain], 0, 2, SINGLE),
+        (&[Guard::KeepWaiting], 0, 0, STARTS),
+        (&[Guard::UnrelatedLoss], 1, 1, HONEST),
+        (&[Guard::LossUsesMarks], 1, 0, HONEST),
+        (&[Guard::LossUsesDisks], 1, 0, HONEST),
+        (&[Guard::SilenceOpensLoss], 1, 0, HONEST),
+        (&[Guard::DamageOpensLoss], 1, 2, HONEST),
+        (&[Guard::MomentByQuorum], 1, 0, HONEST),
+        (&[Guard::DamageShows], 1, 1, KNOWN),
+    ] {
+        let model = Disks { without, ..disks(3, writes, faults) };
+        assert!(breaks(model, broken), "without {without:?} {broken} still holds");
+    }
+}
+
+/// The gate of release 0e8b01c2 ignores the data, and each reading replaces the one before it.
+const RELEASED: &[data::Guard] = &[
+    data::Guard::EmptiedWaits,
+    data::Guard::RolledBackWaits,
+    data::Guard::ForeignIsRefused,
+    data::Guard::AgentMarkRises,
+    data::Guard::CoordinatorMarkRises,
+];
+const READ_ALL: &[data::Action] = {
+    use data::Action::{Read, Report};
+    &[Read(0), Read(1), Read(2), Report(0), Report(1), Report(2)]
+};
+const POWER_CUT: &[data::Action] =
+    &[data::Action::Cut(0), data::Action::Cut(1), data::Action::Cut(2)];
+
+#[test]
+fn under_the_released_rules_empty_members_outvote_the_last_copy() {
+    use data::{Action::*, Fault::Empty, View::Online};
+    let boot = [Damage(1, Empty), Damage(2, Empty), Gate(1, Online), Gate(2, Online), Write(0b110)];
+    assert_needs(RELEASED, &[&[Write(0b111)], READ_ALL, POWER_CUT, &boot], data::KNOWN);
+}
+
+#[test]
+fn under_the_released_rules_a_member_restarts_on_foreign_data() {
+    use data::{Action::*, Fault::Restore, View::Online};
+    let repair = [Cut(2), Damage(2, Restore), Read(2), Gate(2, Online), Write(0b011)];
+    assert_needs(RELEASED, &[&[Write(0b111)], READ_ALL, &repair], data::SINGLE);
+}
+
+#[test]
+fn under_the_released_rules_a_cold_start_on_older_disks_signs_no_loss() {
+    use data::{Action::*, Fault::RollBack};
+    let older = [0, 1, 2].map(|id| Damage(id, RollBack(1)));
+    assert_needs(
+        RELEASED,
+        &[&[Write(0b111); 2], READ_ALL, POWER_CUT, &older, READ_ALL],
+        data::HONEST,
+    );
+}
+
+#[test]
+fn two_gates_that_each_saw_the_others_serve_do_not_both_open() {
+    use data::{Action::*, Fault::Empty, Guard, View::Online};
+    let seen = [Write(0b111), Commit(0b011), Commit(0b101)];
+    let wiped = [Cut(1), Cut(2), Damage(1, Empty), Damage(2, Empty)];
+    let race = [Gate(1, Online), Gate(2, Online), Commit(0b110)];
+    assert_needs(&[Guard::CommitAfterFinding], &[&seen, &wiped, &race], data::KNOWN);
+}
+
+#[test]
+fn new_writes_would_hide_the_loss_if_the_best_rolled_back_disks_started_without_a_vote() {
+    use data::{Action::*, Fault::RollBack, Guard, View::Online};
+    let older = [0, 1, 2].map(|id| Damage(id, RollBack(0)));
+    let boot = [Gate(0, Online), Gate(1, Online), Gate(2, Online), Write(0b111)];
+    let events = [&[Write(0b111)], READ_ALL, POWER_CUT, &older, &boot, POWER_CUT];
+    assert_needs(&[Guard::WaitsThoughBest], &events, data::HONEST);
+}
+
+#[test]
+fn each_kind_of_damage_that_a_gate_cannot_see_can_lose_a_write() {
+    use data::{Action::*, Fault::RollBack, Guard, View};
+    let older = [Cut(1), Damage(1, RollBack(0))];
+    for (readings, boot) in [
+        (&[][..], &[Gate(1, View::Online)][..]),
+        (READ_ALL, &[Forget(1), Gate(1, View::Offline)]),
+        (READ_ALL, &[Gate(1, View::Unread)]),
+    ] {
+        let events = [&[Write(0b011)], readings, &older, boot, &[Commit(0b110)]];
+        assert_needs(&[Guard::DamageShows], &events, data::KNOWN);
+    }
+}
+
+#[test]
+fn a_confirmed_fence_device_leaves_one_primary_in_every_order_of_events() {
+    explore("fences", Fences { without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_fence_devices_breaks_a_guarantee() {
+    use fence::{ALONE, Guard, USABLE};
+    for (guard, broken) in [
+        (Guard::Confirmation, ALONE),
+        (Guard::UpgradeConfirmsNothing, ALONE),
+        (Guard::Contradiction, ALONE),
+        (Guard::Durable, ALONE),
+        (Guard::PerHost, ALONE),
+        (Guard::PerSetting, ALONE),
+        (Guard::SettingOfTheQuestion, ALONE),
+        (Guard::SeenAfter, USABLE),
+        (Guard::SameRun, USABLE),
+        (Guard::TestedInTime, ALONE),
+        (Guard::Wiring, ALONE),
+    ] {
+        let model = Fences { without: Some(guard) };
+        assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+}
+
+#[test]
+fn under_the_released_rules_a_device_that_always_says_off_gives_two_primaries() {
+    use fence::{Action::*, Device, Guard};
+    let events = [Configure(0, Device::SaysOff), Begin(0), Answer(0), Record(0), Fence(0)];
+    for without in [None, Some(Guard::Confirmation)] {
+        assert_eq!(holds_after(&Fences { without }, &events, fence::ALONE), without.is_none());
     }
 }
