@@ -152,6 +152,29 @@ async fn a_client_skips_a_leader_or_follower_with_a_full_store_and_the_error_nam
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_transfer_to_an_unreachable_follower_is_refused_without_an_election() {
+    // Long enough that a busy machine causes no election either.
+    let site = Site::start(|config| {
+        (config.raft.election_min_ms, config.raft.election_max_ms) = (5_000, 6_000);
+    })
+    .await;
+    let first = site.leader().await;
+    let (cut, view) = (first % 3 + 1, || site.running[&first].handle().raft_view());
+    let before = view().term;
+    site.firewall.block(1..=3, &site.config.peers[&cut]);
+    until("the follower is silent", || async {
+        view().matched[&cut].1.is_none_or(|heard| heard > Duration::from_secs(1)).then_some(())
+    })
+    .await;
+    let ana = site.deployment.client(Role::Operator, "ana");
+    let request = |to| pb::TransferLeaderRequest { to, ..Default::default() };
+    let refused = ana.transfer_leader(request(cut)).await.unwrap_err();
+    assert_eq!(refused.problem().unwrap().code(), ErrorCode::ExpectationFailed);
+    assert_eq!((view().leader, view().term), (Some(first), before));
+    assert_eq!(ana.transfer_leader(request(0)).await.unwrap().leader_id, cut % 3 + 1);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_dry_run_passes_over_a_follower_with_a_wrong_clock() {
     let deployment = Deployment::new(3, 0);
     let running = deployment.start_all().await;

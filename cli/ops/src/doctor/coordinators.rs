@@ -104,7 +104,8 @@ fn coordinator(survey: &Survey, id: u64, findings: &mut Findings) {
 fn reached(survey: &Survey, subject: &str, answers: &Answers, findings: &mut Findings) {
     let status = &answers.status;
     let age = status.read.as_ref().and_then(|read| read.age).map_or(0, |age| age.seconds);
-    if survey.has_quorum && (age > AGE_MAX_SECONDS || status.origin.is_empty()) {
+    let is_cut_off = survey.cut_off.contains(&status.coordinator_id);
+    if survey.has_quorum && (is_cut_off || age > AGE_MAX_SECONDS || status.origin.is_empty()) {
         let message = "it answers clients, but does not keep up with the leader";
         let fix = "check that the coordinators reach each other's peer ports, and read its log";
         findings.add(Outcome::Warning, "coordinator", subject, message, fix);
@@ -189,13 +190,15 @@ fn certification(survey: &Survey, charter: &Charter, findings: &mut Findings) {
 
 /// Counts the charter's coordinators that answer and have no reason not to cosign.
 pub(super) fn cosigners(survey: &Survey, charter: &Charter) -> usize {
-    let works = |(id, answers): &(u64, &Answers)| {
-        let is_free = |status| matches!(status, HostStatus::NotShared | HostStatus::Confirmed);
-        charter.node_ids().any(|listed| listed == *id)
-            && answers.host.as_ref().is_none_or(|host| is_free(host.status()))
-            && !answers.status.alarms.iter().any(|it| matches!(&*it.name, "divergence" | "fault"))
-    };
-    survey.answered().filter(works).count()
+    charter.node_ids().filter(|id| can_cosign(survey, *id)).count()
+}
+
+fn can_cosign(survey: &Survey, id: u64) -> bool {
+    let Some(Ok(answers)) = survey.coordinators.get(&id) else { return false };
+    let is_free = |status| matches!(status, HostStatus::NotShared | HostStatus::Confirmed);
+    !survey.cut_off.contains(&id)
+        && answers.host.as_ref().is_none_or(|host| is_free(host.status()))
+        && !answers.status.alarms.iter().any(|it| matches!(&*it.name, "divergence" | "fault"))
 }
 
 fn alarms(survey: &Survey, findings: &mut Findings) {
@@ -238,7 +241,26 @@ fn alarm(name: &str) -> (Outcome, &'static str) {
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::pb::v1::GetStatusResponse;
+
     use super::*;
+
+    #[test]
+    fn a_coordinator_that_the_leader_does_not_reach_is_not_counted_as_working() {
+        let answers = Answers {
+            status: GetStatusResponse::default(),
+            status_ms: 0,
+            inspection: Err(String::new()),
+            agents: BTreeMap::new(),
+            clock: None,
+            host: None,
+            sinks: None,
+        };
+        let mut survey = Survey { coordinators: [(2, Ok(answers))].into(), ..Survey::default() };
+        assert!(can_cosign(&survey, 2));
+        survey.cut_off.insert(2);
+        assert!(!can_cosign(&survey, 2));
+    }
 
     #[test]
     fn doctor_advises_no_recovery_when_all_coordinators_answer() {

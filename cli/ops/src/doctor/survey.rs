@@ -11,7 +11,8 @@ use quorate_proto::client::{CallError, Client, Route};
 use quorate_proto::pb::v1::{
     AgentInspection, AgentState, AutomationBar, Budget, ClusterReading, Consistency,
     GetCharterRequest, GetStatusRequest, GetStatusResponse, HostReport, InspectRequest,
-    InspectSinksResponse, Inspection, ListBudgetsRequest, ListReadingsRequest, MemberStatus, View,
+    InspectSinksResponse, Inspection, ListBudgetsRequest, ListCoordinatorsRequest,
+    ListReadingsRequest, MemberStatus, View,
 };
 use quorate_proto::planner::is_idle;
 use quorate_proto::wkt::Timestamp;
@@ -60,6 +61,8 @@ pub(super) struct Survey {
     /// `None` if no call could be made. Its reads are stale without a quorum.
     pub(super) session: Option<Session>,
     pub(super) has_quorum: bool,
+    /// The coordinators that the leader does not reach.
+    pub(super) cut_off: BTreeSet<u64>,
     /// The answers, or the reason for having none, by coordinator id.
     pub(super) coordinators: BTreeMap<u64, Result<Answers, String>>,
     /// The newest charter that a coordinator has.
@@ -95,7 +98,12 @@ impl Survey {
             }
         }
         survey.has_quorum = current.is_ok();
-        if !survey.has_quorum {
+        if survey.has_quorum {
+            let request = ListCoordinatorsRequest { consistency };
+            let listed = Box::pin(client.list_coordinators(request)).await;
+            let all = listed.map(|it| it.coordinators).unwrap_or_default();
+            survey.cut_off = all.iter().filter(|it| !it.reachable).map(|it| it.id).collect();
+        } else {
             session.consistency = Consistency::Stale.into();
         }
         if let Some(id) = survey.status().map(|status| status.coordinator_id) {

@@ -185,7 +185,7 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
         warnings: accepted.warnings,
     })?;
     if let Some(sinks) = sinks {
-        env.printer.explain(sinks);
+        sinks.lines().for_each(|line| env.printer.explain(line));
     }
     Ok(Exit::Ok)
 }

@@ -13,7 +13,7 @@ use quorate_proto::{
     },
     problem::Problem,
 };
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::{Request, Response, Status};
 
 use super::{Context, caller};
@@ -87,7 +87,8 @@ impl Quorum for Context {
             return Err(Problem::new(ErrorCode::UnknownTarget, what).with("name", to).into());
         }
         if to != self.handle.own() {
-            self.hand_over(to).await?;
+            let ready = self.ready_follower((request.to != 0).then_some(to)).await?;
+            self.hand_over(ready).await?;
         }
         let view = self.handle.raft_view();
         let leader_id = view.leader.unwrap_or(0);
@@ -106,6 +107,38 @@ impl Context {
         }
     }
 
+    /// Waits a moment for `wanted`, or else any other voter, to answer anew and to hold the log as it
+    /// is now. A transfer to one that does not would pause writes until the next election.
+    async fn ready_follower(&self, wanted: Option<u64>) -> Result<u64, Status> {
+        let (began, needed) = (Instant::now(), self.handle.raft_view().last_index);
+        // The next regular heartbeat may be seconds away.
+        self.handle.raft().trigger().heartbeat().await.map_err(|_| self.not_leader())?;
+        while began.elapsed() < pace::extend(REACHABLE) {
+            if !self.handle.leads() {
+                return Err(self.not_leader());
+            }
+            let view = self.handle.raft_view();
+            let ready = view.matched.iter().find(|(id, (matched, heard))| {
+                wanted.map_or(**id != self.handle.own(), |wanted| wanted == **id)
+                    && view.voters.last().is_some_and(|voters| voters.contains(id))
+                    && heard.is_some_and(|heard| heard <= began.elapsed())
+                    && *matched >= Some(needed)
+            });
+            if let Some((id, _)) = ready {
+                return Ok(*id);
+            }
+            sleep(Duration::from_millis(10)).await;
+        }
+        let Some(to) = wanted else {
+            let what = "no follower answers the leader and holds its log";
+            return Err(Problem::new(ErrorCode::NoQuorum, what).into());
+        };
+        Err(not_transferred(format!(
+            "coordinator {to} does not answer the leader or is behind it, so the leader is \
+             unchanged; start it, check its peer port and let it catch up, or choose another"
+        )))
+    }
+
     async fn hand_over(&self, to: u64) -> Result<(), Status> {
         let asked = self.handle.transfer_leader(to).await;
         asked.map_err(|error| error::read_status(&error))?;
@@ -115,8 +148,10 @@ impl Context {
             }
         });
         done.await.map_err(|_| {
-            let what = format!("coordinator {to} did not take leadership over in time");
-            Problem::new(ErrorCode::NoQuorum, what).retry_after(Duration::from_millis(500)).into()
+            not_transferred(format!(
+                "coordinator {to} did not take leadership over in time, and another may have been \
+                 elected; read its log before you try again"
+            ))
         })
     }
 
@@ -170,6 +205,12 @@ impl Context {
                 || view.leader == Some(id),
         }
     }
+}
+
+/// Returns an error that clients do not retry, because each failed transfer costs an election.
+fn not_transferred(what: String) -> Status {
+    let problem = Problem::new(ErrorCode::ExpectationFailed, what).with("field", "to");
+    problem.command("quorate quorum list").into()
 }
 
 pub(crate) fn role(role: RaftRole) -> CoordinatorRole {

@@ -29,7 +29,7 @@ stop prod/coordinator-1
 quorate join request host5 --network "$NETWORK" --coordinator "$(at 10)" --beside n1 --out host5.request
 eventually quorate quorum list
 follow replace-a-coordinator 'Keys on different machines'
-quorate join accept host5 host5.grant
+says 'installed[)]: - If it has' quorate join accept host5 host5.grant
 start host5/coordinator/coordinator.toml
 eventually voters 2 4 5
 
