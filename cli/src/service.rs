@@ -184,6 +184,23 @@ impl Server {
         ))
     }
 
+    /// Builds the failure for a rolled-back disk, whose finding is saved in `record`.
+    fn rolled_back(
+        &self,
+        config: &quorate_coordinator::Config,
+        record: &Path,
+        why: &str,
+    ) -> Failure {
+        self.failed(why).help(format!(
+            "if the current data directory still exists and this copy never took part, put it \
+             back. Otherwise keep this coordinator stopped. While the others have a majority, {}. \
+             Without one, see `quorate recover --help`. Only if this disk was never restored, the \
+             reporting coordinator is faulty: stop that one, delete {}, and start again",
+            quorate_ops::join::replacement_steps(config),
+            record.display()
+        ))
+    }
+
     /// Builds the failure for a daemon that cannot start.
     fn not_started(&self, error: &dyn std::error::Error) -> Failure {
         if !self.data.exists() {
@@ -285,6 +302,7 @@ async fn serve(
         started = starting => started,
         _ = stop_signal() => return Ok(Some(Exit::Ok)),
     };
+    let record = quorate_coordinator::storage::rolled_back::path(&loaded.data_dir);
     let running = match started {
         Some(Ok(running)) => running,
         None => return Ok(None),
@@ -293,6 +311,9 @@ async fn serve(
             return Err(server.data_lost(loaded, &error));
         }
         Some(Err(error)) if error.is_in_use() => return Err(server.in_use()),
+        Some(Err(error)) if matches!(error, StartError::RolledBack(_)) || record.exists() => {
+            return Err(server.rolled_back(loaded, &record, &chain(&error)));
+        }
         Some(Err(error)) => return Err(server.not_started(&error)),
     };
     let reload = || {
@@ -314,6 +335,9 @@ async fn serve(
         never = supervision::report(&loaded.data_dir, || running.pulse().check()) => match never {},
         fault = running.faulted() => {
             let message = format!("this replica stopped: {fault}");
+            if record.exists() {
+                return Err(server.rolled_back(loaded, &record, &message));
+            }
             return Err(Failure::local(LocalReason::ServerFailed, message)
                 .help("repair the disk, then start it again"));
         }

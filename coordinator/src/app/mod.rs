@@ -17,11 +17,12 @@ mod running;
 mod serve;
 pub mod shutdown;
 
-use std::{io, net::SocketAddr, sync::Arc};
+use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
 use quorate_attest::charter::Charter;
 use quorate_proto::blocking;
+use quorate_store::Fault;
 use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
@@ -51,6 +52,7 @@ use crate::{
     storage::{
         catalog::{self, Catalog},
         records::Records,
+        rolled_back,
         store_watch::StoreWatch,
     },
     tasks::{leader, readings::HeldReadings},
@@ -95,6 +97,8 @@ impl Coordinator {
         Box::pin(async {
             telemetry::recorder();
             let files = Files::load(&config)?;
+            rolled_back::check(&config.data_dir)
+                .map_err(|source| io_error("an earlier run found a rollback".to_owned(), source))?;
             assemble(config, environment, files, notify).await.map(Opened)
         })
     }
@@ -290,20 +294,25 @@ impl Components {
         let confirming = crate::tasks::hosts::confirm(wait, handle.clone(), readiness);
         self.tasks.spawn(self.stop.clone().run_until_cancelled_owned(Box::pin(confirming)));
         let asked = rollback::ask_newest(handle, sign_once.key(), *own).await;
-        if let Err(rolled_back) = asked {
-            self.stop.cancel();
-            self.served.clients.drain.cancel();
-            self.served.peers.drain.cancel();
-            let Replica { handle, guard, .. } = self.replica;
-            drop(handle);
-            guard.close().await;
-            return Err(rolled_back.into());
-        }
+        let silent = match asked {
+            Ok(silent) => silent,
+            Err(found) => {
+                rolled_back::save(&self.config.data_dir, &found);
+                self.stop.cancel();
+                self.served.clients.drain.cancel();
+                self.served.peers.drain.cancel();
+                let Replica { handle, guard, .. } = self.replica;
+                drop(handle);
+                guard.close().await;
+                return Err(found.into());
+            }
+        };
         let raft = handle.raft().clone();
         raft.run();
         self.raft_gate.send_replace(true);
         self.initialize(&raft).await?;
         self.spawn_tasks(&raft);
+        self.finish_rollback_check(silent);
         Ok(Running {
             handle: self.replica.handle,
             signer: self.signer,
@@ -335,6 +344,23 @@ impl Components {
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.tasks.spawn(quorate_proto::task::boxed(task));
+    }
+
+    /// Stops this replica if a peer that was `silent` at the start shows a rollback later.
+    fn finish_rollback_check(&self, silent: BTreeSet<u64>) {
+        if silent.is_empty() {
+            return;
+        }
+        let (handle, sign_once) = (self.replica.handle.clone(), self.replica.sign_once.clone());
+        let (fault, stop) = (self.replica.fault.clone(), self.stop.clone());
+        let data_dir = self.config.data_dir.clone();
+        self.spawn(async move {
+            let asking = Box::pin(rollback::ask_remaining(&handle, &sign_once, silent));
+            if let Some(Err(found)) = stop.run_until_cancelled(asking).await {
+                rolled_back::save(&data_dir, &found);
+                fault.raise(Fault::Raft { reason: found.to_string() });
+            }
+        });
     }
 
     fn spawn_tasks(&self, raft: &Raft) {

@@ -9,5 +9,7 @@ pub mod readings;
 pub mod records;
 pub mod recovered;
 pub mod replay;
+#[doc(hidden)]
+pub mod rolled_back;
 pub mod store_watch;
 pub mod survivor;

@@ -24,6 +24,7 @@ use quorate_core::{Ledger, Machine};
 use quorate_proto::file::{self, Replace};
 use quorate_store::{Disk, StoreFile, offline::Seeded};
 
+use super::rolled_back;
 use crate::{replica::raft::membership, runtime::config::Config, signer::HEADS_FOLDER};
 
 const BUILDING: &str = "recovery.building";
@@ -183,6 +184,10 @@ pub fn install(config: &Config) -> io::Result<()> {
             rename(data_dir, &kept, name)?;
         }
         rename(&staged, data_dir, name)?;
+    }
+    // The finding is about the old store.
+    if rolled_back::path(data_dir).exists() {
+        rename(data_dir, &kept, rolled_back::FILE)?;
     }
     fs::remove_dir_all(&staged)?;
     Failpoint::RecoveryInstalled.reach();

@@ -14,7 +14,7 @@ use quorate_attest::{
     signed::Signed,
     vote::Verdict,
 };
-use quorate_coordinator::{Running, StartError};
+use quorate_coordinator::{Config, Coordinator, Running, StartError, notify};
 use quorate_proto::{
     client::Client,
     identity::Role,
@@ -101,6 +101,39 @@ async fn a_disk_restored_from_a_copy_exits_before_it_signs_or_votes() {
     let Err(StartError::RolledBack(found)) = refused else { panic!("it takes part again") };
     assert!(found.theirs > found.own, "{found}");
     assert!(running[&1].handle().applied_index() >= before);
+    stop_all(running).await;
+
+    // The refusal outlasts its witnesses.
+    let again = within("the refusal", Box::pin(deployment.try_start(3))).await;
+    let Err(again) = again else { panic!("the rollback is forgotten") };
+    assert!(again.to_string().contains(&found.to_string()), "{again}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_restored_disk_stops_when_its_only_witness_returns() {
+    let deployment = Deployment::new(3, 0);
+    stop_all(deployment.start_all().await).await;
+    let data = deployment.folder(3).join("data");
+    let kept = deployment.directory.path().join("copy-of-3");
+    copy(&data, &kept);
+
+    // Only coordinator 1 sees it sign a larger head.
+    let running = deployment.start_some([1, 3]).await;
+    tell_down(&deployment, 1).await;
+    let ana = deployment.client(Role::Operator, "ana");
+    open_and_approve(&deployment, &ana, 1, &["n2", "n3"]).await;
+    let witness = deployment.client_of(Role::Operator, "ana", [1]);
+    until("certified", || async { (certified(&witness).await >= 2).then_some(()) }).await;
+    stop_all(running).await;
+    std::fs::remove_dir_all(&data).unwrap();
+    std::fs::rename(&kept, &data).unwrap();
+
+    let running = deployment.start_some([2, 3]).await;
+    let config = Config::load(&deployment.configs[&1]).unwrap();
+    let _answering = Coordinator::open(config, notify::Settings::default()).await.unwrap();
+    let fault = within("the late answer", running[&3].faulted()).await;
+    assert!(fault.to_string().contains("the disk was rolled back"), "{fault}");
+    assert!(data.join("rolled-back").exists());
     stop_all(running).await;
 }
 

@@ -32,7 +32,7 @@ use quorate_store::{
 };
 use tokio::{
     sync::watch,
-    time::{Instant, timeout},
+    time::{Instant, sleep, timeout},
 };
 use tonic::{Code, Response, Status, transport::Channel};
 
@@ -44,6 +44,12 @@ use crate::transport::{
 
 pub(super) type RpcResult<T> = Result<T, RPCError<TypeConfig>>;
 type Answers = BoxStream<'static, RpcResult<AppendResult<TypeConfig>>>;
+
+/// The most refusals in a row that a binary search for the end of a peer's log can cause.
+const SEARCH_REFUSALS_MAX: u64 = 64;
+/// The pause after each further one. openraft retries at once and without end if a peer has lost
+/// entries that it acknowledged.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(500);
 
 /// Makes a lane for each purpose and peer.
 #[derive(Clone)]
@@ -63,7 +69,7 @@ impl Network {
     }
 
     fn lane(&self, to: u64, lane: Lane) -> PeerLane {
-        PeerLane { to, lane, network: self.clone(), line: None }
+        PeerLane { to, lane, network: self.clone(), line: None, refusals: Arc::default() }
     }
 }
 
@@ -90,6 +96,8 @@ pub struct PeerLane {
     network: Network,
     /// Heartbeats only: the stream of the last one.
     pub(super) line: Option<Line>,
+    /// The number of appends that the peer has refused in a row.
+    refusals: Arc<AtomicU64>,
 }
 
 impl PeerLane {
@@ -240,6 +248,7 @@ impl NetStreamAppend<TypeConfig> for PeerLane {
                 answers: answers.into_inner(),
                 sent,
                 answered: 0,
+                refusals: Arc::clone(&self.refusals),
                 within: within_time,
                 peer: self.to,
                 network: self.network.clone(),
@@ -261,6 +270,7 @@ struct AnswerStream {
     answers: tonic::Streaming<Message>,
     sent: Arc<AtomicU64>,
     answered: u64,
+    refusals: Arc<AtomicU64>,
     within: Duration,
     peer: u64,
     network: Network,
@@ -281,10 +291,15 @@ impl AnswerStream {
                         open::<StreamAppendAnswer>(&state.network.peers, state.peer, &message);
                     return match answer {
                         Ok(StreamAppendAnswer(Ok(matching))) => {
+                            state.refusals.store(0, Ordering::Relaxed);
                             Some((Ok(Ok(matching)), Some(state)))
                         }
                         // A conflict or a higher vote ends the stream, as openraft expects.
                         Ok(StreamAppendAnswer(Err(refused))) => {
+                            let earlier = state.refusals.fetch_add(1, Ordering::Relaxed);
+                            if earlier >= SEARCH_REFUSALS_MAX {
+                                sleep(REFUSAL_PAUSE).await;
+                            }
                             Some((Ok(Err(refused.into())), None))
                         }
                         Err(error) => Some((Err(error), None)),

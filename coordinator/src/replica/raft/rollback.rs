@@ -4,7 +4,8 @@
 //! knows more than this disk does, the disk was restored from a copy, and this key and id must
 //! never be used again. All peers of the newest known charter are asked, and every prompt answer
 //! counts. The start waits for one answer, or n − k + 1 if f ≥ 1. Peers answer before their Raft
-//! runs, so all coordinators can start at once.
+//! runs, so all coordinators can start at once. The others are asked until they answer, because only
+//! the leader knows which entries were acknowledged.
 //!
 //! A disk rolled back behind an amendment uses the older charter's threshold, because answers carry
 //! no charter that could be verified. After raising f, also put the new charter into the configured
@@ -23,7 +24,7 @@ use quorate_proto::{
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use openraft::storage::{RaftLogReader, RaftLogStorage};
-use quorate_store::Store;
+use quorate_store::{SignOnce, Store};
 
 use super::{membership, roster::Charters};
 use crate::replica::handle::Handle;
@@ -37,6 +38,8 @@ const GRACE: Duration = Duration::from_millis(300);
 const LOG_EVERY: Duration = Duration::from_secs(5);
 /// Between two rounds.
 const ROUND_EVERY: Duration = Duration::from_millis(500);
+/// Between two rounds once Raft runs.
+const LATE_ROUND_EVERY: Duration = Duration::from_secs(2);
 
 /// This coordinator's progress according to its own disk.
 #[derive(Debug, Clone, Copy)]
@@ -88,18 +91,19 @@ pub fn answers_needed(charter: &Charter) -> usize {
 }
 
 /// Calls [`ask`] with the newest charter, and again whenever a peer presents a later one: the
-/// coordinators of the charter on this disk may all be gone.
+/// coordinators of the charter on this disk may all be gone. Returns those that have not answered.
 pub(crate) async fn ask_newest(
     handle: &Handle,
     own: &VerifierKey,
     record: OwnRecord,
-) -> Result<(), RolledBack> {
+) -> Result<BTreeSet<u64>, RolledBack> {
     let mut changes = handle.roster().watch();
     loop {
         let Charters { known, presented } = changes.borrow_and_update().clone();
         let newest = presented.or(known);
         handle.learn_addresses();
-        let asked = newest.as_ref().map(|newest| ask(handle.peers(), &newest.charter, own, record));
+        let asked =
+            newest.as_ref().map(|newest| ask_enough(handle.peers(), &newest.charter, own, record));
         tokio::select! {
             biased;
             Some(asked) = OptionFuture::from(asked) => return asked,
@@ -116,6 +120,16 @@ pub async fn ask(
     own: &VerifierKey,
     record: OwnRecord,
 ) -> Result<(), RolledBack> {
+    ask_enough(peers, charter, own, record).await.map(drop)
+}
+
+/// Returns the peers in `charter` that have not answered.
+async fn ask_enough(
+    peers: &Peers,
+    charter: &Charter,
+    own: &VerifierKey,
+    record: OwnRecord,
+) -> Result<BTreeSet<u64>, RolledBack> {
     let need = answers_needed(charter);
     let listed: BTreeSet<u64> = membership::roster(charter).into_keys().collect();
     for id in listed.iter().filter(|id| **id != peers.desk().own()) {
@@ -151,7 +165,8 @@ pub async fn ask(
             }
         }
         if answered.len() >= need {
-            return Ok(());
+            answered.insert(peers.desk().own());
+            return Ok(&listed - &answered);
         }
         if told.is_none_or(|told| told.elapsed() > LOG_EVERY) {
             let have = answered.len();
@@ -165,6 +180,48 @@ pub async fn ask(
         }
         sleep(ROUND_EVERY).await;
     }
+}
+
+/// Asks the `silent` peers while Raft runs, until each has answered or has left the charter.
+pub(crate) async fn ask_remaining(
+    handle: &Handle,
+    sign_once: &SignOnce,
+    mut silent: BTreeSet<u64>,
+) -> Result<(), RolledBack> {
+    let charters = handle.roster().watch();
+    while !silent.is_empty() {
+        sleep(LATE_ROUND_EVERY).await;
+        let Charters { known, presented } = charters.borrow().clone();
+        let Some(newest) = presented.or(known) else { continue };
+        let listed = membership::roster(&newest.charter);
+        silent.retain(|id| listed.contains_key(id));
+        for peer in silent.clone() {
+            let Some(answer) = ask_one(handle.peers(), peer).await else { continue };
+            // Read after the answer, which may cover what this coordinator did since its start.
+            let Some(record) = running_record(handle, sign_once).await else { continue };
+            silent.remove(&peer);
+            let Err(found) = judge(peer, &answer, &newest.charter, sign_once.key(), record) else {
+                continue;
+            };
+            let signed = own_size(&answer.head, &newest.charter, sign_once.key());
+            // A Byzantine peer could hold back its answers, and then stop all others at once.
+            if newest.charter.faults == 0 || signed > record.signed_size {
+                return Err(found);
+            }
+            tracing::error!(%found, "a peer reports a rollback without proof; replace this coordinator if its disk was restored, or else that peer");
+        }
+    }
+    Ok(())
+}
+
+/// Reads the own record from Raft's core, since its metrics may lag behind an acknowledgement.
+async fn running_record(handle: &Handle, sign_once: &SignOnce) -> Option<OwnRecord> {
+    let reading = handle.raft().with_raft_state(|state| {
+        (state.log_ids.last().map_or(0, |last| last.index), state.vote_ref().leader_id.term)
+    });
+    let (last_index, voted_term) = reading.await.ok()?;
+    let signed_size = sign_once.head().await.ok()?.map_or(0, |head| head.size.get());
+    Some(OwnRecord { signed_size, last_index, voted_term })
 }
 
 async fn ask_one(peers: &Peers, id: u64) -> Option<OwnHeadResponse> {
