@@ -4,7 +4,10 @@ use std::{collections::BTreeMap, path::Path, sync::atomic::Ordering, time::Durat
 
 use crate::support::{
     CLUSTER, Deployment,
-    steps::{leader, observe_down, open_request, stop_all, until_first_decision_is},
+    steps::{
+        facts_known, leader, observe_down, observe_down_at, open_request, stop_all,
+        until_first_decision_is,
+    },
     until, within,
 };
 use quorate_attest::{
@@ -119,8 +122,9 @@ async fn a_restored_disk_stops_when_its_only_witness_returns() {
 
     // Only coordinator 1 sees it sign a larger head.
     let running = deployment.start_some([1, 3]).await;
-    tell_down(&deployment, 1).await;
-    let ana = deployment.client(Role::Operator, "ana");
+    observe_down_at(&deployment, &[1, 3], 1).await;
+    let ana = deployment.client_of(Role::Operator, "ana", [1, 3]);
+    facts_known(&ana, 9).await;
     open_and_approve(&deployment, &ana, 1, &["n2", "n3"]).await;
     let witness = deployment.client_of(Role::Operator, "ana", [1]);
     until("certified", || async { (certified(&witness).await >= 2).then_some(()) }).await;
