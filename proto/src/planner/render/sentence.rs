@@ -70,7 +70,7 @@ fn situation(plan: &RecoveryPlan) -> String {
 }
 
 /// Returns the sentence of a caution about the member `name`, with the space or line break after it.
-fn caution(caution: &Caution, reason: &Reason, name: &str) -> String {
+fn caution(renderer: &Renderer, caution: &Caution, reason: &Reason, name: &str) -> String {
     let until = if *reason == Reason::Reseats { "has a quorum again" } else { "has restarted" };
     match caution {
         Caution::Behind { member, by } => {
@@ -90,9 +90,11 @@ fn caution(caution: &Caution, reason: &Reason, name: &str) -> String {
         Caution::DiskBeingRead { member, needs_request: true } => format!(
             "The disk of {member} has not been read, and may hold damaged or foreign data. Once \
              nobody works on its files, have it read with `{} --dry-run`, and look again first.\n",
-            quorate("proposal create rejoin")
-                .argument(format_args!("member:{member}"))
-                .option("--reason", "read its disk")
+            renderer.proposing(
+                quorate("proposal create rejoin")
+                    .argument(format_args!("member:{member}"))
+                    .option("--reason", "read its disk")
+            )
         ),
         Caution::KeepFenced(members) => format!(
             "A fencing device reports {} as off. Leave it so until {name} {until}. Some devices \
@@ -140,7 +142,7 @@ impl Renderer {
         let is_shown =
             |it: &&Caution| !(self.is_guided && matches!(it, Caution::MayAttestStaysOff { .. }));
         let cautions = step.cautions.iter().filter(is_shown);
-        let cautions = String::from_iter(cautions.map(|it| caution(it, &step.reason, name)));
+        let cautions = String::from_iter(cautions.map(|it| caution(self, it, &step.reason, name)));
         cautions + &self.reason(step, name)
     }
 
