@@ -60,8 +60,8 @@ struct Inner {
     heard: watch::Sender<Option<(u64, Instant)>>,
     /// Whether this leader has stopped renewing its followers' leases.
     is_quiet: AtomicBool,
-    /// The term in which this replica ordered a transfer of its leadership, and when.
-    resigned: watch::Sender<Option<(u64, Instant)>>,
+    /// The term in which this replica ordered a transfer of its leadership, to whom, and when.
+    resigned: watch::Sender<Option<(u64, u64, Instant)>>,
     /// Applied entries against the leader's commit index.
     commit_lag: lag::Lag,
     /// Flushed and applied entries against this replica's own log.
@@ -243,7 +243,7 @@ impl Handle {
             // An unreachable leader never learns that its successor was elected.
             let resigned = *self.inner.resigned.borrow();
             let has_left =
-                resigned.is_some_and(|(of, at)| of == term && at.elapsed() > self.patience());
+                resigned.is_some_and(|(of, _, at)| of == term && at.elapsed() > self.patience());
             return (!has_left).then_some(known);
         }
         let heard = *self.inner.heard.borrow();
@@ -379,9 +379,14 @@ impl Handle {
     pub async fn transfer_leader(&self, to: u64) -> Result<(), ReadError> {
         if to != self.own() && self.leads() {
             let term = self.raft().metrics().borrow_watched().current_term;
-            self.inner.resigned.send_replace(Some((term, Instant::now())));
+            self.inner.resigned.send_replace(Some((term, to, Instant::now())));
         }
         let ordered = self.raft().trigger().transfer_leader(to).await;
         ordered.map_err(|fatal| ReadError::Faulted { fault: fatal.to_string() })
+    }
+
+    /// Returns whether this replica ordered the transfer of its leadership of `term` to `peer`.
+    pub(crate) fn has_resigned_to(&self, peer: u64, term: u64) -> bool {
+        self.inner.resigned.borrow().is_some_and(|(of, to, _)| (of, to) == (term, peer))
     }
 }

@@ -121,12 +121,16 @@ impl RaftServer {
         if request.leadership_transfer_from.take().is_none() {
             return;
         }
-        let term = request.vote.leader_id().term;
         // A target campaigns in the next term. An older announcement must not end the wait.
+        let Some(term) = request.vote.leader_id().term.checked_sub(1) else { return };
+        // The leader gets no announcement, and its vote is needed while a follower is down.
+        if self.handle.has_resigned_to(peer, term) {
+            request.leadership_transfer_from = Some(Vote::new_committed(term, self.handle.own()));
+            return;
+        }
         let announced = |transfer: &Option<(Vote, u64)>| {
-            transfer.is_some_and(|(leader, target)| {
-                target == peer && term.checked_sub(1) == Some(leader.leader_id().term)
-            })
+            transfer
+                .is_some_and(|(leader, target)| target == peer && term == leader.leader_id().term)
         };
         let mut transfer = self.transfer.subscribe();
         let limit = self.handle.peers().tempo().stretch(TRANSFER_OVERTAKES);
