@@ -166,9 +166,9 @@ pub(crate) async fn serve_survivor(listener: TcpListener, is_alone: bool) {
     serve_on(listener, StandIn { believes, ..StandIn::default() }).await;
 }
 
-/// An address at which nobody listens.
+/// An address at which nobody listens. It is not on 127.0.0.1, where another test could take its port.
 pub(crate) async fn nowhere() -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+    let listener = TcpListener::bind("127.0.0.254:0").await.expect("a port");
     listener.local_addr().expect("an address")
 }
 
