@@ -99,7 +99,7 @@ fn agents_that_log_to_a_full_disk_restart_a_member() {
     site.guard();
     let pid_file = site.prod().join("agent-n2/data/member.pid");
     let first = fs::read_to_string(&pid_file).expect("a pid");
-    site.members[1].kill();
+    site.crash_n2();
     site.wait("a restart", |_| fs::read_to_string(&pid_file).ok().filter(|pid| *pid != first));
 }
 

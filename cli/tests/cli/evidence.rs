@@ -13,7 +13,7 @@ use crate::support::{quorate, text};
 /// The agents end with it: on a busy machine they would find more to restart.
 fn recovered(site: &mut Site) -> String {
     site.guard();
-    site.members[1].kill();
+    site.crash_n2();
     site.wait("it is restarted", |site| {
         let shown = site.quorate(&["decision", "show", "1", "-o", "json"]);
         let shown: Value = serde_json::from_str(&shown.out).ok()?;
@@ -263,7 +263,7 @@ fn an_agent_that_cannot_record_a_vote_raises_an_alarm_and_votes_after_the_repair
         fs::write(&guard, "").expect("emptied");
         guard
     });
-    site.members[1].kill();
+    site.crash_n2();
     let shows = |site: &Site, command: &[&str], words: &str| {
         let ran = site.quorate(&[command, &["-o", "json"]].concat());
         (ran.code == Some(0)).then(|| ran.out.contains(words))

@@ -103,6 +103,19 @@ impl Site {
         }
     }
 
+    /// Kills n2 once every agent has seen it up, because only then do their probes count.
+    pub(crate) fn crash_n2(&mut self) {
+        for name in ["n1", "n2", "n3"] {
+            let checks = self.prod().join(format!("agent-{name}/data/checks.state"));
+            let is_confirmed =
+                |line: &str| line.starts_with("probe n2 ") && line.ends_with(" confirmed");
+            self.wait("a confirmed probe of n2", |_| {
+                fs::read_to_string(&checks).ok()?.lines().any(is_confirmed).then_some(())
+            });
+        }
+        self.members[1].kill();
+    }
+
     /// Starts a process with an empty log.
     fn start(&self, name: &str, mut command: Command) -> Daemon {
         fs::File::create(self.launcher.log(name)).expect("an empty log");
