@@ -107,3 +107,11 @@ impl Deployment {
         serde_json::from_slice(&output.stdout).unwrap_or_default()
     }
 }
+
+/// Returns whether the agent in `folder` has seen `member` up. Automation ignores its probe until then.
+#[must_use]
+pub fn is_probe_confirmed(folder: &Path, member: &str) -> bool {
+    let checks = std::fs::read_to_string(folder.join("data/checks.state")).unwrap_or_default();
+    let start = format!("probe {member} ");
+    checks.lines().any(|line| line.starts_with(&start) && line.ends_with(" confirmed"))
+}

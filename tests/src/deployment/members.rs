@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_harness::deployment::is_probe_confirmed;
 use rustix::process::{Pid, Signal, kill_process_group};
 
 use super::{Deployment, Member};
@@ -56,6 +57,14 @@ impl Deployment {
             tokio::net::TcpStream::connect(&member.address).await.ok().map(drop)
         })
         .await;
+    }
+
+    /// Kills a member once every agent has seen it up, because only then do their probes count.
+    pub async fn crash_member(&mut self, name: &str, limit: Duration) {
+        let what = format!("every agent has seen {name} up\n{}", self.logs());
+        let is_seen = || self.agents.values().all(|agent| is_probe_confirmed(&agent.folder, name));
+        wait::until_true(&what, limit, is_seen).await;
+        self.members.get_mut(name).expect("a member").kill();
     }
 
     pub(super) fn kill_members(&mut self) {

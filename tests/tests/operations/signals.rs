@@ -129,7 +129,7 @@ async fn the_coordinators_refuse_a_close_that_skips_the_checklist() {
     for name in ["n1", "n2", "n3"] {
         deployment.member_answers(name, TIMEOUT).await;
     }
-    deployment.members.get_mut("n3").expect("n3").kill();
+    deployment.crash_member("n3", TIMEOUT).await;
     let operator = deployment.operator("o1");
     operator.ends(&deployment.cluster, 1, DecisionState::Effective, TIMEOUT).await;
     let listed = deployment.stdout("o1", &["incident", "list", "-o", "json"]);

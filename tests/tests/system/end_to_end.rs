@@ -39,7 +39,7 @@ async fn a_dead_member_is_restarted_exactly_once() {
     }
     all_up(&deployment).await;
     assert_eq!(deployment.members["n3"].starts(), 1);
-    deployment.members.get_mut("n3").expect("n3").kill();
+    deployment.crash_member("n3", WITHIN).await;
 
     // No operator acts: the agents suspect, propose, vote and restart.
     let first = deployment.operator("o1");
@@ -77,7 +77,7 @@ async fn a_member_that_died_during_a_long_pause_is_restarted_when_the_pause_ends
     all_up(&deployment).await;
     drop(deployment.stdout("o1", &["automation", "pause", "--reason", "the test", "--for", "10m"]));
     let killed = now();
-    deployment.members.get_mut("n3").expect("n3").kill();
+    deployment.crash_member("n3", WITHIN).await;
     // By then the agents' observations of its death are stale, and there can be no new ones.
     let twice_the_freshness = Span::from_millis(6_000);
     wait::until_true("nobody's first word is fresh any more", WITHIN, || {

@@ -35,7 +35,7 @@ async fn clocks_that_jump_by_an_hour_open_no_budget_and_escalate_once() {
     for name in ["n1", "n2", "n3", "n4", "n5"] {
         deployment.member_answers(name, WITHIN).await;
     }
-    deployment.members.get_mut("n3").expect("n3").kill();
+    deployment.crash_member("n3", WITHIN).await;
 
     let person = deployment.operator("o1");
     let ended = async |number: u64| {

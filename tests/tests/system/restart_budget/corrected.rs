@@ -44,7 +44,7 @@ async fn alarm(deployment: &Deployment, words: &str) {
 
 /// Kills a member, and waits until the first decision has restarted it and no clock alarm is left.
 async fn recovers(deployment: &mut Deployment) {
-    deployment.members.get_mut("n2").expect("n2").kill();
+    deployment.crash_member("n2", WITHIN).await;
     let person = deployment.operator("o1");
     person.ends(&deployment.cluster, 1, DecisionState::Effective, 2 * WITHIN).await;
     deployment.member_answers("n2", WITHIN).await;

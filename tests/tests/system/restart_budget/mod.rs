@@ -110,7 +110,7 @@ async fn a_crash_loop_is_started_three_times_and_escalated_once() {
     for name in ["n1", "n2", "n3", "n4", "n5"] {
         deployment.member_answers(name, WITHIN).await;
     }
-    deployment.members.get_mut("n3").expect("n3").kill();
+    deployment.crash_member("n3", WITHIN).await;
 
     // After the first attempt the leader is lost, and an agent that may have opened it.
     let person = deployment.operator("o1");

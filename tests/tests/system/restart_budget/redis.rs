@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_harness::deployment::is_probe_confirmed;
 use quorate_harness::redis::{Guarded, MEMBERS};
 use quorate_harness::wait_until;
 
@@ -11,7 +12,6 @@ const WITHIN: Duration = Duration::from_secs(120);
 fn start(dir: &tempfile::TempDir) -> Guarded {
     let window = "QUORATE__MEMBER_PROCESS__STABLE_MS=1000";
     let guarded = Guarded::start(&quorate_tests::binary::quorate(), dir.path(), &[window]);
-    // Automation leaves alone a member that has never answered a probe.
     // `--all` begins with the members whose agents have not yet reported them up.
     wait_until("all members are reported up", WITHIN, || {
         let members = &guarded.deployment.json(&["status"])["clusters"][0]["members"];
@@ -61,6 +61,10 @@ fn a_frozen_server_is_replaced_without_an_operator() {
     let dir = tempfile::tempdir().expect("a directory");
     let guarded = start(&dir);
     let frozen = guarded.deployment.pid("n2").expect("a pid file");
+    for member in MEMBERS {
+        let folder = guarded.deployment.path(&format!("agent-{member}"));
+        wait_until("the agent has seen n2 up", WITHIN, || is_probe_confirmed(&folder, "n2"));
+    }
     guarded.freeze("n2");
     let decision = || guarded.deployment.json(&["decision", "show", "1"]);
     let is_effective = || decision()["state"] == "DECISION_STATE_EFFECTIVE";
