@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
+use quorate_harness::deployment::is_probe_confirmed;
 use quorate_harness::launcher::Launcher;
 use quorate_harness::process::Daemon;
 use quorate_harness::{poll, ports};
@@ -106,12 +107,8 @@ impl Site {
     /// Kills n2 once every agent has seen it up, because only then do their probes count.
     pub(crate) fn crash_n2(&mut self) {
         for name in ["n1", "n2", "n3"] {
-            let checks = self.prod().join(format!("agent-{name}/data/checks.state"));
-            let is_confirmed =
-                |line: &str| line.starts_with("probe n2 ") && line.ends_with(" confirmed");
-            self.wait("a confirmed probe of n2", |_| {
-                fs::read_to_string(&checks).ok()?.lines().any(is_confirmed).then_some(())
-            });
+            let agent = self.prod().join(format!("agent-{name}"));
+            self.wait("a confirmed probe", |_| is_probe_confirmed(&agent, "n2").then_some(()));
         }
         self.members[1].kill();
     }
