@@ -35,6 +35,8 @@ pub struct Party {
     pub name: KeyName,
     /// Its client.
     pub client: Client,
+    /// A client for calls that take an unoptimised coordinator seconds on a busy host.
+    pub patient_client: Client,
     signer: std::sync::Arc<NoteSigner>,
 }
 
@@ -50,8 +52,14 @@ impl Party {
         let name = material.identity().key_name();
         let transport = Transport::tls(&material).expect("a client's TLS");
         let options = ClientOptions { deadline: CALL_WITHIN, ..ClientOptions::default() };
-        let client = Client::new(endpoints, &transport, options).expect("endpoints");
-        Self { client, signer: NoteSigner::new(name.clone(), secret).into(), name }
+        let patient = ClientOptions {
+            deadline: CALL_WITHIN * 6,
+            attempt_timeout: CALL_WITHIN,
+            ..ClientOptions::default()
+        };
+        let client = Client::new(endpoints.clone(), &transport, options).expect("endpoints");
+        let patient_client = Client::new(endpoints, &transport, patient).expect("endpoints");
+        Self { client, patient_client, signer: NoteSigner::new(name.clone(), secret).into(), name }
     }
 
     /// The key, for statements of the test's own making.

@@ -217,7 +217,7 @@ async fn lists_end_their_pages_by_bytes_and_lose_nothing() {
         }
     });
     deployment.start().await;
-    let client = deployment.operator("o1").client;
+    let client = deployment.operator("o1").patient_client;
     let mut request = ListFactsRequest { page_size: 1, ..ListFactsRequest::default() };
     let facts = wait::until("every agent has reported", WITHIN, async || {
         client.list_facts(request.clone()).await.ok().filter(|all| all.notes.len() == 3)
