@@ -1,4 +1,4 @@
-//! What is true, and what Quorate could know of it.
+//! The true state, and the part of it that Quorate could know.
 //!
 //! These checks compare the writes themselves, and use no mark or class. So a rule that forgets
 //! something cannot excuse itself by not knowing it.

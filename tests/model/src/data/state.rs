@@ -48,7 +48,7 @@ pub(super) fn prefix(mut writes: Writes, position: u8) -> Writes {
     writes
 }
 
-/// What an agent, or the coordinators, remember of one member.
+/// The memory that an agent, or the coordinators, keep of one member.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub(super) struct Memory {
     pub mark: u8,
@@ -168,7 +168,7 @@ impl System {
     }
 }
 
-/// What a gate can see at one attempt.
+/// The view of a gate at one attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum View {
     /// It reads the disk and reaches the coordinators.
@@ -183,7 +183,7 @@ impl View {
     pub(super) const ALL: [Self; 3] = [Self::Online, Self::Offline, Self::Unread];
 }
 
-/// What happens to a stopped member's disk.
+/// The damage to the disk of a stopped member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
     /// It is wiped, or not mounted.
