@@ -17,16 +17,20 @@ pub enum Version {
     V2 = 2,
     /// Binds hosts to their keys, settles restores, and allows a second choice of survivor.
     V3 = 3,
+    /// Starts crashed members on intact data, even during a storm.
+    V4 = 4,
 }
 
 impl Version {
     /// The newest version that this build implements.
-    pub const LATEST: Self = Self::V3;
+    pub const LATEST: Self = Self::V4;
 
     /// Returns the version with this number, if this build implements it.
     #[must_use]
     pub fn from_number(number: u32) -> Option<Self> {
-        [Self::V1, Self::V2, Self::V3].into_iter().find(|version| version.number() == number)
+        [Self::V1, Self::V2, Self::V3, Self::V4]
+            .into_iter()
+            .find(|version| version.number() == number)
     }
 
     /// Returns the limits under this version.
@@ -34,7 +38,7 @@ impl Version {
     pub const fn limits(self) -> ClusterLimits {
         match self {
             Self::V1 => ClusterLimits::V1,
-            Self::V2 | Self::V3 => ClusterLimits::V2,
+            Self::V2 | Self::V3 | Self::V4 => ClusterLimits::V2,
         }
     }
 

@@ -24,6 +24,11 @@ impl Charter {
         self.version() >= Version::V3
     }
 
+    /// Returns whether the rules of version 4 apply.
+    pub fn is_v4(&self) -> bool {
+        self.version() >= Version::V4
+    }
+
     /// Returns whether one report of harm makes the rollback of a `kind` due (rules version 3). Each
     /// executor of a ban changes only its own host, so a silent or undecided one need not keep the
     /// cluster stopped.

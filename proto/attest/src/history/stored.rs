@@ -1,8 +1,9 @@
 //! The stored form of a [`History`], inside snapshots, journals and gate files.
 //!
 //! Version 1 is the fields in order. Version 2 puts [`History::V2_MARKER`] before them and
-//! [`V2`] after them. Version 3 has a marker of its own, and adds [`V3`] at the end. The charter in
-//! force selects the version, so the bytes and the hash of a log under an older one never change.
+//! [`V2`] after them. Version 3 has a marker of its own, and adds [`V3`] at the end. Version 4
+//! differs from it only in the marker. The charter in force selects the version, so the bytes and
+//! the hash of a log under an older one never change.
 
 use std::io::{Read, Result, Write};
 
@@ -14,6 +15,7 @@ use crate::charter::Version;
 use crate::number::invalid_data;
 
 const V3_MARKER: [u8; 8] = *b"hist/v3\xff";
+const V4_MARKER: [u8; 8] = *b"hist/v4\xff";
 
 impl History {
     /// The first bytes of a stored history of version 2.
@@ -25,6 +27,7 @@ impl History {
     #[must_use]
     pub fn stored_version(bytes: &[u8]) -> Version {
         match bytes.first_chunk() {
+            Some(&V4_MARKER) => Version::V4,
             Some(&V3_MARKER) => Version::V3,
             Some(&Self::V2_MARKER) => Version::V2,
             Some(_) | None => Version::V1,
@@ -41,8 +44,11 @@ macro_rules! stored_fields {
                 let (is_v2, is_v3) = (version >= Version::V2, version >= Version::V3);
                 debug_assert!(is_v2 || *v2 == V2::default(), "version 1 cannot store {v2:?}");
                 debug_assert!(is_v3 || *v3 == V3::default(), "version {version} cannot store {v3:?}");
-                if is_v2 {
-                    writer.write_all(if is_v3 { &V3_MARKER } else { &Self::V2_MARKER })?;
+                match version {
+                    Version::V1 => {}
+                    Version::V2 => writer.write_all(&Self::V2_MARKER)?,
+                    Version::V3 => writer.write_all(&V3_MARKER)?,
+                    Version::V4 => writer.write_all(&V4_MARKER)?,
                 }
                 $($field.serialize(writer)?;)+
                 if is_v2 {
