@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::data::KnownData;
 use super::{ClusterAlarm, FRESH, Reading, ReadingNote, Role, Source};
 use crate::charter::Charter;
 use crate::history::History;
@@ -16,9 +17,10 @@ use crate::signed::Signed;
 /// The newest reading of each member of a cluster, as of one moment.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct ClusterReadings {
-    members: BTreeMap<MemberId, Option<ReadingNote>>,
+    pub(super) members: BTreeMap<MemberId, Option<ReadingNote>>,
+    pub(super) data: BTreeMap<MemberId, KnownData>,
     /// The members that only follow the cluster, whatever they report.
-    enforcers: BTreeSet<MemberId>,
+    pub(super) enforcers: BTreeSet<MemberId>,
     now: LogTime,
     /// Readings from before this time do not describe the present.
     since: LogTime,
@@ -28,7 +30,13 @@ impl ClusterReadings {
     /// Returns the readings of `members`, none of which is known yet.
     pub fn new(members: impl IntoIterator<Item = MemberId>, now: LogTime) -> Self {
         let members = members.into_iter().map(|member| (member, None)).collect();
-        Self { members, enforcers: BTreeSet::new(), now, since: now.saturating_sub(FRESH) }
+        Self {
+            members,
+            data: BTreeMap::new(),
+            enforcers: BTreeSet::new(),
+            now,
+            since: now.saturating_sub(FRESH),
+        }
     }
 
     /// Keeps the newest genuine note of each member of `cluster`. A position counts where it is newer

@@ -4,6 +4,8 @@
 mod alarm;
 mod cluster;
 #[doc(hidden)]
+pub mod data;
+#[doc(hidden)]
 pub mod declared;
 mod note;
 mod report;
@@ -121,6 +123,11 @@ pub struct Reading {
     pub forks: Vec<Fork>,
     /// The newest data that it holds durably. Zero means that it holds none.
     pub position: Option<u64>,
+    /// A position that a running member has committed and flushed, so that no crash takes it below that.
+    /// Without one, its data never counts as rolled back.
+    pub flushed: Option<u64>,
+    /// The highest position that a start may recover from a disk, if that can exceed `position`.
+    pub reach: Option<u64>,
     /// For a writer that acknowledges a write only once several members' positions cover it: their
     /// number, itself included. Without it, every position counts as acknowledged.
     pub copies: Option<u32>,

@@ -1,0 +1,133 @@
+//! The classes and marks of a whole cluster, and the evidence that it serves without a member.
+
+use super::known::{KnownData, Replication};
+use super::mark::{DiskClass, is_newest};
+use super::note::DataNote;
+use crate::charter::Charter;
+use crate::id::{ClusterId, MemberId};
+use crate::log_time::LogTime;
+use crate::mutant;
+use crate::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
+use crate::signed::Signed;
+use crate::wording::DiskProblem;
+
+impl ClusterReadings {
+    /// Adds each member's memory from the genuine `notes`: the newest, with the highest mark of any.
+    #[doc(hidden)]
+    pub fn add_data(
+        &mut self,
+        (charter, cluster): (&Charter, &ClusterId),
+        notes: &[Signed<DataNote>],
+    ) {
+        let mut notes: Vec<_> =
+            notes.iter().filter(|it| it.statement.cluster == *cluster).collect();
+        notes.sort_by_key(|it| (it.statement.observed, &it.statement.agent));
+        notes.dedup();
+        for signed in notes {
+            let Some(member) = signed.verified_member(charter) else { continue };
+            let mut known = signed.statement.known.clone();
+            if let Some(earlier) = self.known_data(member) {
+                known.recall(earlier);
+            }
+            self.insert_data(member, known);
+        }
+    }
+
+    /// Sets the memory of a member's data.
+    #[doc(hidden)]
+    pub fn insert_data(&mut self, member: &MemberId, known: KnownData) {
+        self.data.insert(member.clone(), known);
+    }
+
+    /// Returns the memory of a member's data, unless the member was dropped.
+    #[doc(hidden)]
+    pub fn known_data(&self, member: &MemberId) -> Option<&KnownData> {
+        self.data.get(member).filter(|_| self.members.contains_key(member))
+    }
+
+    /// Classifies the data of `member` by its last note, however old that is.
+    #[doc(hidden)]
+    pub fn class(&self, member: &MemberId) -> DiskClass {
+        let nothing = KnownData::default();
+        let known = self.known_data(member).unwrap_or(&nothing);
+        let found = known.finding.map(|finding| finding.class);
+        let Some(ReadingNote { cluster, source, reading, .. }) = self.of(member) else {
+            return found.unwrap_or(DiskClass::Unread);
+        };
+        if reading.disk_problem() == Some(DiskProblem::DataGone) {
+            return DiskClass::Emptied;
+        }
+        match source {
+            Source::Running => known.classify_running(cluster, reading),
+            // A disk with a problem may reach beyond its position, and only its agent knows how far.
+            Source::Disk => found.unwrap_or_else(|| {
+                let reach = reading.problem.as_ref().map(|_| u64::MAX);
+                known.classify(cluster, Some(&Reading { reach, ..reading.clone() }))
+            }),
+            Source::Memory => known.classify(cluster, None),
+        }
+    }
+
+    /// Returns the history and the highest position that `member` is remembered to have had.
+    #[doc(hidden)]
+    pub fn mark(&self, member: &MemberId) -> Option<Reading> {
+        let marked = self.known_data(member).and_then(|known| known.mark.as_ref());
+        marked.map(|mark| mark.data.clone()).or_else(|| {
+            let note = self.of(member)?;
+            let Reading { history, forks, .. } = note.reading.clone();
+            Some(Reading { history, forks, ..Reading::at(Some(note.highest?.0)) })
+        })
+    }
+
+    /// Returns how far the last reading of `member` is below its own mark; 0 if they do not compare.
+    #[doc(hidden)]
+    pub fn fall(&self, member: &MemberId) -> u64 {
+        let both = self.mark(member).zip(self.of(member));
+        let related = both.filter(|(mark, note)| mark.is_related_to(&note.reading));
+        related.map_or(0, |(mark, note)| self.without_gap(&mark).ahead_of(&note.reading).known)
+    }
+
+    /// Returns the newest moment up to which the marks and readings cover every acknowledged write.
+    #[doc(hidden)]
+    pub fn complete_until(&self) -> Option<LogTime> {
+        let moments = self.voters().filter_map(|member| {
+            let mark = self.known_data(member).and_then(|known| known.mark.as_ref());
+            let read = self
+                .running_intact(member)
+                .filter(|it| is_newest(&it.reading) && it.highest.is_none());
+            mark.and_then(|it| it.served).max(read.map(|it| it.measured))
+        });
+        moments.max().map(|moment| moment.min(self.now()))
+    }
+
+    /// Returns whether the cluster has served without `member` after `since`, and so holds every write
+    /// that the member has acknowledged.
+    #[doc(hidden)]
+    pub fn serves_without(&self, member: &MemberId, since: LogTime, how: Replication) -> bool {
+        let others = self.voters().filter(|other| *other != member);
+        let mut witnesses = others.filter_map(|other| self.running_intact(other)).filter(|note| {
+            note.is_fresh(self.now()) && (note.measured > since || mutant::is("old-commit-counts"))
+        });
+        match how {
+            // Half of the members meet every majority.
+            Replication::Quorum => {
+                let serving = witnesses.filter(|note| note.reading.participating == Some(true));
+                serving.count() * 2 >= self.voters().count()
+            }
+            // A primary that waits for a synchronous standby serves only once that has started.
+            Replication::Primary => witnesses.any(|note| note.reading.role == Some(Role::Writer)),
+            Replication::Unguarded => true,
+        }
+    }
+
+    fn voters(&self) -> impl Iterator<Item = &MemberId> {
+        self.members.keys().filter(|member| !self.enforcers.contains(*member))
+    }
+
+    /// Returns the note of a running member whose data is not known to be wrong.
+    fn running_intact(&self, member: &MemberId) -> Option<&ReadingNote> {
+        let is_sound = matches!(self.class(member), DiskClass::Intact | DiskClass::Unread)
+            || mutant::is("wrong-data-is-evidence");
+        self.of(member).filter(|note| note.source == Source::Running && is_sound)
+    }
+}

@@ -1,0 +1,280 @@
+//! The memory of one member's data, and the readings that change it.
+
+use super::mark::{DiskClass, Era, Mark};
+use crate::id::ClusterId;
+use crate::log_time::{LogTime, Span};
+use crate::mutant;
+use crate::reading::{Reading, Role};
+use crate::text::words;
+
+/// A member may participate below its mark for this long while it replays its log.
+const REPLAY: Span = Span::from_secs(10);
+
+/// The way in which a member with wrong data could displace a better copy.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Replication {
+    /// It votes in a majority.
+    #[default]
+    Quorum,
+    /// It starts as the primary.
+    Primary,
+    /// It cannot, or its readings do not show wrong data. No start waits.
+    Unguarded,
+}
+
+words!(Replication { Quorum => "quorum", Primary => "primary", Unguarded => "unguarded" });
+
+/// The record that a member's data was found emptied, rolled back or foreign.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Finding {
+    /// The class that was found.
+    pub class: DiskClass,
+    /// The time of the finding, by the agent's clock.
+    pub since: LogTime,
+    /// Whether the cluster has served without the member since then.
+    pub is_cleared: bool,
+    /// The highest position that the member has reached in a quorum without being cleared. That may be
+    /// a new history under the old id.
+    pub strayed: Option<u64>,
+}
+
+impl Finding {
+    /// Returns a finding that nothing has followed yet.
+    pub const fn new(class: DiskClass, since: LogTime) -> Self {
+        Self { class, since, is_cleared: false, strayed: None }
+    }
+}
+
+/// The answer to a normal start.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Start {
+    /// No finding stands.
+    Allowed,
+    /// A decision covers the finding.
+    Decided,
+    /// The member may join the cluster, which serves without it.
+    Joins,
+    /// The member waits until the cluster serves without it.
+    Waits,
+    /// The data is foreign.
+    Refused,
+}
+
+/// The memory of one member's data.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct KnownData {
+    /// Its mark, once it has participated.
+    pub mark: Option<Mark>,
+    /// The finding that stands.
+    pub finding: Option<Finding>,
+    /// Another member's mark that shows the cluster's history.
+    pub others: Option<Mark>,
+    /// Whether a majority of all members has that history.
+    pub is_agreed: bool,
+    /// Whether a decision has changed or accepted its data since its mark.
+    pub is_decided: bool,
+    /// The kind of its cluster.
+    pub replication: Replication,
+}
+
+impl KnownData {
+    /// Classifies a stopped member's disk. A finding stands unless the reading refutes it.
+    pub fn classify(&self, cluster: &ClusterId, disk: Option<&Reading>) -> DiskClass {
+        let Some(disk) = disk.filter(|it| it.position.is_some()) else {
+            let finding = self.finding.filter(|_| !mutant::is("unread-ends-finding"));
+            return finding.map_or(DiskClass::Unread, |it| it.class);
+        };
+        if disk.position == Some(0) {
+            return DiskClass::Emptied;
+        }
+        // Only the true disk can be at a mark that the stray run never reached.
+        let marked = self.position();
+        let stray = self.finding.filter(|it| {
+            !it.is_cleared
+                && it.strayed.is_some()
+                && (it.strayed >= marked || disk.position <= it.strayed)
+        });
+        match (self.compare(cluster, disk), stray) {
+            (DiskClass::Intact | DiskClass::RolledBack, Some(finding)) => finding.class,
+            (class, _) => class,
+        }
+    }
+
+    /// Classifies the data of a running member.
+    pub(super) fn classify_running(&self, cluster: &ClusterId, data: &Reading) -> DiskClass {
+        if data.position.is_none() {
+            return self.classify(cluster, None);
+        }
+        let takes_part = data.participating != Some(false);
+        let is_over = |finding: &Finding| {
+            let is_safe = finding.is_cleared || self.replication != Replication::Quorum;
+            let is_back = finding.strayed.is_none() && data.position >= self.position();
+            takes_part && is_safe || is_back
+        };
+        match (self.compare(cluster, data), self.finding) {
+            (DiskClass::Foreign, _) => DiskClass::Foreign,
+            (DiskClass::Intact, Some(finding)) if is_over(&finding) => DiskClass::Intact,
+            (_, Some(finding)) if finding.class != DiskClass::Foreign => finding.class,
+            // It may still be replaying its log.
+            (DiskClass::RolledBack, _) if !takes_part => DiskClass::Unread,
+            (class, _) => class,
+        }
+    }
+
+    /// Compares data that has a position with the marks.
+    fn compare(&self, cluster: &ClusterId, data: &Reading) -> DiskClass {
+        if self.reference().is_some_and(|mark| mark.excludes(cluster, data)) {
+            let has_moved = self
+                .others
+                .as_ref()
+                .is_some_and(|it| it.data.history == data.history && self.mark.is_some());
+            return if has_moved { DiskClass::Intact } else { DiskClass::Foreign };
+        }
+        let may_lead = self.replication == Replication::Quorum || data.role != Some(Role::Follower);
+        if may_lead && self.mark.as_ref().is_some_and(|mark| mark.is_flushed_beyond(data)) {
+            return DiskClass::RolledBack;
+        }
+        DiskClass::Intact
+    }
+
+    /// Returns the mark that names the cluster's history for this member.
+    fn reference(&self) -> Option<&Mark> {
+        self.mark.as_ref().or(self.others.as_ref().filter(|_| self.is_agreed))
+    }
+
+    fn position(&self) -> Option<u64> {
+        self.reference()?.data.position
+    }
+
+    /// Returns whether the cluster is known to have had its first start.
+    pub fn has_run(&self) -> bool {
+        self.position() > Some(0)
+    }
+
+    /// Answers a normal start on the data that was last recorded.
+    pub fn start(&self) -> Start {
+        match self.finding {
+            None => Start::Allowed,
+            Some(_) if self.is_decided => Start::Decided,
+            Some(Finding { class: DiskClass::Foreign, .. }) => Start::Refused,
+            Some(Finding { is_cleared: true, .. }) => Start::Joins,
+            Some(_) => Start::Waits,
+        }
+    }
+
+    /// Begins, keeps or ends the finding.
+    pub fn record_class(&mut self, class: DiskClass, now: LogTime) {
+        if class == DiskClass::Intact
+            || self.replication == Replication::Unguarded
+            || !self.has_run()
+        {
+            self.finding = None;
+        } else if class != DiskClass::Unread && self.finding.is_none_or(|it| it.class != class) {
+            self.finding = Some(Finding::new(class, now));
+        }
+    }
+
+    /// Records a reading of the running member.
+    ///
+    /// `era` is that of the newest completed decision on its data. One that is newer than the mark
+    /// accepts any data. `may_fall` says that a decision on the cluster explains a lower position.
+    pub fn record_running(
+        &mut self,
+        (cluster, data): (&ClusterId, &Reading),
+        (era, may_fall): (Era, bool),
+        now: LogTime,
+    ) {
+        let takes_part = data.participating != Some(false) && data.position.is_some();
+        if takes_part && era > self.era() {
+            (self.finding, self.others, self.is_agreed) = (None, None, false);
+            return self.reset(data, era, now);
+        }
+        self.record_class(self.classify_running(cluster, data), now);
+        if !takes_part {
+            return;
+        }
+        if let Some(finding) = &mut self.finding {
+            let strays = finding.class == DiskClass::Emptied
+                || finding.class == DiskClass::RolledBack && now.since(finding.since) >= REPLAY;
+            if strays
+                && self.replication == Replication::Quorum
+                && !mutant::is("stray-run-forgotten")
+            {
+                finding.strayed = finding.strayed.max(data.position);
+            }
+            return;
+        }
+        let continues = |mark: &&mut Mark| {
+            let is_other = data.history.is_some() && data.history != mark.data.history;
+            let falls = data.position < mark.data.position;
+            // Another history counts anew, unless it is empty.
+            !(is_other && (data.position > Some(0) || !falls) || may_fall && falls)
+        };
+        match self.mark.as_mut().filter(continues) {
+            Some(mark) => mark.raise(data, now),
+            None => self.reset(data, self.era(), now),
+        }
+    }
+
+    /// Returns the era of the mark.
+    pub fn era(&self) -> Era {
+        self.mark.as_ref().map(|mark| mark.era).unwrap_or_default()
+    }
+
+    fn reset(&mut self, data: &Reading, era: Era, now: LogTime) {
+        let resets = self.mark.as_ref().map_or(0, |old| old.resets.saturating_add(1));
+        self.mark.insert(Mark { era, resets, ..Mark::default() }).raise(data, now);
+    }
+
+    /// Returns whether this memory may take the place of `held`, an earlier one of the same member.
+    pub fn covers(&self, held: &Self) -> bool {
+        held.mark.as_ref().is_none_or(|old| self.mark.as_ref().is_some_and(|new| new.covers(old)))
+            || mutant::is("lower-mark-replaces")
+    }
+
+    /// Takes back the mark that a coordinator holds of this member, if this memory has fallen behind it.
+    pub fn recall(&mut self, held: &Self) {
+        if !self.covers(held) {
+            self.mark.clone_from(&held.mark);
+            let finding = held.finding.map(|it| Finding { is_cleared: false, ..it });
+            self.finding = self.finding.or(finding);
+        }
+    }
+
+    /// Learns the cluster's history from the `marks` of the others, in a cluster of `size` members.
+    ///
+    /// One member's word only ever accepts data: it counts if a later decision has set its mark, or
+    /// if it has been the primary since this member's own mark.
+    pub fn hear(&mut self, marks: &[&Mark], size: usize) {
+        let is_agreed = |mark: &Mark| {
+            marks.iter().filter(|it| it.data.history == mark.data.history).count() > size / 2
+        };
+        let read = self.mark.as_ref().and_then(|own| own.read);
+        let counts = |mark: &&Mark| {
+            let leads = self.replication == Replication::Primary && mark.served > read;
+            // A majority that a later decision has left behind holds the data that it gave up.
+            let is_recent = mark.era >= self.era() || mark.read > read;
+            is_agreed(mark) && is_recent || mark.era > self.era() || leads
+        };
+        let best = marks
+            .iter()
+            .copied()
+            .filter(counts)
+            .max_by_key(|it| (is_agreed(it), it.era, it.served));
+        if let Some(mark) = best {
+            self.is_agreed = is_agreed(mark) || mutant::is("one-member-names-history");
+            self.others = Some(mark.clone());
+        }
+    }
+
+    /// Returns whether both differ at most in times and positions.
+    pub fn is_like(&self, other: &Self) -> bool {
+        let key = |it: &Self| {
+            let mark = it.mark.as_ref().map(|it| (it.era, it.resets, it.data.flushed.is_some()));
+            let others = it.others.as_ref().map(|it| it.data.history.clone());
+            let finding = it.finding.map(|it| Finding { strayed: it.strayed.and(Some(0)), ..it });
+            (mark, others, finding, it.has_run(), it.is_agreed, it.is_decided, it.replication)
+        };
+        key(self) == key(other)
+    }
+}

@@ -1,0 +1,125 @@
+//! A member's highest position, and the comparison of data with it.
+
+use crate::id::{ClusterId, Word};
+use crate::log_time::LogTime;
+use crate::mutant;
+use crate::number::FencingToken;
+use crate::reading::declared::ended;
+use crate::reading::{FORKS_MAX, Fork, Reading, Role};
+use crate::text::words;
+
+/// The prefix of a history that lasts for one run of a server, and so does not identify its data.
+pub const RUN_HISTORY: &str = "run:";
+
+/// The state of a member's data, compared with the memory of it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiskClass {
+    /// It is of the cluster's history, however far it lags.
+    Intact,
+    /// It is below a position that it had committed and flushed.
+    RolledBack,
+    /// It holds no data.
+    Emptied,
+    /// It is of another history.
+    Foreign,
+    /// It could not be read.
+    Unread,
+}
+
+words!(DiskClass {
+    Intact => "intact",
+    RolledBack => "rolled-back",
+    Emptied => "emptied",
+    Foreign => "foreign",
+    Unread => "unread",
+});
+
+/// The incarnation and number of a decision on a member's data. The default precedes all decisions.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Era(pub u64, pub u64);
+
+impl From<FencingToken> for Era {
+    fn from(token: FencingToken) -> Self {
+        Self(token.incarnation.get(), token.number.get())
+    }
+}
+
+/// The highest position at which a member has participated.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Mark {
+    /// The history, its forks, the position, and the highest flushed position.
+    pub data: Reading,
+    /// The last time at which the member was read there.
+    pub read: Option<LogTime>,
+    /// The last time at which the position covered every acknowledged write.
+    pub served: Option<LogTime>,
+    /// The newest decision on the member's data that precedes it.
+    pub era: Era,
+    /// The number of marks that it has replaced, which orders those of one era.
+    pub resets: u64,
+}
+
+/// Returns the history of `data` if it identifies the data. The cluster's name stands in for none.
+fn identity<'a>(data: &'a Reading, cluster: &ClusterId) -> Option<&'a Word> {
+    let is_name = |it: &str| it != cluster.as_str() && !it.starts_with(RUN_HISTORY);
+    data.history.as_ref().filter(|it| is_name(it.as_str()))
+}
+
+/// Returns the position at which `data` has left `history`.
+fn fork_from(data: &Reading, history: &Word) -> Option<u64> {
+    let leaves =
+        |it: &&Fork| it.history == *history || ended(it).is_some_and(|it| it.0 == *history);
+    data.forks.iter().filter(leaves).map(|fork| fork.position).max()
+}
+
+/// Returns whether the position of a running member covers every acknowledged write.
+pub(super) fn is_newest(data: &Reading) -> bool {
+    data.position.is_some() && data.serving == Some(true) && data.role != Some(Role::Follower)
+}
+
+impl Mark {
+    /// Returns whether `data` is neither of this history, nor of a descendant, nor of an ancestor up to the fork.
+    pub(super) fn excludes(&self, cluster: &ClusterId, data: &Reading) -> bool {
+        let both = identity(&self.data, cluster).zip(identity(data, cluster));
+        both.is_some_and(|(own, other)| {
+            own != other
+                && fork_from(data, own).is_none()
+                && fork_from(&self.data, other).is_none_or(|end| data.position > Some(end))
+        })
+    }
+
+    /// Returns whether `data` lacks something that the member had committed and flushed.
+    pub(super) fn is_flushed_beyond(&self, data: &Reading) -> bool {
+        self.data.is_related_to(data)
+            && data.reach.max(data.position) < self.data.flushed
+            && !mutant::is("flushed-mark-ignored")
+    }
+
+    /// Moves the mark up to a reading of the participating member. A lower one changes nothing.
+    pub(super) fn raise(&mut self, data: &Reading, now: LogTime) {
+        if data.position < self.data.position && !mutant::is("mark-falls") {
+            return;
+        }
+        if data.history.is_some() {
+            self.data.history.clone_from(&data.history);
+            self.data.forks = data.forks.iter().rev().take(FORKS_MAX).cloned().collect();
+            self.data.forks.sort_by_key(ToString::to_string);
+            self.data.forks.dedup();
+        }
+        self.data.position = data.position;
+        self.data.flushed = self.data.flushed.max(data.flushed);
+        self.read = Some(now);
+        if is_newest(data) {
+            self.served = Some(now);
+        }
+    }
+
+    /// Returns whether this mark may take the place of `held`, an earlier one of the same member.
+    pub fn covers(&self, held: &Self) -> bool {
+        let (new, old) = ((self.era, self.resets), (held.era, held.resets));
+        new > old
+            || new == old
+                && self.data.is_related_to(&held.data)
+                && self.data.position >= held.data.position
+    }
+}

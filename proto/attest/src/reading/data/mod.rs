@@ -1,0 +1,14 @@
+//! The memory of a cluster's data, and the classification of a disk against it (*known-data*).
+//!
+//! The rules are those of the model in `tests/model/src/data`. A member is judged by its own mark, so no
+//! other agent can keep it from starting. The others' marks only stand in for a missing one, or show that
+//! the cluster has moved to another history.
+
+mod cluster;
+mod known;
+mod mark;
+mod note;
+
+pub use self::known::{Finding, KnownData, Replication, Start};
+pub use self::mark::{DiskClass, Era, Mark, RUN_HISTORY};
+pub use self::note::DataNote;

@@ -1,0 +1,140 @@
+//! The signed statement of an agent's memory.
+
+use super::known::{Finding, KnownData};
+use super::mark::{Era, Mark};
+use crate::charter::Charter;
+use crate::id::{ClusterId, KeyName, MemberId, Origin};
+use crate::log_time::LogTime;
+use crate::reading::{FORKS_MAX, Reading};
+use crate::signed::Signed;
+use crate::text::{Repeat, Statement, TextError, TextReader, TextWriter, or_word, unless};
+
+const NONE: &str = "-";
+const LATER_MAX: usize = 128;
+const MARK: [&str; 3] = ["mark", "mark-history", "mark-fork"];
+const OTHERS: [&str; 3] = ["others", "others-history", "others-fork"];
+
+/// `quorate-reading/v2`: an agent's memory of its member's data. Never a leaf, and never replicated.
+///
+/// It travels beside the note of version 1, which released programs must still be able to verify.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[allow(missing_docs, reason = "the fields are the lines of the grammar")]
+pub struct DataNote {
+    pub origin: Origin,
+    pub cluster: ClusterId,
+    pub agent: KeyName,
+    pub observed: LogTime,
+    pub known: KnownData,
+    /// Lines that a later release defines. This one keeps them and passes them on.
+    pub later: Vec<String>,
+}
+
+fn write_mark(writer: &mut TextWriter, [key, history, fork]: [&str; 3], mark: Option<&Mark>) {
+    let Some(Mark { data, read, served, era: Era(incarnation, number), resets }) = mark else {
+        return;
+    };
+    let [position, flushed] = [data.position, data.flushed].map(|it| or_word(it.as_ref(), NONE));
+    let [read, served] = [read, served].map(|it| or_word(it.as_ref(), NONE));
+    writer
+        .line(key, format!("{incarnation} {number} {resets} {position} {flushed} {read} {served}"))
+        .lines(history, &data.history)
+        .lines(fork, &data.forks);
+}
+
+fn parse_mark(line: &str) -> Option<Mark> {
+    let words: Vec<&str> = line.split(' ').collect();
+    let [incarnation, number, resets, position, flushed, read, served] = words[..] else {
+        return None;
+    };
+    Some(Mark {
+        data: Reading { flushed: unless(NONE, flushed)?, ..Reading::at(unless(NONE, position)?) },
+        read: unless(NONE, read)?,
+        served: unless(NONE, served)?,
+        era: Era(incarnation.parse().ok()?, number.parse().ok()?),
+        resets: resets.parse().ok()?,
+    })
+}
+
+fn read_mark(
+    reader: &mut TextReader<'_>,
+    [key, history, fork]: [&'static str; 3],
+) -> Result<Option<Mark>, TextError> {
+    let Some(mut mark) = reader.optional_with(key, parse_mark)? else { return Ok(None) };
+    mark.data.history = reader.optional_with(history, |word| word.parse().ok())?;
+    mark.data.forks = reader.values(fork, Repeat::up_to(FORKS_MAX))?;
+    Ok(Some(mark))
+}
+
+fn parse_finding(line: &str) -> Option<Finding> {
+    let words: Vec<&str> = line.split(' ').collect();
+    let [class, since, is_cleared, strayed] = words[..] else { return None };
+    Some(Finding {
+        class: class.parse().ok()?,
+        since: since.parse().ok()?,
+        is_cleared: is_cleared.parse().ok()?,
+        strayed: unless(NONE, strayed)?,
+    })
+}
+
+impl KnownData {
+    /// Writes its lines, which the note and the agent's file share.
+    pub fn write(&self, writer: &mut TextWriter) {
+        let finding = self.finding.map(|Finding { class, since, is_cleared, strayed }| {
+            format!("{class} {since} {is_cleared} {}", or_word(strayed.as_ref(), NONE))
+        });
+        writer.line("replication", self.replication);
+        write_mark(writer, MARK, self.mark.as_ref());
+        write_mark(writer, OTHERS, self.others.as_ref());
+        writer
+            .lines("finding", finding)
+            .line("agreed", self.is_agreed)
+            .line("decided", self.is_decided);
+    }
+
+    /// Reads those lines.
+    pub fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
+        Ok(Self {
+            replication: reader.value("replication")?,
+            mark: read_mark(reader, MARK)?,
+            others: read_mark(reader, OTHERS)?,
+            finding: reader.optional_with("finding", parse_finding)?,
+            is_agreed: reader.value("agreed")?,
+            is_decided: reader.value("decided")?,
+        })
+    }
+}
+
+impl Statement for DataNote {
+    const FIRST_LINE: &'static str = "quorate-reading/v2";
+    const BYTES_MAX: usize = 16 * 1024;
+
+    fn write(&self, writer: &mut TextWriter) {
+        writer
+            .line("origin", &self.origin)
+            .line("cluster", &self.cluster)
+            .line("agent", &self.agent)
+            .line("observed", self.observed);
+        self.known.write(writer);
+        writer.lines("later", &self.later);
+    }
+
+    fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
+        Ok(Self {
+            origin: reader.value("origin")?,
+            cluster: reader.value("cluster")?,
+            agent: reader.value("agent")?,
+            observed: reader.value("observed")?,
+            known: KnownData::read(reader)?,
+            later: reader.values("later", Repeat::up_to(LATER_MAX))?,
+        })
+    }
+}
+
+impl Signed<DataNote> {
+    /// Verifies the signature under `charter`, and returns the member whose memory this is.
+    #[doc(hidden)]
+    pub fn verified_member<'c>(&self, charter: &'c Charter) -> Option<&'c MemberId> {
+        let DataNote { origin, cluster, agent, .. } = &self.statement;
+        self.signing_member(charter, (origin, cluster, agent))
+    }
+}
