@@ -2,7 +2,9 @@
 
 use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
+use quorate_attest::preflight::{
+    ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_CHECK, EXTENT_PARAM, Extent, Loss,
+};
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::start::START_PARAM;
@@ -32,6 +34,7 @@ pub struct Cost {
     /// Whether a preflight can still arrive. Coordinators drop those of an ended proposal.
     is_open: bool,
     measured: Option<Loss>,
+    extent: Option<Extent>,
     /// The number of executors without a preflight.
     silent: usize,
     unit: Option<String>,
@@ -70,6 +73,9 @@ impl Cost {
         };
         let measuring = preflights.iter().filter(|it| loss(it).is_some());
         let worst = measuring.max_by_key(|it| loss(it).map(|loss| loss.known));
+        // An older agent states no extent, and another executor's does not bound its loss.
+        let open = preflights.iter().filter(|it| loss(it).is_some_and(|loss| loss.has_unknown));
+        let extent = open.map(|it| extent_of(it).unwrap_or(Extent::Unbounded)).reduce(Extent::or);
         // A rejoin has a cost only if its agent has found data that the cluster lacks.
         (discards_data(kind) || kind == Kind::Readmit && worst.is_some()).then(|| Self {
             kind,
@@ -77,6 +83,7 @@ impl Cost {
             params,
             is_open: true,
             measured: preflights.iter().filter_map(loss).reduce(Loss::or),
+            extent,
             silent: executors.saturating_sub(preflights.len()),
             unit: preflights.iter().find_map(unit_of).map(str::to_owned),
             readings: worst.iter().flat_map(|it| &it.positions).map(reading).collect(),
@@ -87,6 +94,12 @@ impl Cost {
     #[must_use]
     pub fn measured(&self) -> Option<Loss> {
         self.measured
+    }
+
+    /// Returns the extent of the measured loss's unknown part.
+    #[must_use]
+    pub fn extent(&self) -> Option<Extent> {
+        self.extent
     }
 
     /// Returns the facts with their labels, none of them empty.
@@ -168,9 +181,16 @@ impl Cost {
             return if self.is_open { "not measured yet" } else { "" }.to_owned();
         };
         if self.kind == Kind::Readmit {
-            return format!("{loss}: {} may hold data that the cluster lacks", self.target);
+            let member = &self.target;
+            return if self.extent == Some(Extent::Unrelated) {
+                format!(
+                    "unrelated: {member} holds data of another history, and all of it is set aside"
+                )
+            } else {
+                format!("{loss}: {member} may hold data that the cluster lacks (unbounded)")
+            };
         }
-        let mut text = loss_in_words(loss, self.unit.as_deref());
+        let mut text = weighed_in_words(loss, self.extent, self.unit.as_deref());
         if self.silent > 0 {
             text += &format!(", not measured yet by {} of its executors", self.silent);
         }
@@ -183,15 +203,26 @@ impl Cost {
                 .to_owned();
         }
         let accepted = AcceptedLoss::among(&self.params);
-        let AcceptedLoss::UpTo(limit) = accepted else { return "any, without a limit".to_owned() };
+        let extent = Extent::accepted(&self.params);
+        let AcceptedLoss::UpTo(limit) = accepted else {
+            let is_named = extent == Extent::Unrelated && self.param(EXTENT_PARAM).is_some();
+            return format!("{}, without a limit", if is_named { "unrelated" } else { "any" });
+        };
+        let unseen = if let Extent::Since(moment) = extent {
+            format!("the writes since {}", moment.utc())
+        } else {
+            "what no reading shows".to_owned()
+        };
         let known = amount(limit.known, self.unit.as_deref());
         let text = match (limit.known, limit.has_unknown) {
             (0, false) => "none".to_owned(),
-            (0, true) => "only what no reading shows".to_owned(),
+            (0, true) => format!("only {unseen}"),
             (_, false) => format!("up to {known}"),
-            (_, true) => format!("up to {known}, and what no reading shows"),
+            (_, true) => format!("up to {known}, and {unseen}"),
         };
-        if self.measured.is_some_and(|loss| !accepted.covers(loss)) {
+        if self.measured.is_some_and(|loss| !accepted.covers(loss))
+            || self.extent.is_some_and(|found| !extent.covers(found))
+        {
             return format!("{text}, which does not cover the measured loss");
         }
         text
@@ -218,6 +249,12 @@ pub fn unit_of(preflight: &pb::Preflight) -> Option<&str> {
     preflight.checks.iter().find(|check| check.name == UNIT_CHECK).map(|check| check.fact.as_str())
 }
 
+/// Returns the extent of the unknown part of a preflight's loss, if its agent has stated one.
+#[must_use]
+pub fn extent_of(preflight: &pb::Preflight) -> Option<Extent> {
+    preflight.checks.iter().find(|check| check.name == EXTENT_CHECK)?.fact.parse().ok()
+}
+
 fn amount(count: u64, unit: Option<&str>) -> String {
     match unit {
         None => count.to_string(),
@@ -239,6 +276,22 @@ pub fn loss_in_words(loss: Loss, unit: Option<&str>) -> String {
         (0, true) => format!("unknown: {since}"),
         (_, false) => behind,
         (_, true) => format!("{behind}, and {since}"),
+    }
+}
+
+/// Describes a measured loss with the extent of its unknown part, which is unbounded if none is stated.
+#[must_use]
+pub fn weighed_in_words(loss: Loss, extent: Option<Extent>, unit: Option<&str>) -> String {
+    let words = loss_in_words(loss, unit);
+    match extent {
+        Some(Extent::Unrelated) => {
+            "unrelated: ALL DISCARDED DATA MAY BE LOST. It has no history in \
+                                    common with the data that is kept"
+                .to_owned()
+        }
+        _ if !loss.has_unknown => words,
+        Some(Extent::Since(moment)) => format!("{words} (the writes since {})", moment.utc()),
+        Some(_) | None => format!("{words} (unbounded)"),
     }
 }
 
@@ -334,6 +387,22 @@ mod tests {
         assert!(sentence(&partial).contains("not measured yet by 1 of its executors"));
         open.leaf_index = Some(7);
         assert!(!sentence(&open).contains("data loss"), "its preflight is no longer kept");
+    }
+
+    #[test]
+    fn an_unknown_loss_is_shown_with_its_extent() {
+        for (extent, words, is_covered) in [
+            ("since:1790000000000", "(the writes since 2026-09-21T14:13:20Z)", true),
+            ("unbounded", "(unbounded)", true),
+            ("unrelated", "data loss unrelated: ", false),
+        ] {
+            let mut declaration = measured("unknown", "unknown");
+            let [name, result, fact] = [EXTENT_CHECK, "passed", extent].map(str::to_owned);
+            declaration.preflights[0].checks.push(pb::PreflightCheck { name, result, fact });
+            let said = sentence(&declaration);
+            assert!(said.contains(words), "{said}");
+            assert_eq!(said.contains("does not cover"), !is_covered, "{said}");
+        }
     }
 
     #[test]

@@ -79,8 +79,8 @@ pub(crate) struct Args {
     /// The reason of the declaration, which becomes part of the log
     #[arg(long, value_name = "SENTENCE", default_value = "quorum lost")]
     reason: String,
-    /// The most data that may be lost: N, unknown, N+unknown or any [default: the loss that is shown]
-    #[arg(long, value_name = "LOSS")]
+    /// The most data that may be lost: N, unknown, N+unknown, unrelated or any [default: the loss that is shown]
+    #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option)]
     accept_loss: Option<AcceptedLoss>,
     /// A parameter of the declaration, such as bump-revision=N for clients like Kubernetes
     #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_param)]

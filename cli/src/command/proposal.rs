@@ -107,10 +107,10 @@ pub(crate) struct CreateArgs {
     /// How long it may stay undecided [default: the deadline of the playbook's step, else 10m and its waits]
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     expires: Option<Duration>,
-    /// The most data that the action may lose, in its system's unit: N, unknown, N+unknown or any
+    /// The most data that the action may lose, in its system's unit: N, unknown, N+unknown, unrelated or any
     /// [default: what the dry run finds; no known loss for failover, activate-region, repair-data,
     /// resync and wipe-member]
-    #[arg(long, value_name = "LOSS", value_parser = parse_loss)]
+    #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option)]
     accept_loss: Option<AcceptedLoss>,
     /// Also cast your own approving vote
     #[arg(long)]
@@ -188,10 +188,6 @@ fn parse_kind(word: &str) -> Result<Kind, String> {
     }
     let known = || Kind::ALL.iter().map(|kind| kind.as_str()).collect::<Vec<_>>().join(", ");
     word.parse().map_err(|_| format!("the kinds are {}, {REJOIN}", known()))
-}
-
-fn parse_loss(word: &str) -> Result<AcceptedLoss, String> {
-    word.parse().map_err(|_| "expected a number, unknown, NUMBER+unknown or any".to_owned())
 }
 
 /// Arguments of `proposal show`.

@@ -30,8 +30,8 @@ pub(super) struct DeclarationArgs {
     /// Declare members of this cluster only
     #[arg(long, value_name = "NAME", help_heading = "Declaration")]
     cluster: Option<ClusterId>,
-    /// The revisions that may be lost: N, unknown, N+unknown or any [default: the loss that the plan shows]
-    #[arg(long, value_name = "LOSS", help_heading = "Declaration")]
+    /// The revisions that may be lost: N, unknown, N+unknown, unrelated or any [default: the loss that the plan shows]
+    #[arg(long, value_name = "LOSS", value_parser = AcceptedLoss::parse_option, help_heading = "Declaration")]
     accept_loss: Option<AcceptedLoss>,
     /// The time until the declaration must be opened, at most 6 days [default: 12h]
     #[arg(long, value_name = "SPAN", value_parser = parse_validity, help_heading = "Declaration")]

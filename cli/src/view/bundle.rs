@@ -97,7 +97,7 @@ impl View for BundleView {
         paper.facts(&[
             ("survivor", self.survivor.clone()),
             ("dead", self.dead.join(", ")),
-            ("data loss", preflight::loss(paper, &self.loss)),
+            ("data loss", preflight::loss(paper, &self.loss, None)),
             ("accepted loss", self.accepted_loss.clone()),
             ("parameters", self.params.join("; ")),
             ("expires", paper.time(self.expires_ms)),

@@ -127,7 +127,7 @@ impl<T: View> View for WithLosses<T> {
 /// Draws one line for each outcome's loss.
 pub(crate) fn draw_losses(paper: &mut Paper, losses: &[OutcomeLoss]) {
     for one in losses {
-        let (token, agent, loss) = (&one.token, last(&one.agent), one.describe());
+        let (token, agent, loss) = (&one.token, last(&one.agent), one.describe_with_extent());
         paper.line(format_args!("data loss of {token}, by {agent}: {loss}"));
     }
 }

@@ -1,8 +1,8 @@
 //! An executor's preflight: the data loss first, then the positions and the checks. Also the
 //! cost of a vote.
 
-use quorate_attest::preflight::Loss;
-use quorate_proto::cost::{Cost, LOSS_LABEL, UNIT_CHECK, loss_in_words, unit_of};
+use quorate_attest::preflight::{EXTENT_CHECK, Extent, FALLEN_CHECK, Loss};
+use quorate_proto::cost::{Cost, LOSS_LABEL, UNIT_CHECK, extent_of, unit_of, weighed_in_words};
 use quorate_proto::pb::v1::{MemberPosition, Preflight};
 
 use super::{at, last, ms, span_ms};
@@ -23,14 +23,16 @@ pub(crate) fn draw(paper: &mut Paper, preflight: &Preflight) {
         space.iter().filter_map(|(count, word)| Some(format!("{} {word}", bytes((*count)?))));
     paper.facts(&[
         ("result", result),
-        ("loss", loss_in(paper, &preflight.loss, unit_of(preflight))),
+        ("loss", loss_in(paper, &preflight.loss, extent_of(preflight), unit_of(preflight))),
         ("space", space.collect::<Vec<_>>().join(", ")),
         ("estimate", span_ms(preflight.estimate.as_ref()).map(span).unwrap_or_default()),
         ("measured", at(paper, preflight.time.as_ref())),
     ]);
     draw_positions(paper, &preflight.positions);
-    for check in preflight.checks.iter().filter(|check| check.name != UNIT_CHECK) {
+    let in_loss = [UNIT_CHECK, EXTENT_CHECK];
+    for check in preflight.checks.iter().filter(|check| !in_loss.contains(&check.name.as_str())) {
         let (sign, tone) = match check.result.as_str() {
+            "passed" if check.name == FALLEN_CHECK => ("!", Tone::Warn),
             "passed" => ("✔", Tone::Good),
             "failed" => ("✖", Tone::Bad),
             _ => ("?", Tone::Warn),
@@ -65,7 +67,7 @@ pub(super) fn draw_positions(paper: &mut Paper, positions: &[MemberPosition]) {
 
 /// Draws what a vote gives up.
 pub(crate) fn draw_cost(paper: &mut Paper, cost: &Cost) {
-    let tone = cost.measured().map_or(Tone::Warn, tone_of);
+    let tone = cost.measured().map_or(Tone::Warn, |loss| tone_of(loss, cost.extent()));
     let colored = |(label, text): (&'static str, String)| {
         (label, if label == LOSS_LABEL { paper.tone(tone, text) } else { text })
     };
@@ -75,19 +77,19 @@ pub(crate) fn draw_cost(paper: &mut Paper, cost: &Cost) {
 }
 
 /// Describes a loss in words.
-pub(super) fn loss(paper: &Paper, loss: &str) -> String {
-    loss_in(paper, loss, None)
+pub(super) fn loss(paper: &Paper, loss: &str, extent: Option<&str>) -> String {
+    loss_in(paper, loss, extent.and_then(|word| word.parse().ok()), None)
 }
 
-fn loss_in(paper: &Paper, loss: &str, unit: Option<&str>) -> String {
+fn loss_in(paper: &Paper, loss: &str, extent: Option<Extent>, unit: Option<&str>) -> String {
     let Ok(loss) = loss.parse::<Loss>() else { return String::new() };
-    paper.tone(tone_of(loss), loss_in_words(loss, unit))
+    paper.tone(tone_of(loss, extent), weighed_in_words(loss, extent, unit))
 }
 
-fn tone_of(loss: Loss) -> Tone {
+fn tone_of(loss: Loss, extent: Option<Extent>) -> Tone {
     match (loss.known, loss.has_unknown) {
         (0, false) => Tone::Good,
-        (0, true) => Tone::Warn,
+        (0, true) if extent != Some(Extent::Unrelated) => Tone::Warn,
         _ => Tone::Bad,
     }
 }

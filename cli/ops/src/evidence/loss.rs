@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::leaf::Leaf;
-use quorate_attest::preflight::Loss;
+use quorate_attest::preflight::{Extent, Loss};
 use quorate_proto::pb::v1::{Decision, GetLeafRequest, View};
 use quorate_proto::record::Record;
 use serde::Serialize;
@@ -13,6 +13,8 @@ use crate::session::Session;
 
 /// The start of the after-witness's line with the loss.
 const LOSS_LINE: &str = "cluster.loss value ";
+/// The start of its line with the extent of an unknown loss.
+const EXTENT_LINE: &str = "cluster.loss-extent value ";
 /// The time to wait for a decision's records. An agent uploads its record apart from its report.
 const RECORDS_MAX: Duration = Duration::from_secs(3);
 const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -29,6 +31,10 @@ pub struct OutcomeLoss {
     /// `0`, `40`, `unknown` or `40+unknown`; `unmeasured` if the record states none; `no-record` if
     /// the record is not at hand.
     pub loss: String,
+    /// For a loss with an unknown part: `since:<Unix milliseconds>`, `unbounded` or `unrelated`.
+    /// The records of older agents state none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub extent: Option<String>,
 }
 
 impl OutcomeLoss {
@@ -42,7 +48,21 @@ impl OutcomeLoss {
             Some(None) => "unmeasured".to_owned(),
             None => "no-record".to_owned(),
         };
-        Self { token: token.to_owned(), agent: agent.to_owned(), loss }
+        let extent = record.and_then(|record| {
+            let mut lines = record.witness_after.as_deref()?.lines();
+            let word = lines.find_map(|line| line.strip_prefix(EXTENT_LINE))?;
+            Some(word.parse::<Extent>().ok()?.to_string())
+        });
+        Self { token: token.to_owned(), agent: agent.to_owned(), loss, extent }
+    }
+
+    /// Returns the loss in words, with the extent of its unknown part.
+    pub fn describe_with_extent(&self) -> String {
+        let extent = self.extent.as_ref().and_then(|word| word.parse::<Extent>().ok());
+        match extent.zip(self.loss.parse().ok()) {
+            Some((extent, loss)) => extent.describe(loss),
+            None => self.describe().to_owned(),
+        }
     }
 
     /// Returns the loss in words.

@@ -4,7 +4,10 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How};
-use quorate_attest::preflight::{self, AcceptedLoss, Loss, Preflight, Purpose, REQUEST_CHECK};
+use quorate_attest::mutant;
+use quorate_attest::preflight::{
+    self, AcceptedLoss, Extent, FALLEN_CHECK, Loss, Preflight, Purpose, REQUEST_CHECK,
+};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -27,6 +30,8 @@ const SILENT_MAX: Duration = Duration::from_secs(3);
 const LIVE_MAX: Duration = Duration::from_secs(135);
 /// The time after which a wait is announced.
 const ANNOUNCE_AFTER: Duration = Duration::from_secs(2);
+/// The next step after a refusal of unrelated data.
+pub(super) const UNRELATED_HELP: &str = "check with `quorate status` which member holds the right data, or give --accept-loss unrelated";
 
 /// Returns whether the executors refuse `proposal` if it loses more data than its text accepts. Without
 /// a binding preflight they do so before they start.
@@ -44,6 +49,12 @@ pub struct DryRun {
 }
 
 impl DryRun {
+    /// Returns a complete dry run with these results, which the caller has verified.
+    #[doc(hidden)]
+    pub fn of(results: Vec<Signed<Preflight>>) -> Self {
+        Self { results, missing: Vec::new() }
+    }
+
     /// Asks the executors through the coordinators, and waits for those that are live. `notify`
     /// receives a message if the wait is long.
     pub async fn ask(
@@ -108,6 +119,11 @@ impl DryRun {
         self.results.iter().filter_map(|signed| signed.statement.loss).reduce(Loss::or)
     }
 
+    /// Returns the extent of that loss's unknown part, if an executor has stated one.
+    pub fn extent(&self) -> Option<Extent> {
+        self.results.iter().filter_map(|signed| signed.statement.extent()).reduce(Extent::or)
+    }
+
     /// Returns the results, evaluated against the loss that `proposal` accepts.
     pub fn shown(&self, charter: &Charter, proposal: &Proposal) -> Vec<pb::Preflight> {
         let is_limited = limits_loss(charter, proposal);
@@ -150,6 +166,14 @@ impl DryRun {
     pub fn check_loss(&self, proposal: &Proposal) -> Result<(), Failure> {
         let accepted = AcceptedLoss::of(proposal);
         for Signed { statement, .. } in &self.results {
+            if statement.extent() == Some(Extent::Unrelated) && accepted != AcceptedLoss::Any {
+                let cause =
+                    format!("the data loss would be {}", Extent::Unrelated.describe(Loss::UNKNOWN));
+                return Err(refused(statement, &cause)
+                    .with("loss", Loss::UNKNOWN)
+                    .with("extent", Extent::Unrelated)
+                    .help(UNRELATED_HELP));
+            }
             if let Ok(()) = statement.permits(AcceptedLoss::Any)
                 && let (Err(failure), Some(loss)) = (statement.permits(accepted), statement.loss)
             {
@@ -170,6 +194,11 @@ impl DryRun {
     /// Returns the loss that an irreversible `proposal` accepts if its proposer names none.
     pub fn default_loss(&self, proposal: &Proposal) -> Option<Loss> {
         let found = self.loss()?;
+        let mut checks = self.results.iter().flat_map(|signed| &signed.statement.check);
+        if checks.any(|it| it.name == FALLEN_CHECK) && !mutant::is("fall-accepted-by-default") {
+            // Its volume may only be unmounted, so giving the data up needs the proposer's own word.
+            return Some(Loss::UNKNOWN);
+        }
         if matches!(proposal.kind, Kind::WipeMember | Kind::Resync | Kind::ActivateRegion) {
             // These are meant to lose nothing, so a known loss needs the proposer's own word.
             return Some(Loss::UNKNOWN);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use quorate_attest::mutant;
 use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
@@ -54,29 +55,32 @@ impl Limits {
             AcceptedLoss::UpTo(loss) => limit.covers(loss),
             AcceptedLoss::Any => *limit == AcceptedLoss::Any,
         };
-        if let Some(limit) = self.accept_loss.filter(|limit| !covers(limit)) {
+        if let Some(limit) = self.accept_loss.filter(|limit| !covers(limit))
+            && !mutant::is("vote-above-own-loss")
+        {
             found.push(format!("its accepted loss is {approved}, above --accept-loss {limit}"));
         }
-        for param in self.params.iter().filter(|param| !proposal.param.contains(param)) {
+        let lacking = self.params.iter().filter(|param| !proposal.param.contains(param));
+        for param in lacking.filter(|_| !mutant::is("vote-without-own-param")) {
             found.push(format!("it lacks --param {}", typed_param(param)));
         }
         let lasts = proposal.ttl().map(|ttl| Duration::from_millis(ttl.get()));
-        if let Some(limit) = self.ttl.filter(|limit| lasts.is_none_or(|lasts| lasts > *limit)) {
+        if let Some(limit) = self.ttl.filter(|limit| lasts.is_none_or(|lasts| lasts > *limit))
+            && !mutant::is("vote-above-own-ttl")
+        {
             found.push(format!("it lasts longer than --ttl {}", humantime::format_duration(limit)));
         }
         let survivor = proposal.single("survivor").map(|param| param.value.as_str());
-        if let Some(member) = self.off.iter().find(|member| Some(member.as_str()) == survivor) {
+        if let Some(member) = self.off.iter().find(|member| Some(member.as_str()) == survivor)
+            && !mutant::is("vote-for-survivor-that-is-off")
+        {
             found.push(format!("its survivor is {member}, whose host you say is off"));
         }
         found
     }
 
     /// Refuses a proposal that breaks a limit. The caller adds the way forward.
-    pub(super) fn check(
-        &self,
-        proposal: &Proposal,
-        preflights: &[pb::Preflight],
-    ) -> Result<(), Failure> {
+    pub fn check(&self, proposal: &Proposal, preflights: &[pb::Preflight]) -> Result<(), Failure> {
         let conflicts = self.conflicts(proposal, preflights);
         if conflicts.is_empty() {
             return Ok(());

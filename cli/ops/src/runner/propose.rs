@@ -3,7 +3,9 @@
 use quorate_attest::charter::{Charter, WORK_MAX, WORK_PARAM};
 use quorate_attest::declaration::Declaration;
 use quorate_attest::id::KeyName;
-use quorate_attest::preflight::{self, ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
+use quorate_attest::preflight::{
+    self, ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_PARAM, Extent, Loss,
+};
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Class;
 use quorate_attest::shell;
@@ -265,6 +267,14 @@ async fn assess(
             (charter.is_v3() && Declaration::declares(&proposal)).then_some(Loss::UNKNOWN);
         let loss = dry_run.default_loss(&proposal).or(unmeasured);
         draft.params.extend(loss.map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
+    }
+    // Beside members that keep running, the moment moves on until the vote.
+    let is_settled = |it: &Extent| *it == Extent::Unrelated || Declaration::declares(&proposal);
+    if let Some(extent) = dry_run.extent().filter(is_settled)
+        && proposal.params(EXTENT_PARAM).next().is_none()
+    {
+        let accepted = AcceptedLoss::among(&draft.params);
+        draft.params.extend(extent.param(charter, accepted));
     }
     if is_binding && proposal.params(WORK_PARAM).next().is_none() {
         // The charter's start window has room for ordinary work; longer work gets twice its estimate.

@@ -1,7 +1,10 @@
 //! Decisions, proposals and incidents as several pages show them.
 
 use askama::{Template, filters::HtmlSafe};
-use quorate_attest::{preflight::Loss, shell, wording};
+use quorate_attest::{
+    preflight::{Extent, Loss},
+    shell, wording,
+};
 use quorate_proto::{
     cost::Cost,
     pb::v1::{self as pb, ActionClass, AgentState, DecisionState, ProposalState, ValidatorRole},
@@ -148,6 +151,7 @@ struct CostBox {
 impl CostBox {
     fn new(cost: &Cost) -> Self {
         let tone = match cost.measured() {
+            Some(_) if cost.extent() == Some(Extent::Unrelated) => Tone::Bad,
             Some(Loss::NONE) => Tone::Quiet,
             Some(Loss::UNKNOWN) | None => Tone::Warn,
             Some(_) => Tone::Bad,

@@ -8,6 +8,8 @@ use crate::text::{UnknownWord, decimal};
 
 /// The parameter that states the [`AcceptedLoss`] in the voted text.
 pub const ACCEPT_LOSS_PARAM: &str = "accept-loss";
+/// The word for the loss of data that has no history in common with the data that is kept.
+pub(super) const UNRELATED: &str = "unrelated";
 
 /// A loss in the guarded system's own unit, revisions or blocks: `40`, `unknown` or `40+unknown`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -90,6 +92,16 @@ impl AcceptedLoss {
         let Some(param) = stated.next() else { return Self::UpTo(Loss::UNKNOWN) };
         let is_single = param.extra.is_none() && stated.next().is_none();
         param.value.as_str().parse().ok().filter(|_| is_single).unwrap_or(Self::UpTo(Loss::NONE))
+    }
+
+    /// Parses the value of `--accept-loss`. Unrelated data may replace everything, so `unrelated`
+    /// sets no limit. A voted text spells that `any`, under every rules version.
+    #[doc(hidden)]
+    pub fn parse_option(word: &str) -> Result<Self, &'static str> {
+        if word == UNRELATED {
+            return Ok(Self::Any);
+        }
+        word.parse().map_err(|_| "expected a number, unknown, NUMBER+unknown, unrelated or any")
     }
 
     /// Returns whether `loss` stays within it.

@@ -1,12 +1,14 @@
 //! The preflight: an executor's signed report, before the vote, that it can finish and verify an
 //! action, and of the data that the action would lose (*no-harm*).
 
+mod extent;
 mod loss;
 
 use std::cmp::Reverse;
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
+pub use self::extent::{ACCEPTED_EXTENT_CHECK, EXTENT_CHECK, EXTENT_PARAM, Extent};
 pub use self::loss::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss};
 use crate::charter::Charter;
 use crate::id::{ClusterId, KeyName, MemberId, Origin, ProposalId};
@@ -34,6 +36,9 @@ const NAME_BYTES_MAX: usize = 80;
 /// The name of the check that fails if the agent or its adapter refuses the proposal's kind, target
 /// or parameters. Waiting does not change that result.
 pub const REQUEST_CHECK: &str = "request";
+/// The name of the check that reports an emptied or rolled-back survivor. It passes, because the
+/// loss already counts the fall, but no proposer accepts that count by default.
+pub const FALLEN_CHECK: &str = "fallen-survivor";
 
 /// Returns whether `charter` requires a passing preflight before `proposal` is decided.
 pub fn is_required(charter: &Charter, proposal: &Proposal) -> bool {
@@ -237,6 +242,11 @@ impl Preflight {
             Some(loss) if !accepted.covers(loss) => Err(PreflightFailure::Loss { loss, accepted }),
             Some(_) | None => Ok(()),
         }
+    }
+
+    /// Returns the extent of the loss's unknown part, if the agent has stated one.
+    pub fn extent(&self) -> Option<Extent> {
+        self.check.iter().find(|check| check.name == EXTENT_CHECK)?.fact.parse().ok()
     }
 
     /// Returns the checks that did not pass.
