@@ -48,8 +48,9 @@ export class Charter {
     Object.assign(charter, { origin, epoch, previous, threshold, skew, fields }, splitOrigin(origin));
     charter.id = await digestOf(charter.note.text);
     const version = charter.rule("*", "version");
-    charter.isV2 = version === "2" || version === "3";
-    charter.isV3 = version === "3";
+    charter.isV2 = ["2", "3", "4"].includes(version);
+    charter.isV3 = ["3", "4"].includes(version);
+    charter.isV4 = version === "4";
     const keysOf = async (lines) => {
       const keys = [];
       for (const words of lines) keys.push(await loadKey(words.at(-1)));
@@ -109,7 +110,8 @@ export class Charter {
       demand(isDistinct(fields[key].map((words) => words.slice(0, width).join(" "))), `a ${key} is given twice`);
     }
     for (const [scope, rule, value] of fields.rule) {
-      demand(rule !== "version" || (scope === "*" && ["1", "2", "3"].includes(value)), `unknown rules version ${value}`);
+      const isKnown = scope === "*" && ["1", "2", "3", "4"].includes(value);
+      demand(rule !== "version" || isKnown, `unknown rules version ${value}`);
     }
     for (const name of CLASSES) {
       demand(this.#scoped(fields.class, "*", name) !== undefined, `the class ${name} is missing`);
@@ -209,7 +211,7 @@ export class Chain {
     } else {
       const follows = charter.epoch === old.epoch + 1n && charter.previous === old.id && index > this.links.at(-1).index;
       demand(follows, `the charter of epoch ${charter.epoch} does not follow that of epoch ${old.epoch}`);
-      const isKept = (charter.isV2 || !old.isV2) && (charter.isV3 || !old.isV3);
+      const isKept = (charter.isV2 || !old.isV2) && (charter.isV3 || !old.isV3) && (charter.isV4 || !old.isV4);
       demand(isKept, "an amendment lowers the rules version");
     }
     if (incarnation !== undefined) {

@@ -346,7 +346,7 @@ async fn a_delayed_reading_is_dated_when_it_was_measured() {
             Some(facts.collect::<Vec<_>>())
         })
         .await;
-    assert_eq!(facts, ["member n3 up", "version 3"]);
+    assert_eq!(facts, ["member n3 up", "version 4"]);
     watch.end().await;
 }
 

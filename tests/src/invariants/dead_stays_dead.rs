@@ -65,7 +65,7 @@ impl DeadStaysDead {
         match leaf.kind() {
             "charter" => {
                 self.is_v2 = leaf.parts[0].is_version_2();
-                self.is_v3 = leaf.parts[0].words("rule").any(|rule| rule == "* version 3");
+                self.is_v3 = leaf.parts[0].is_version_3();
             }
             "decision" => return self.decided(leaf),
             "outcome" if leaf.is_decline() => self.ended(false, false),

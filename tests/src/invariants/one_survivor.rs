@@ -61,7 +61,7 @@ impl OneSurvivor {
             }
             "charter" => {
                 let mut rules = leaf.part("charter").into_iter().flat_map(|it| it.words("rule"));
-                self.is_v3 = rules.any(|rule| rule == "* version 3");
+                self.is_v3 = rules.any(|rule| matches!(rule, "* version 3" | "* version 4"));
             }
             "outcome" if number == self.number => {
                 let report = leaf.part("report");

@@ -137,13 +137,19 @@ impl Part {
     /// Returns whether this charter selects the rules of version 2.
     #[must_use]
     pub fn is_version_2(&self) -> bool {
-        self.words("rule").any(|rule| rule == "* version 2" || rule == "* version 3")
+        self.words("rule").any(|rule| rule == "* version 2") || self.is_version_3()
     }
 
     /// Returns whether this charter selects the rules of version 3.
     #[must_use]
     pub fn is_version_3(&self) -> bool {
-        self.words("rule").any(|rule| rule == "* version 3")
+        self.words("rule").any(|rule| rule == "* version 3") || self.is_version_4()
+    }
+
+    /// Returns whether this charter selects the rules of version 4.
+    #[must_use]
+    pub fn is_version_4(&self) -> bool {
+        self.words("rule").any(|rule| rule == "* version 4")
     }
 
     /// Returns the first value of each of this proposal's parameters with that key.

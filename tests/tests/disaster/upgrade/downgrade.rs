@@ -115,15 +115,15 @@ async fn a_newer_store_is_refused_and_no_byte_changes() {
     let coordinator = deployment.coordinators.get_mut(&1).expect("a coordinator");
     let data = coordinator.folder.join("data");
     let format = ("format", &3_u32.to_be_bytes()[..]);
-    // Entry 1 of term 1, with a command of five bytes: format 1, rules version 4.
+    // Entry 1 of term 1, with a command of five bytes: format 1, rules version 5.
     let one = 1_u64.to_be_bytes();
-    let entry = [&[1, 3][..], &one, &one, &[1, 0, 0, 0, 5], &[1, 4, 0, 0, 0]].concat();
+    let entry = [&[1, 3][..], &one, &one, &[1, 0, 0, 0, 5], &[1, 5, 0, 0, 0]].concat();
     for crash in [false, true] {
         let cases: [(&str, &str, Change<'_>); 4] = [
             ("raft.redb", "has format 3", &|path| put::<&str>(path, "meta", format, crash)),
             ("sign_once.redb", "has format 3", &|path| put::<&str>(path, "meta", format, crash)),
-            ("raft.redb", "rules version 4", &|path| put::<u64>(path, "log", (1, &entry), crash)),
-            ("raft.redb", "has format 4", &|path| put::<u32>(path, "snapshot", (0, &[4]), crash)),
+            ("raft.redb", "rules version 5", &|path| put::<u64>(path, "log", (1, &entry), crash)),
+            ("raft.redb", "has format 5", &|path| put::<u32>(path, "snapshot", (0, &[5]), crash)),
         ];
         for (name, message, change) in cases {
             let path = data.join(name);
@@ -142,22 +142,22 @@ async fn a_newer_journal_or_gate_state_is_refused_and_no_byte_changes() {
     let data = agent.folder.join("data");
     let journal = data.join("journal.redb");
     let original = fs::read(&journal).expect("the journal");
-    let format = 5_u32.to_le_bytes();
+    let format = 6_u32.to_le_bytes();
     let check = Digest::of(&[&b"meta\0"[..], &6_u64.to_be_bytes(), b"format", &format].concat());
     let row = [&format[..], check.as_bytes()].concat();
     for crash in [false, true] {
         put::<&[u8]>(&journal, "meta", (b"format", &row), crash);
-        assert_refused(&mut agent.process, &data, "has format 5", of_bytes).await;
+        assert_refused(&mut agent.process, &data, "has format 6", of_bytes).await;
         fs::write(&journal, &original).expect("the journal");
     }
 
     let state = data.join("gate.state");
-    fs::write(&state, "quorate-gate-state/v4\nanother layout").expect("the state");
-    assert_refused(&mut agent.process, &data, "has format 4", of_bytes).await;
+    fs::write(&state, "quorate-gate-state/v5\nanother layout").expect("the state");
+    assert_refused(&mut agent.process, &data, "has format 5", of_bytes).await;
     let before = digests(&data, of_bytes);
     let output = gate(&binary::quorate(), &deployment);
     let said = manual::transcript(&output);
-    assert!(!output.status.success() && said.contains("has format 4"), "{said}");
+    assert!(!output.status.success() && said.contains("has format 5"), "{said}");
     let after = digests(&data, of_bytes);
     assert!(before.iter().all(|(path, digest)| after.get(path) == Some(digest)));
 }
@@ -196,16 +196,16 @@ async fn assert_released_program_carries_on(mut deployment: Deployment) {
 async fn assert_upgraded_data_is_refused_and_no_row_changes(mut deployment: Deployment) {
     until_done(&deployment, "quorate charter").await;
     let data = deployment.agents["n1"].folder.join("data");
-    let is_v3 = |state: Vec<u8>| state.starts_with(b"quorate-gate-state/v3\n");
-    let has_followed = || fs::read(data.join("gate.state")).is_ok_and(is_v3);
+    let is_v4 = |state: Vec<u8>| state.starts_with(b"quorate-gate-state/v4\n");
+    let has_followed = || fs::read(data.join("gate.state")).is_ok_and(is_v4);
     wait::until_true("the agent follows the amendment", WITHIN, has_followed).await;
     deployment.certified(2).await;
 
     let agent = &mut deployment.agents.get_mut("n1").expect("an agent").process;
     agent.stop(WITHIN).await;
     agent.runs_as(released(), &[]);
-    // The first release reads the journal first, and the second one the gate state.
-    let refusal = if released_rules() == Version::V1 { "has format 4" } else { "has format 3" };
+    // The first release reads the journal first, and the later ones the gate state.
+    let refusal = if released_rules() == Version::V1 { "has format 5" } else { "has format 4" };
     assert_refused(agent, &data, refusal, of_rows).await;
     agent.runs_as(binary::quorate(), &[]);
     let before = digests(&data, of_bytes);
@@ -222,7 +222,7 @@ async fn assert_upgraded_data_is_refused_and_no_row_changes(mut deployment: Depl
             process.stop(WITHIN).await;
         }
         process.runs_as(released(), &[]);
-        assert_refused(process, &coordinator.folder.join("data"), "version 3", of_rows).await;
+        assert_refused(process, &coordinator.folder.join("data"), "version 4", of_rows).await;
         process.runs_as(binary::quorate(), &[]);
     }
 

@@ -50,8 +50,8 @@ fn assert_amendment_refused(deployment: &Deployment, named: &str) {
     let said = String::from_utf8_lossy(&output.stderr);
     let error = said.split_once("error: ").map_or("", |(_, it)| it);
     let is_named = error.contains("RULE_REFUSED") && error.contains(named);
-    // A coordinator of rules version 2 that gets the amendment refuses the version itself.
-    let is_too_new = released_rules() == Version::V2
+    // A coordinator from rules version 2 on that gets the amendment refuses the version itself.
+    let is_too_new = released_rules() >= Version::V2
         && named.starts_with("coordinator")
         && error.contains("a higher version needs a newer release");
     assert!(!output.status.success() && (is_named || is_too_new), "{said}");
@@ -139,13 +139,13 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
     if has_newer_rules() {
         until_done(&deployment, "quorate charter").await;
     }
-    load.keeps_deciding(&deployment, "under version 3").await;
+    load.keeps_deciding(&deployment, "under the newest rules").await;
 
     let acknowledged = load.finish().await;
     settle(&deployment).await;
     let log = WholeLog::read(&deployment.operator("o1")).await;
     let rules = log.verify(&deployment.charter.statement).history.charter().version();
-    assert_eq!(rules, Version::V3);
+    assert_eq!(rules, Version::LATEST);
     let votes = assert_none_lost(&acknowledged, &log);
     let executed: Vec<String> =
         effects::all(&deployment.root).into_iter().map(|effect| effect.proposal).collect();

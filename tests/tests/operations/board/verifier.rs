@@ -84,6 +84,7 @@ fn the_saved_verifier_agrees_with_the_program() {
         (Version::V1, "-"),
         (Version::V2, "-"),
         (Version::V3, "-"),
+        (Version::V4, "-"),
         (Version::V1, "a"),
         (Version::V2, "a"),
     ] {

@@ -148,7 +148,7 @@ async fn a_cluster_of_seventeen_is_amended_to_version_2() {
     let is_amended = || {
         drop(confirmed(&deployment, "o1", &amend));
         let shown = deployment.quorate("o1", &["charter", "next"]).stdout;
-        String::from_utf8_lossy(&shown).contains("rule * version 3\n")
+        String::from_utf8_lossy(&shown).contains("rule * version 4\n")
     };
     wait::until_true("the amendment", WITHIN, is_amended).await;
 }

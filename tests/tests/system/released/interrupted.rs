@@ -188,6 +188,16 @@ async fn the_third_releases_files_open_whole() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_third_releases_deployment_finishes_its_action() {
+async fn the_third_releases_deployment_finishes_its_action_and_is_upgraded() {
     assert_carries_on("released-3").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_files_of_rules_version_4_open_whole() {
+    assert_opens_whole("version-4", Version::V4).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_deployment_of_rules_version_4_finishes_its_action() {
+    assert_carries_on("version-4").await;
 }

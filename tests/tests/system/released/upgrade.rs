@@ -107,15 +107,15 @@ async fn a_released_deployment_keeps_deciding_and_is_upgraded_by_amendment() {
     let n1 = copy.start(binary::quorate(), "agent", "n1");
     wait::until_true("the amendment", WITHIN, || amend(&copy, &note).is_ok()).await;
     let state = copy.path("agent-n2/data/gate.state");
-    let is_v3 =
-        || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(b"quorate-gate-state/v3\n"));
-    wait::until_true("a gate state of version 3", WITHIN, is_v3).await;
+    let is_v4 =
+        || fs::read(&state).is_ok_and(|bytes| bytes.starts_with(b"quorate-gate-state/v4\n"));
+    wait::until_true("a gate state of version 4", WITHIN, is_v4).await;
 
     drop((coordinators, n1, n2));
     fs::remove_file(&state).expect("the gate state");
     let _coordinators = start_coordinators(&copy).await;
     let _n2 = copy.start(binary::quorate(), "agent", "n2");
-    wait::until_true("the agent resumes from its upgraded journal", WITHIN, is_v3).await;
+    wait::until_true("the agent resumes from its upgraded journal", WITHIN, is_v4).await;
     replays_equal(&copy).await;
 }
 

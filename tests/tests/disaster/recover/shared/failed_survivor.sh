@@ -5,7 +5,7 @@
 # Prints the arguments of the declaration that `status` advises, without its reason.
 advised() { quorate status | sed -nE 's/^ *quorate proposal create (declare-dead .*) --reason.*/\1/p'; }
 
-found "$SHORT" "s/^(rule \\* version) 3/\\1 $RULES/"
+found "$SHORT" "s/^(rule \\* version) [0-9]+/\\1 $RULES/"
 wal=$(echo host1/agent/member/member/wal/*.wal)
 # etcd would overwrite damage beyond its last record.
 printf damaged | dd of="$wal" bs=1 seek="$(grep -abom 1 'value of first' "$wal" | cut -d : -f 1)" conv=notrunc

@@ -4,7 +4,7 @@ use quorate_tests::manual;
 
 /// Runs the script `name` after `hosts.sh`, and returns what it printed.
 fn run(name: &str) -> String {
-    run_under(3, name)
+    run_under(4, name)
 }
 
 /// Does the same with a rules version in `RULES`.
