@@ -21,6 +21,8 @@ pub(crate) struct BundleView {
     dead: Vec<String>,
     positions: Vec<MemberPosition>,
     loss: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    loss_extent: Option<String>,
     accepted_loss: String,
     /// Every parameter of the voted text.
     params: Vec<String>,
@@ -57,6 +59,7 @@ impl BundleView {
             dead: review.dead.iter().map(ToString::to_string).collect(),
             positions: positions.collect(),
             loss: review.loss.to_string(),
+            loss_extent: review.extent.map(|extent| extent.to_string()),
             accepted_loss: review.accepted.to_string(),
             params: proposal.param.iter().map(ToString::to_string).collect(),
             expires_ms: proposal.expires.get(),
@@ -97,7 +100,7 @@ impl View for BundleView {
         paper.facts(&[
             ("survivor", self.survivor.clone()),
             ("dead", self.dead.join(", ")),
-            ("data loss", preflight::loss(paper, &self.loss, None)),
+            ("data loss", preflight::loss(paper, &self.loss, self.loss_extent.as_deref())),
             ("accepted loss", self.accepted_loss.clone()),
             ("parameters", self.params.join("; ")),
             ("expires", paper.time(self.expires_ms)),

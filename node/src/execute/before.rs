@@ -2,7 +2,7 @@
 
 use quorate_attest::history::Orders;
 use quorate_attest::mutant;
-use quorate_attest::preflight::{self, AcceptedLoss, Loss, PreflightFailure};
+use quorate_attest::preflight::{self, AcceptedLoss, Extent, Loss, PreflightFailure};
 use quorate_attest::reading::Reading;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
@@ -118,6 +118,12 @@ impl Executor {
         let ended = ended_by(charter, proposal, &order.action);
         let forecast =
             forecast.or_else(|| Forecast::of_rejoin((proposal, own), (&all, &readings, history)));
+        // A binding preflight has judged the moment, but a disk may have been exchanged since.
+        let extent = forecast.as_ref().and_then(|it| it.extent).filter(|_| charter.is_v2());
+        let unjudged = extent.filter(|it| *it == Extent::Unrelated || !is_binding);
+        if let Some(why) = unjudged.and_then(|it| it.refusal(&proposal.param)) {
+            return Err(PrepareError::Never(why));
+        }
         let baseline = Baseline::of(all, (&readings, &ended), forecast);
         prepared.witness = baseline.add_to(std::mem::take(&mut prepared.witness));
         Ok(())

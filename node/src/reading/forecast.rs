@@ -5,14 +5,16 @@ use quorate_attest::declaration::Declaration;
 use quorate_attest::history::History;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
-use quorate_attest::preflight::Loss;
+use quorate_attest::preflight::{Extent, Loss};
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::declared::is_apart;
+use quorate_attest::reading::weigh::{self, Weighed};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 
 use super::one_writer::adds_no_writer;
-use super::{Readings, declared_loss, discards_data};
+use super::{Readings, discards_data};
 use crate::action::{Action, Precondition, Preflight};
 
 /// The way in which one executor's part of an action discards data.
@@ -48,6 +50,9 @@ pub(crate) struct Forecast {
     /// The data that the action keeps or puts in place.
     pub(crate) kept: Reading,
     pub(crate) loss: Loss,
+    pub(crate) extent: Option<Extent>,
+    /// Whether the loss is that of an emptied or rolled-back survivor.
+    pub(crate) has_fallen: bool,
     /// The condition that no second writer arises, if the action could make one.
     pub(crate) one_writer: Option<Precondition>,
 }
@@ -73,7 +78,7 @@ impl Forecast {
         let mut kept = measured.kept.clone().unwrap_or_else(|| Reading::at(position));
         let mut counted = all.clone();
         let mut one_writer = None;
-        let loss = match discard {
+        let Weighed { loss, extent, has_fallen } = match discard {
             Discard::Declaration(ended) => {
                 let is_own_data = !measured.replaces_data;
                 if is_own_data && kept.position.is_some() {
@@ -82,16 +87,16 @@ impl Forecast {
                     kept = all.of(own).map_or(kept, |last| last.reading.clone());
                 }
                 let is_behind = history.is_left_behind(&readings.cluster, own);
-                declared_loss(
+                weigh::declaration(
                     (&action.params, ended),
                     (own, is_own_data, is_behind),
                     &kept,
-                    counted,
+                    &counted,
                 )
             }
             Discard::Promotion => {
                 readings.drop_given_up(&mut counted);
-                counted.loss(&kept, measured.keeper.as_ref())
+                weigh::promotion(&counted, &kept, measured.keeper.as_ref())
             }
             Discard::Replacement => {
                 readings.drop_given_up(&mut counted);
@@ -99,10 +104,10 @@ impl Forecast {
                 if matches!(action.kind, Kind::WipeMember | Kind::Resync) && kept.role.is_none() {
                     kept.role = Some(Role::Follower);
                 }
-                counted.loss_of_replacing(own, &kept)
+                weigh::replacement(&counted, own, &kept, action.kind == Kind::RestoreBackup)
             }
         };
-        Self { kept, loss, one_writer }
+        Self { kept, loss, extent, has_fallen, one_writer }
     }
 
     /// Judges a rejoin that sets aside data which the cluster lacks, and which no vote has given up.
@@ -120,6 +125,9 @@ impl Forecast {
         let kept = others.leading().map(|(_, it)| &it.reading);
         // Another cluster's data counts even if this member has never taken part in this one.
         let is_apart = kept.is_some_and(|it| is_apart(&note.reading, it));
+        // The note of an emptied member still shows the data that it had.
+        let is_unrelated = all.class(own) != DiskClass::Emptied
+            && kept.is_some_and(|it| weigh::are_unrelated(&note.reading, it, &readings.cluster));
         // A member gives nothing up by missing the rejoin of another.
         if kept.is_none_or(|it| note.reading.is_related_to(it)) {
             note.decided = u64::MAX;
@@ -133,6 +141,8 @@ impl Forecast {
         (has_more && !mutant::is("rejoin-hides-loss")).then(|| Self {
             kept: Reading::default(),
             loss: Loss::UNKNOWN,
+            extent: Some(if is_unrelated { Extent::Unrelated } else { Extent::Unbounded }),
+            has_fallen: false,
             one_writer: None,
         })
     }

@@ -13,12 +13,17 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId, RuleName, Sentence};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
 use quorate_attest::position::Position;
-use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, AcceptedLoss, Loss, MemberPosition};
+use quorate_attest::preflight::{
+    ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_PARAM, Extent, Loss, MemberPosition,
+};
 use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::reading::data::DataNote;
+use quorate_attest::reading::weigh::{self, Weighed};
 use quorate_attest::reading::{ClusterReadings, Reading};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
-use quorate_node::execute::preflight::{left_behind, loss_of_surviving};
+use quorate_attest::text::Statement;
+use quorate_node::execute::preflight::left_behind;
 use quorate_node::systems;
 use quorate_node::vote::Guard;
 use quorate_proto::error_code::ErrorCode;
@@ -29,6 +34,7 @@ use super::ballot::{self, Ballot, from_text, parse_note, to_text};
 use super::declare::{DeclareOptions, add_default_method};
 use super::last_known::LastKnown;
 use super::overrides::Overrides;
+use super::preflight::UNRELATED_HELP;
 use super::{Draft, open_draft};
 use crate::clock;
 use crate::deployment::any_of;
@@ -122,10 +128,11 @@ struct Stored {
 impl From<Bundle> for Stored {
     fn from(bundle: Bundle) -> Self {
         let ballot::Stored { proposal, votes } = bundle.ballot.into();
+        let data = bundle.known.data.iter().map(to_text);
         Self {
             proposal,
             positions: bundle.known.positions.iter().map(to_text).collect(),
-            readings: bundle.known.readings.iter().map(to_text).collect(),
+            readings: bundle.known.readings.iter().map(to_text).chain(data).collect(),
             votes,
             overrides: bundle.overrides.0.iter().map(to_text).collect(),
             is_left_behind: bundle.is_left_behind,
@@ -138,10 +145,13 @@ impl TryFrom<Stored> for Bundle {
 
     fn try_from(stored: Stored) -> Result<Self, String> {
         let Stored { proposal, positions, readings, votes, overrides, is_left_behind } = stored;
+        let (data, readings): (Vec<String>, Vec<String>) =
+            readings.into_iter().partition(|it| it.starts_with(DataNote::FIRST_LINE));
         Ok(Self {
             is_left_behind,
             ballot: ballot::Stored { proposal, votes }.try_into()?,
             known: LastKnown {
+                data: data.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
                 positions: positions.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
                 readings: readings.iter().map(|it| parse_note(it)).collect::<Result<_, _>>()?,
             },
@@ -164,6 +174,8 @@ pub struct Review {
     pub positions: Vec<MemberPosition>,
     /// The loss that follows from them.
     pub loss: Loss,
+    /// The extent of its unknown part.
+    pub extent: Option<Extent>,
     /// The loss that the proposal accepts.
     pub accepted: AcceptedLoss,
     /// The operators who have approved.
@@ -221,7 +233,7 @@ impl Bundle {
         charter: &Charter,
         positions: &[Signed<Position>],
     ) -> Result<Self, Failure> {
-        let known = LastKnown { positions: positions.to_vec(), readings: Vec::new() };
+        let known = LastKnown { positions: positions.to_vec(), ..LastKnown::default() };
         Self::with_readings(request, charter, known)
     }
 
@@ -245,19 +257,30 @@ impl Bundle {
         } = request;
         known.reduce(charter, &cluster);
         let all = known.of(charter, &cluster);
-        let (kept, loss) = loss_of(&all, &survivor, is_left_behind);
+        let (kept, Weighed { loss, extent, has_fallen }) = loss_of(&all, &survivor, is_left_behind);
         let heights = heights(&all, &survivor, (&kept, loss));
         // Without a reading of the survivor, its preflight may find anything up to an empty disk.
         let most = Loss::between(kept.position.or(Some(0)), heights.iter().map(|it| Some(it.1)));
-        let accepted = accept_loss.unwrap_or(AcceptedLoss::UpTo(loss.or(most)));
+        let default = if has_fallen && charter.is_v2() { Loss::UNKNOWN } else { loss.or(most) };
+        let accepted = accept_loss.unwrap_or(AcceptedLoss::UpTo(default));
+        let is_unrelated = extent == Some(Extent::Unrelated);
         if let AcceptedLoss::UpTo(limit) = accepted
-            && !accepted.covers(loss)
+            && (is_unrelated || !accepted.covers(loss))
         {
-            let message = format!("the data loss would be {loss}, and the plan accepts {accepted}");
+            let give = format!("give --accept-loss {}", loss.or(limit));
+            let (found, help) = if is_unrelated {
+                (Extent::Unrelated.describe(loss), UNRELATED_HELP.to_owned())
+            } else if has_fallen {
+                (loss.to_string(), format!("{survivor} has lost data; check its volume, or {give}"))
+            } else {
+                (loss.to_string(), format!("{give}, or leave the option out"))
+            };
+            let message =
+                format!("the data loss would be {found}, and the plan accepts {accepted}");
             return Err(Failure::known(ErrorCode::RuleRefused, message)
                 .with("rule", "preflight")
                 .with("loss", loss)
-                .help(format!("give --accept-loss {}, or leave the option out", loss.or(limit))));
+                .help(help));
         }
         let dead = all.iter().map(|(member, _)| member).filter(|member| **member != survivor);
         let how = |member| if stopped.contains(member) { STOPPED } else { off(stays_off) };
@@ -266,6 +289,9 @@ impl Bundle {
             dead: dead.map(|member| format!("{member}=attest:{}", how(member))).collect(),
             ..DeclareOptions::default()
         };
+        // The survivor's agent takes the plan's moment only together with the positions of the dead.
+        let is_typed = params.iter().any(|param| param.key.as_str() == EXTENT_PARAM);
+        let extent = extent.filter(|_| !is_typed && (is_unrelated || !heights.is_empty()));
         let heights =
             heights.iter().map(|(member, position)| format!("height {member} {position}"));
         let accepts = charter.is_v2().then(|| format!("{ACCEPT_LOSS_PARAM} {accepted}"));
@@ -275,6 +301,7 @@ impl Bundle {
         let mut draft = Draft::new(Kind::DeclareDead, target, cluster, reason);
         draft.params = options.params()?;
         draft.params.extend(params);
+        draft.params.extend(extent.and_then(|it| it.param(charter, accepted)));
         for line in heights.chain(accepts) {
             draft.params.push(line.parse::<Param>().map_err(|error| invalid(error.to_string()))?);
         }
@@ -298,7 +325,7 @@ impl Bundle {
 
     /// Returns whether it holds readings, which a plan of version 1 cannot store.
     pub(crate) fn has_readings(&self) -> bool {
-        !self.known.readings.is_empty()
+        !self.known.readings.is_empty() || !self.known.data.is_empty()
     }
 
     /// Returns the proposal.
@@ -346,7 +373,7 @@ impl Bundle {
         let line = charter.cluster(&proposal.cluster);
         let bump = line.and_then(|line| systems::declaration(line.adapter.as_str())?.bump.as_ref());
         let all = self.known.of(charter, &proposal.cluster);
-        let ((kept, loss), accepted) =
+        let ((kept, Weighed { loss, extent, .. }), accepted) =
             (loss_of(&all, &declaration.survivor, self.is_left_behind), AcceptedLoss::of(proposal));
         let positions = all.iter().map(|(member, note)| MemberPosition {
             member: member.clone(),
@@ -373,6 +400,7 @@ impl Bundle {
         });
         Ok(Review {
             loss,
+            extent,
             accepted,
             survivor: declaration.survivor,
             dead: declaration.dead.into_keys().collect(),
@@ -438,12 +466,15 @@ impl Bundle {
 }
 
 /// Returns the last known reading of the survivor's data, and the loss of going on from it.
-fn loss_of(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> (Reading, Loss) {
+fn loss_of(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> (Reading, Weighed) {
     let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
-    let loss = loss_of_surviving(all, survivor, is_left_behind);
+    let mut weighed = weigh::surviving(all, survivor, is_left_behind);
     // A synchronous writer's reading does not exclude a loss: the binding preflight will not have it.
     let has_others = all.iter().any(|(member, _)| member != survivor);
-    (kept, if has_others { loss.or(Loss::UNKNOWN) } else { loss })
+    if has_others && !weighed.loss.has_unknown {
+        (weighed.loss.has_unknown, weighed.extent) = (true, Some(Extent::Unbounded));
+    }
+    (kept, weighed)
 }
 
 /// Returns the positions of the dead that the binding preflight may compare with the survivor's as
@@ -456,8 +487,9 @@ fn heights<'a>(
     let limit = kept.position.map_or(u64::MAX, |own| own.saturating_add(loss.known));
     let dead = all.iter().filter(|(member, _)| *member != survivor);
     dead.filter_map(|(member, note)| {
-        let reading = note.map(|note| &note.reading).filter(|it| it.is_related_to(kept))?;
-        Some((member, reading.position.filter(|position| *position <= limit)?))
+        let known = note.map(|note| note.reading.clone()).into_iter().chain(all.mark(member));
+        let positions = known.filter(|it| it.is_related_to(kept)).filter_map(|it| it.position);
+        Some((member, positions.filter(|position| *position <= limit).max()?))
     })
     .collect()
 }

@@ -1,10 +1,13 @@
 //! The members' last known readings, on which a declaration without coordinators rests.
 
+use std::cmp::Reverse;
+
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::position::Position;
-use quorate_attest::reading::{ClusterReadings, ReadingNote};
+use quorate_attest::reading::data::DataNote;
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote};
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 
@@ -15,6 +18,7 @@ use crate::clock;
 pub(crate) struct LastKnown {
     pub(crate) positions: Vec<Signed<Position>>,
     pub(crate) readings: Vec<Signed<ReadingNote>>,
+    pub(crate) data: Vec<Signed<DataNote>>,
 }
 
 impl LastKnown {
@@ -34,6 +38,7 @@ impl LastKnown {
     /// Returns whether an agent of `cluster` signed every note.
     pub(super) fn is_genuine(&self, charter: &Charter, cluster: &ClusterId) -> bool {
         self.notes(charter, cluster).iter().all(Option::is_some)
+            && self.data.iter().all(|it| member_of(it, charter, cluster).is_some())
     }
 
     /// Returns each member's newest genuine reading of a position. None of them is current: any
@@ -48,18 +53,39 @@ impl LastKnown {
         let members = charter.members(cluster).map(|line| line.member.clone());
         let mut all = ClusterReadings::new(members, LogTime::MAX);
         notes.into_iter().for_each(|(member, note)| all.insert(member, note));
+        for signed in &self.data {
+            if let Some(member) = member_of(signed, charter, cluster) {
+                all.insert_data(member, signed.statement.known.clone());
+            }
+        }
         all
     }
 
     /// Keeps the newest note of each member. Data that an earlier vote gave up counts too, as it does for
     /// the binding preflight in the new incarnation.
     pub(super) fn reduce(&mut self, charter: &Charter, cluster: &ClusterId) {
+        // Under an older charter, a program that knows no marks may have to read the plan.
+        self.data.retain(|it| charter.is_v4() && member_of(it, charter, cluster).is_some());
+        self.data.sort_by_key(|it| (it.statement.agent.clone(), Reverse(it.statement.observed)));
+        self.data.dedup_by_key(|it| it.statement.agent.clone());
         let all = self.of(charter, cluster);
         let kept: Vec<&ReadingNote> = all.iter().filter_map(|(_, note)| note).collect();
         let stays = |found: Option<(_, ReadingNote)>| found.is_some_and(|it| kept.contains(&&it.1));
         self.positions.retain(|it| stays(genuine(it, (&it.statement).into(), charter, cluster)));
         self.readings.retain(|it| stays(genuine(it, it.statement.clone(), charter, cluster)));
     }
+}
+
+/// Returns the member whose agent signed this memory of its data.
+fn member_of<'c>(
+    signed: &Signed<DataNote>,
+    charter: &'c Charter,
+    cluster: &ClusterId,
+) -> Option<&'c MemberId> {
+    let data = &signed.statement;
+    let names = (data.origin.clone(), data.cluster.clone(), data.agent.clone());
+    let note = ReadingNote::new(names, data.observed, Reading::default());
+    Some(genuine(signed, note, charter, cluster)?.0)
 }
 
 /// Returns `note`, the content of `signed`, with the member whose agent signed it. Its origin is that

@@ -200,6 +200,10 @@ fn add_reports(
         Ok(saved) => collection.positions.extend(saved.iter().map(|it| text(&it.to_bytes()))),
         Err(why) => collection.warnings.push(format!("the saved positions were not read: {why}")),
     }
+    match readings::read_data(&host.config.data_dir) {
+        Ok(saved) => collection.readings.extend(saved.iter().map(|it| text(&it.to_bytes()))),
+        Err(why) => collection.warnings.push(format!("the saved marks were not read: {why}")),
+    }
     match readings::read(&host.config.data_dir) {
         Ok(saved) => collection.readings.extend(saved.iter().map(|it| text(&it.to_bytes()))),
         Err(why) => collection.warnings.push(format!("the saved readings were not read: {why}")),

@@ -233,7 +233,8 @@ mod tests {
             (note.source, note.decided, note.joined) = (Source::Disk, joined, joined);
             signer.signed(note)
         };
-        let known = LastKnown { positions: Vec::new(), readings: disks.iter().map(read).collect() };
+        let known =
+            LastKnown { readings: disks.iter().map(read).collect(), ..LastKnown::default() };
         let incarnation = world.origin().incarnation;
         DeclarationInputs { ledger, known, reports: Reports::default(), incarnation }
     }

@@ -91,6 +91,7 @@ pub fn plan(files: &[PathBuf], reason: &str, pinned: Option<&Charter>) -> Result
     let known = LastKnown {
         positions: parsed(collections.iter().flat_map(|one| &one.positions)),
         readings: parsed(collections.iter().flat_map(|one| &one.readings)),
+        data: parsed(collections.iter().flat_map(|one| &one.readings)),
     };
     let ledger = ledgers.remove(source);
     plan.kept =

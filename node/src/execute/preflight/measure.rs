@@ -10,7 +10,8 @@ use quorate_attest::id::MemberId;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::preflight::{
-    CHECKS_MAX, Check, CheckResult, MemberPosition, Preflight, Purpose, REQUEST_CHECK,
+    ACCEPTED_EXTENT_CHECK, CHECKS_MAX, Check, CheckResult, EXTENT_CHECK, FALLEN_CHECK,
+    MemberPosition, Preflight, Purpose, REQUEST_CHECK,
 };
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::declared::beyond;
@@ -67,18 +68,25 @@ impl Measurer {
         measured
             .preconditions
             .extend(self.readings.check_start((&action, member), &all, reader).await);
+        let mut weighed = Vec::new();
         if let Some(discard) = Discard::of(charter, proposal, member) {
             let known = (&mut all, &self.readings, history);
             let forecast = Forecast::of((&discard, &action, member), &measured, known);
+            weighed = loss_checks(&forecast, charter, proposal);
             preflight.loss = Some(forecast.loss);
             measured.preconditions.extend(forecast.one_writer);
         } else if Readmission::joiner(charter, proposal).as_ref() == Some(member) {
             let forecast = Forecast::of_rejoin((proposal, member), (&all, &self.readings, history));
+            weighed.extend(forecast.iter().flat_map(|it| loss_checks(it, charter, proposal)));
             preflight.loss = forecast.map(|forecast| forecast.loss);
             measured.warnings.splice(0..0, set_aside(member, &all));
         }
         preflight.position = lines(&all);
         preflight.check = [checks_of(&measured), checks].concat();
+        // These come first, so that the limit never cuts them. Alone, they must let no preflight pass.
+        if !preflight.check.is_empty() {
+            preflight.check.splice(0..0, weighed);
+        }
         // The unit must neither displace a check nor let a preflight without one pass.
         if preflight.loss.is_some() && (1..CHECKS_MAX).contains(&preflight.check.len()) {
             let line = charter.cluster(&proposal.cluster);
@@ -127,8 +135,14 @@ impl Measurer {
             start::disk_in(own.as_ref(), "the survivor")
                 .map_err(|why| Check::new(CheckResult::Unknown, "stopped", &why))?;
         } else if purpose == Purpose::Opened {
-            requests::check_survivor(&self.adapters, &self.readings, proposal)
-                .map_err(|why| Check::new(CheckResult::Unknown, "readable", why))?;
+            let (own, is_read_on_request) =
+                (self.readings.own(), self.adapters.disk_opener().is_some());
+            requests::check_survivor(
+                own.as_ref().map(|it| &it.reading),
+                is_read_on_request,
+                proposal,
+            )
+            .map_err(|why| Check::new(CheckResult::Unknown, "readable", why))?;
         }
         let measured = match self.adapters.named_by(&line.adapter, action.kind) {
             Ok(adapter) => {
@@ -185,6 +199,25 @@ fn set_aside(member: &MemberId, all: &ClusterReadings) -> Option<String> {
         "{member} was last read at position {position}, {difference}. The rejoin does not bring \
          that data back, so keep a copy"
     ))
+}
+
+/// Returns the checks that qualify the loss of `forecast`, and compare its extent with the voted one.
+fn loss_checks(forecast: &Forecast, charter: &Charter, proposal: &Proposal) -> Vec<Check> {
+    let mut checks = Vec::new();
+    if let Some(extent) = forecast.extent {
+        checks.push(Check::new(CheckResult::Passed, EXTENT_CHECK, &extent.to_string()));
+        // A charter of version 1 has no way to accept a loss.
+        let refusal = extent.refusal(&proposal.param).filter(|_| charter.is_v2());
+        checks.extend(
+            refusal.map(|why| Check::new(CheckResult::Failed, ACCEPTED_EXTENT_CHECK, &why)),
+        );
+    }
+    if forecast.has_fallen {
+        let fact =
+            "the survivor has lost data that it held; check that the right volume is mounted";
+        checks.push(Check::new(CheckResult::Passed, FALLEN_CHECK, fact));
+    }
+    checks
 }
 
 fn checks_of(measured: &action::Preflight) -> Vec<Check> {

@@ -28,6 +28,8 @@ use tokio_util::task::AbortOnDropHandle;
 use self::measure::Measurer;
 pub use self::measure::left_behind;
 use self::poll::{Notes, Poller};
+#[doc(hidden)]
+pub use self::requests::check_survivor;
 use crate::execute::Executor;
 use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::log::link::Link;

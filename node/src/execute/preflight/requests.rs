@@ -8,8 +8,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::id::{KeyName, ProposalId};
+use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::{ReadingNote, Source};
+use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::wording::DiskProblem;
 
@@ -30,14 +31,14 @@ fn weighs_data(proposal: &Proposal, agent: &KeyName) -> bool {
 
 /// Checks that the declaration `proposal` does not go on from an unread disk. Its decision would
 /// declare the other members dead before that disk proves damaged.
-pub(super) fn check_survivor(
-    adapters: &Adapters,
-    readings: &Readings,
+pub fn check_survivor(
+    own: Option<&Reading>,
+    is_read_on_request: bool,
     proposal: &Proposal,
 ) -> Result<(), &'static str> {
-    let problem = readings.own().and_then(|note| note.reading.disk_problem());
-    let is_unread = adapters.disk_opener().is_some() && problem == Some(DiskProblem::Pending);
-    if is_unread && proposal.kind == Kind::DeclareDead {
+    let problem = own.and_then(Reading::disk_problem);
+    let is_unread = is_read_on_request && problem == Some(DiskProblem::Pending);
+    if is_unread && proposal.kind == Kind::DeclareDead && !mutant::is("unread-survivor-passes") {
         return Err("its disk is not read yet; if this lasts, end any work on its files, and \
                     propose this again");
     }

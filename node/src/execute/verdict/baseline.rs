@@ -2,7 +2,7 @@
 
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
-use quorate_attest::preflight::Loss;
+use quorate_attest::preflight::{Extent, Loss};
 use quorate_attest::reading::{ClusterReadings, Reading};
 
 use crate::action::{Measure, Witness};
@@ -16,6 +16,7 @@ const SERVERS: &str = "cluster.serving";
 const BEST: &str = "cluster.best";
 const KEPT: &str = "cluster.kept";
 pub(super) const LOSS: &str = "cluster.loss";
+pub(super) const EXTENT: &str = "cluster.loss-extent";
 
 /// The cluster before an action. It is part of the witness, so it outlives a crash.
 #[derive(Debug)]
@@ -26,6 +27,8 @@ pub(crate) struct Baseline {
     pub(super) best: Reading,
     /// The data that the action was to keep, and the loss that this implies.
     pub(super) forecast: Option<(Reading, Loss)>,
+    /// The extent of that loss's unknown part.
+    pub(super) extent: Option<Extent>,
 }
 
 impl Baseline {
@@ -48,8 +51,9 @@ impl Baseline {
             let acknowledged = all.loss(&Reading::at(Some(0)), None).known;
             best.position = best.position.map(|position| position.min(acknowledged));
         }
+        let extent = forecast.as_ref().and_then(|forecast| forecast.extent);
         let forecast = forecast.map(|forecast| (forecast.kept, forecast.loss));
-        Self { writers, servers, best, forecast }
+        Self { writers, servers, best, forecast, extent }
     }
 
     pub(crate) fn add_to(&self, witness: Witness) -> Witness {
@@ -57,6 +61,7 @@ impl Baseline {
             .with(WRITERS, names(&self.writers))
             .with(SERVERS, names(&self.servers))
             .with(BEST, data_to_measure(&self.best));
+        let witness = self.extent.iter().fold(witness, |all, it| all.with(EXTENT, value(it)));
         match &self.forecast {
             Some((kept, loss)) => witness.with(KEPT, data_to_measure(kept)).with(LOSS, value(loss)),
             None => witness,
@@ -74,6 +79,7 @@ impl Baseline {
             servers: members(SERVERS)?,
             best: data_from_measure(witness.get(BEST)),
             forecast: loss.map(|loss| (data_from_measure(witness.get(KEPT)), loss)),
+            extent: witness.get(EXTENT).value().and_then(|extent| extent.parse().ok()),
         })
     }
 }

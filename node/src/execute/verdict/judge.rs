@@ -7,14 +7,14 @@ use quorate_attest::charter::Charter;
 use quorate_attest::declaration::Declaration;
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
-use quorate_attest::preflight::{AcceptedLoss, Loss};
+use quorate_attest::preflight::{AcceptedLoss, Extent, Loss};
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source, weigh};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::wording::DiskProblem;
 
-use super::baseline::{Baseline, LIVE, LOSS, WRITERS, names, value};
+use super::baseline::{Baseline, EXTENT, LIVE, LOSS, WRITERS, names, value};
 use crate::action::{Measure, Verdict};
 use crate::log::trust::{Isolation, Succession};
 use crate::probe::{self, detect::Agreement};
@@ -32,6 +32,8 @@ pub(super) struct Findings {
     writers: Option<Vec<MemberId>>,
     serves: Option<bool>,
     loss: Option<Loss>,
+    /// The extent from before the action, if it still holds.
+    extent: Option<Extent>,
     /// Each failed check, with the effect that it implies.
     pub(super) faults: Vec<(Effect, String)>,
     /// Whether the action suspends the cluster's service on purpose.
@@ -43,6 +45,8 @@ impl Findings {
         // Positions do not show damaged content, so they cannot bound the harm that an adapter found.
         let unseen = if verdict.effect == Effect::Harmful { Loss::UNKNOWN } else { Loss::NONE };
         let loss = self.loss.map(|loss| loss.or(unseen));
+        let extent = self.extent.unwrap_or(Extent::Unbounded);
+        let extent = if unseen.has_unknown { extent.or(Extent::Unbounded) } else { extent };
         let mut said: Vec<String> = self.faults.iter().map(|(_, why)| why.clone()).collect();
         for (effect, _) in self.faults.iter().filter(|_| may_worsen) {
             if verdict.effect != Effect::Harmful {
@@ -50,7 +54,10 @@ impl Findings {
             }
         }
         said.push(std::mem::take(&mut verdict.difference));
-        said.push(format!("data loss {}", loss.map_or("not measured".into(), |it| it.to_string())));
+        said.push(format!(
+            "data loss {}",
+            loss.map_or("not measured".into(), |it| extent.describe(it))
+        ));
         if self.suspends {
             said.push("the action suspends the service".to_owned());
         } else if self.serves.is_none() {
@@ -59,11 +66,14 @@ impl Findings {
             said.push("the cluster does not serve".to_owned());
         }
         let measure = |found: Option<Measure>| found.unwrap_or(Measure::Unreachable);
-        let after = verdict
+        let mut after = verdict
             .after
             .with(WRITERS, measure(self.writers.as_deref().map(names)))
             .with(SERVES, measure(self.serves.map(|is| value(if is { "yes" } else { "no" }))))
             .with(LOSS, measure(loss.map(value)));
+        if loss.is_some_and(|it| it.has_unknown) {
+            after = after.with(EXTENT, value(extent));
+        }
         Verdict { effect: verdict.effect, after, difference: said.join("; ") }
     }
 }
@@ -116,7 +126,12 @@ impl Judge<'_> {
         let writers: Vec<MemberId> = all.writers().into_iter().chain(unread).cloned().collect();
         let mut rest = all.clone();
         self.readings.drop_given_up(&mut rest);
-        let loss = self.loss(all, &rest);
+        let extent = self.extent(&rest);
+        let loss = if extent == Some(Extent::Unrelated) {
+            Some(Loss::UNKNOWN)
+        } else {
+            self.loss(all, &rest)
+        };
         rest.retain(|member| !self.ended.contains(member) && self.isolation(member).is_none());
         let kind = self.proposal.kind;
         let stops_writer = kind == Kind::IsolateMember
@@ -151,7 +166,7 @@ impl Judge<'_> {
         }
         let has_roles = all.current().any(|(_, note)| note.reading.role.is_some());
         let writers = (has_roles || !writers.is_empty()).then_some(writers);
-        Findings { writers, serves: rest.serves(), loss, faults, suspends }
+        Findings { writers, serves: rest.serves(), loss, extent, faults, suspends }
     }
 
     /// Returns the fault of a cluster that does not serve although it should.
@@ -293,6 +308,14 @@ impl Judge<'_> {
         declaration.is_some_and(|it| it.readmits.is_some() && it.survivor == *self.own)
     }
 
+    /// Returns the forecast's extent, if the cluster goes on from the data that the action was to keep.
+    fn extent(&self, rest: &ClusterReadings) -> Option<Extent> {
+        let (kept, _) = self.before.forecast.as_ref().filter(|_| self.has_worked)?;
+        let goes_on = self.begins_history
+            || rest.leading().is_some_and(|(_, note)| note.reading.is_related_to(kept));
+        self.before.extent.filter(|it| goes_on || *it == Extent::Unrelated)
+    }
+
     /// Returns the loss at the action's fork, or without one the fall of the best position.
     fn loss(&self, all: &ClusterReadings, rest: &ClusterReadings) -> Option<Loss> {
         let discard =
@@ -311,7 +334,7 @@ impl Judge<'_> {
                     (&self.proposal.param, &ended),
                     (self.own, true, false),
                     kept,
-                    all.clone(),
+                    weigh::comparable(all, kept),
                 );
                 let own = all.renewed(self.own).filter(|note| note.is_current(all.now()));
                 let fall = own.map_or(Loss::NONE, |own| fall_of_survivor(kept, &own.reading));
@@ -335,11 +358,12 @@ impl Judge<'_> {
             // An earlier failover has promoted it, and this one only completes that.
             return Some((Loss::NONE, false));
         }
-        let mut counted = all.clone();
+        let mut counted = weigh::comparable(all, &kept.reading);
         let is_replaced = |member: &_| {
             self.isolation(member).is_some_and(|it| it.succession == Succession::Replaced)
         };
         counted.retain(|member| self.ended.contains(member) || !is_replaced(member));
+        let marked = weigh::by_damage(&counted, &kept.reading);
         // One that follows the new writer holds nothing beyond it, even if it was read a moment later. The
         // new writer counts as such too, because the former one's number of copies applies.
         for (member, note) in all.current() {
@@ -351,7 +375,7 @@ impl Judge<'_> {
                 counted.insert(member, follower);
             }
         }
-        Some((counted.loss(&kept.reading, Some(writer)), !kept.reading.forks.is_empty()))
+        Some((counted.loss(&kept.reading, Some(writer)).or(marked), !kept.reading.forks.is_empty()))
     }
 
     /// Returns how far the data has fallen behind the best copy from before the action.
@@ -423,7 +447,8 @@ mod tests {
             let verdict = findings.add_to(Verdict { effect, ..Verdict::unmeasured("seen") }, true);
             assert_eq!(verdict.after.get(LOSS).value(), Some(loss), "{effect:?}, fall {fall}");
             let said = verdict.difference;
-            assert!(said.contains(&format!("data loss {loss};")), "{said}");
+            let extent = if loss.ends_with("unknown") { " (unbounded)" } else { "" };
+            assert!(said.contains(&format!("data loss {loss}{extent};")), "{said}");
         }
     }
 

@@ -55,10 +55,7 @@ pub fn is_superseded(all: &ClusterReadings, member: &MemberId, effective: u64) -
 /// Returns the loss of going on from the last reading of `survivor`, without all other members.
 #[must_use]
 pub fn loss_of_surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> Loss {
-    let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
-    let others: Vec<MemberId> =
-        all.iter().map(|(member, _)| member.clone()).filter(|it| it != survivor).collect();
-    declared_loss((&[], &others), (survivor, true, is_left_behind), &kept, all.clone())
+    super::weigh::surviving(all, survivor, is_left_behind).loss
 }
 
 /// Returns the loss of a declaration whose `survivor` goes on from `kept`, which may be its own data.

@@ -10,6 +10,8 @@ pub mod declared;
 mod note;
 mod report;
 mod verdict;
+#[doc(hidden)]
+pub mod weigh;
 
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;

@@ -1,0 +1,218 @@
+//! A loss as a voter weighs it: counted up to the remembered marks, with the extent of the rest.
+//!
+//! The rules are those of the signed loss in `tests/model/src/data`. Data beyond a known fork still has
+//! a history in common with the cluster's, so it is counted from that fork and is not called unrelated.
+
+use super::data::{DiskClass, RUN_HISTORY};
+use super::declared::{declared_loss, is_foreign};
+use super::{ClusterReadings, Reading, Role};
+use crate::id::{ClusterId, MemberId};
+use crate::log_time::LogTime;
+use crate::mutant;
+use crate::preflight::{Extent, Loss};
+use crate::proposal::Param;
+use crate::start::{START_PARAM, StartKind};
+
+/// The loss of one action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Weighed {
+    /// The count, and whether more may be lost.
+    pub loss: Loss,
+    /// The extent of the unknown part, if there is one.
+    pub extent: Option<Extent>,
+    /// Whether the count is that of an emptied or rolled-back survivor.
+    pub has_fallen: bool,
+}
+
+impl Weighed {
+    /// The loss of going on from unrelated data, which has no number.
+    pub const UNRELATED: Self =
+        Self { loss: Loss::UNKNOWN, extent: Some(Extent::Unrelated), has_fallen: false };
+
+    /// Returns `loss`, whose unknown part is the writes since `moment`, or unbounded without one.
+    pub fn new(loss: Loss, moment: Option<LogTime>) -> Self {
+        let extent = loss.has_unknown.then(|| moment.map_or(Extent::Unbounded, Extent::Since));
+        Self { loss, extent, has_fallen: false }
+    }
+}
+
+/// Weighs going on from the last reading of `survivor`, without all other members.
+pub fn surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> Weighed {
+    let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
+    let others: Vec<MemberId> = members(all).filter(|it| *it != survivor).cloned().collect();
+    declaration((&[], &others), (survivor, true, is_left_behind), &kept, all)
+}
+
+/// Weighs a declaration whose `survivor` goes on from `kept`, which may be its own data.
+pub fn declaration(
+    (params, ended): (&[Param], &[MemberId]),
+    (survivor, is_own_data, is_left_behind): (&MemberId, bool, bool),
+    kept: &Reading,
+    all: &ClusterReadings,
+) -> Weighed {
+    let mut counted = all.clone();
+    counted.drop_outdated();
+    counted.retain(|member| ended.contains(member) || member == survivor);
+    // The fork at which a member was left behind may be in no reading.
+    if is_replaced(all, survivor, kept) || !is_left_behind && is_alone(&counted, survivor, kept) {
+        return Weighed::UNRELATED;
+    }
+    let class = is_own_data.then(|| all.class(survivor));
+    let mut kept = kept.clone();
+    // An emptied member that was started has counted anew, perhaps under the old id.
+    if class == Some(DiskClass::Emptied) {
+        kept.position = Some(0);
+    }
+    let roles = (survivor, is_own_data, is_left_behind);
+    let mut loss = declared_loss((params, ended), roles, &kept, comparable(all, &kept));
+    let named = |key: &str| params.iter().find(|param| param.key.as_str() == key);
+    let start = named(START_PARAM).and_then(|it| it.value.as_str().parse::<StartKind>().ok());
+    // Before a first start, only one that failed can have left a mark.
+    if start != Some(StartKind::First) {
+        loss = loss.or(below_marks(&counted, &kept));
+    }
+    // A new incarnation has no readings of the dead. Their positions and the moment are in its plan.
+    let planned = match Extent::accepted(params) {
+        Extent::Since(time) if named("height").is_some() && time <= all.now() => Some(time),
+        Extent::Since(_) | Extent::Unbounded | Extent::Unrelated => None,
+    };
+    let moment = counted.complete_until().max(planned);
+    let is_bounded = !is_left_behind && counts_all(&counted, &kept, loss);
+    let has_fallen =
+        loss.known > 0 && matches!(class, Some(DiskClass::Emptied | DiskClass::RolledBack));
+    Weighed { has_fallen, ..Weighed::new(loss, moment.filter(|_| is_bounded)) }
+}
+
+/// Weighs the promotion of the standby `keeper`, which holds `kept`.
+pub fn promotion(all: &ClusterReadings, kept: &Reading, keeper: Option<&MemberId>) -> Weighed {
+    if keeper.is_some_and(|keeper| is_replaced(all, keeper, kept)) {
+        return Weighed::UNRELATED;
+    }
+    let loss = comparable(all, kept).loss(kept, keeper).or(by_damage(all, kept));
+    bounded(all, kept, loss)
+}
+
+/// Weighs replacing the data of `member` by `source`, which may be a backup.
+pub fn replacement(
+    all: &ClusterReadings,
+    member: &MemberId,
+    source: &Reading,
+    is_backup: bool,
+) -> Weighed {
+    let mut loss = all.loss_of_replacing(member, source);
+    if is_backup && source.role != Some(Role::Follower) {
+        if is_replaced(all, member, source) || is_alone(all, member, source) {
+            return Weighed::UNRELATED;
+        }
+        loss = loss.or(below_marks(all, source));
+    }
+    bounded(all, source, loss)
+}
+
+/// Returns the loss of a cold start from `survivor` that only the marks show.
+pub fn by_marks(all: &ClusterReadings, survivor: &MemberId) -> Loss {
+    let mut counted = all.clone();
+    counted.drop_outdated();
+    all.of(survivor).map_or(Loss::NONE, |own| below_marks(&counted, &own.reading))
+}
+
+/// Returns the loss of a promotion that only the marks of damaged members show. An intact primary may
+/// stop below its mark, in the middle of a record that it never acknowledged.
+pub fn by_damage(all: &ClusterReadings, kept: &Reading) -> Loss {
+    let mut damaged = all.clone();
+    damaged.retain(|member| is_damaged(all, member));
+    // A writer that waits for copies has acknowledged nothing that fewer members held.
+    let notes = all.iter().filter_map(|(_, note)| note);
+    let writers = notes.filter(|note| note.reading.role == Some(Role::Writer));
+    let copies = writers.map(|note| note.reading.copies.unwrap_or(1)).min().unwrap_or(1);
+    let are_few = u32::try_from(damaged.iter().count()).is_ok_and(|count| count < copies);
+    if are_few { Loss::NONE } else { below_marks(&damaged, kept) }
+}
+
+/// Returns `all` without the positions of the members whose data is unrelated to `kept`.
+pub fn comparable(all: &ClusterReadings, kept: &Reading) -> ClusterReadings {
+    let mut rest = all.clone();
+    for (member, note) in all.iter() {
+        if let Some(note) = note.filter(|it| are_unrelated(&it.reading, kept, &it.cluster))
+            && all.class(member) == DiskClass::Foreign
+        {
+            let mut note = note.clone();
+            note.reading.position = None;
+            rest.insert(member, note);
+        }
+    }
+    rest
+}
+
+/// Returns whether both hold data, and are known to have no history in common.
+pub fn are_unrelated(one: &Reading, other: &Reading, cluster: &ClusterId) -> bool {
+    [(one, other), (other, one)]
+        .into_iter()
+        .all(|(data, rest)| is_identified(data) && is_foreign(data, rest, cluster.as_str()))
+        && !mutant::is("unrelated-is-unknown")
+}
+
+/// Returns whether there is data, and its history outlasts a restart.
+fn is_identified(data: &Reading) -> bool {
+    data.position > Some(0)
+        && data.history.as_ref().is_some_and(|it| !it.as_str().starts_with(RUN_HISTORY))
+}
+
+/// Returns whether `data` is unrelated to the history that the agent of `member` remembers.
+fn is_replaced(all: &ClusterReadings, member: &MemberId, data: &Reading) -> bool {
+    all.known_data(member).zip(all.of(member)).is_some_and(|(known, note)| {
+        let mark = known.mark.as_ref().or(known.others.as_ref());
+        known.classify(&note.cluster, Some(data)) == DiskClass::Foreign
+            && mark.is_some_and(|mark| are_unrelated(&mark.data, data, &note.cluster))
+    })
+}
+
+/// Returns whether `data` is unrelated to that of every undamaged member but `member`. This needs no marks.
+fn is_alone(all: &ClusterReadings, member: &MemberId, data: &Reading) -> bool {
+    let others = members(all).filter(|other| *other != member && !is_damaged(all, other));
+    let notes = others.filter_map(|other| all.of(other));
+    let mut notes = notes.filter(|note| is_identified(&note.reading)).peekable();
+    notes.peek().is_some() && notes.all(|note| are_unrelated(&note.reading, data, &note.cluster))
+}
+
+fn members(all: &ClusterReadings) -> impl Iterator<Item = &MemberId> {
+    all.iter().map(|(member, _)| member)
+}
+
+fn is_damaged(all: &ClusterReadings, member: &MemberId) -> bool {
+    matches!(all.class(member), DiskClass::Emptied | DiskClass::RolledBack | DiskClass::Foreign)
+}
+
+/// Returns how far `kept` is below the marks that the members' readings no longer show.
+fn below_marks(all: &ClusterReadings, kept: &Reading) -> Loss {
+    let losses = members(all).filter_map(|member| {
+        let mark = all.without_gap(&all.mark(member)?);
+        let is_hidden = is_damaged(all, member)
+            || all.fall(member) > 0
+            || all.of(member).is_none_or(|note| note.reading.position.is_none());
+        let compares = mark.is_related_to(kept) || kept.position == Some(0);
+        let counts = is_hidden && compares && !mutant::is("loss-ignores-marks");
+        let known = if counts { mark.ahead_of(kept).known } else { 0 };
+        // A mark lags, so the member may have held more.
+        let has_unknown = known > 0 || is_damaged(all, member) && mark.position > Some(0);
+        Some(Loss { known, has_unknown: has_unknown && !mutant::is("damage-leaves-loss-exact") })
+    });
+    losses.fold(Loss::NONE, Loss::or)
+}
+
+/// Returns whether `loss` counts everything by which a mark or a reading is ahead of `kept`. Only then
+/// does the moment of those marks bound the rest.
+fn counts_all(all: &ClusterReadings, kept: &Reading, loss: Loss) -> bool {
+    let read = all.iter().filter_map(|(_, note)| Some(note?.reading.clone()));
+    let marks = members(all).filter_map(|member| all.mark(member));
+    let is_counted = |data: Reading| {
+        let ahead = all.without_gap(&data).ahead_of(kept);
+        data.position.is_none() || !ahead.has_unknown && ahead.known <= loss.known
+    };
+    kept.position.is_some() && read.chain(marks).all(is_counted)
+        || mutant::is("moment-bounds-uncounted-data")
+}
+
+fn bounded(all: &ClusterReadings, kept: &Reading, loss: Loss) -> Weighed {
+    Weighed::new(loss, all.complete_until().filter(|_| counts_all(all, kept, loss)))
+}
