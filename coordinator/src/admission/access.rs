@@ -136,6 +136,7 @@ pub const PATHS: &[(&str, Admits, Lane)] = &[
     ("/quorate.v1.Log/ListLeaves", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Log/WatchDecisions", Admits::Roles(READERS), Lane::Free),
     ("/quorate.v1.Log/WatchLog", Admits::Roles(READERS), Lane::Free),
+    ("/quorate.v1.Marks/ExchangeMarks", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Notifications/DismissDraft", Admits::Roles(OPERATORS), Lane::Texts),
     ("/quorate.v1.Notifications/InspectSinks", Admits::Roles(READERS), Lane::Questions),
     ("/quorate.v1.Notifications/ListDrafts", Admits::Roles(READERS), Lane::Questions),

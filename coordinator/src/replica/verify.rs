@@ -15,7 +15,7 @@ use quorate_attest::{
     position::Position,
     preflight::Preflight,
     proposal::Proposal,
-    reading::ReadingNote,
+    reading::{ReadingNote, data::DataNote},
     signed::{Signed, SignedError},
     text::{Statement, TextError},
     vote::{Veto, Vote},
@@ -90,7 +90,7 @@ bound!(
     Vote: in_force, Veto: in_force, Act: in_force, Pause: in_force, Proposal: in_force,
     Observe: in_force by agent, Preflight: in_force by agent,
     Claim: of_decision by agent, Report: of_decision by agent, Position: of_decision by agent,
-    ReadingNote: of_decision by agent
+    ReadingNote: of_decision by agent, DataNote: of_decision by agent
 );
 
 impl EpochStatement for Override {

@@ -1,7 +1,8 @@
-//! The agents' newest readings and reports on backups, kept in this coordinator's memory.
+//! The agents' newest readings, marks and reports on backups, kept in this coordinator's memory.
 //!
 //! Nothing here enters the Raft log. The readings are saved to a local file when one can no longer be
-//! had from its agent, when there is no quorum, and at a shutdown.
+//! had from its agent, when there is no quorum, and at a shutdown. The marks are saved whenever one has
+//! changed, because they must outlast a power cut.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
 
@@ -9,7 +10,7 @@ use quorate_attest::{
     charter::{AgentLine, Charter},
     id::KeyName,
     log_time::{LogTime, Span},
-    reading::{Reading, ReadingNote, Role, Source},
+    reading::{Reading, ReadingNote, Role, Source, data::DataNote},
     signed::Signed,
 };
 use quorate_proto::{blocking, pb::v1::BackupStatus};
@@ -87,6 +88,10 @@ struct Memory {
     /// With the arrival of the last report, or else of the first check-in.
     backups: BTreeMap<KeyName, (Backups, Instant)>,
     has_save_failed: bool,
+    marks: BTreeMap<KeyName, Signed<DataNote>>,
+    /// The number of changes of the marks, and the number of those that are saved.
+    mark_changes: (u64, u64),
+    have_marks_failed: bool,
 }
 
 /// The readings and the reports on backups. Cheap to clone.
@@ -105,7 +110,13 @@ impl HeldReadings {
         });
         let genuine = saved.into_iter().filter(|signed| signed.verified_member(charter).is_some());
         let held = genuine.map(|it| (it.statement.agent.clone(), HeldReading::new(it, true)));
-        let memory = Memory { readings: held.collect(), ..Memory::default() };
+        let mut marks = readings::read_data(data_dir).unwrap_or_else(|error| {
+            tracing::warn!(%error, "cannot read the saved marks; live agents will send theirs");
+            Vec::new()
+        });
+        marks.retain(|signed| signed.verified_member(charter).is_some());
+        let marks = marks.into_iter().map(|it| (it.statement.agent.clone(), it)).collect();
+        let memory = Memory { readings: held.collect(), marks, ..Memory::default() };
         Self { memory: Arc::new(watch::Sender::new(memory)), data_dir: data_dir.into() }
     }
 
@@ -142,6 +153,59 @@ impl HeldReadings {
         });
     }
 
+    /// Keeps a verified memory, unless a newer one or a higher mark is held. The agent then takes that
+    /// mark back from the answer, so a lost or restored directory lowers nothing.
+    pub(crate) fn record_data(&self, signed: Signed<DataNote>, horizon: LogTime) {
+        if signed.statement.observed > horizon {
+            return;
+        }
+        self.memory.send_modify(|memory| {
+            let new = &signed.statement;
+            let key = |it: &Signed<DataNote>| it.lines.first().map(|line| line.key_id);
+            // A replaced host's mark gives way: it is that of another disk.
+            let held = memory.marks.get(&new.agent).filter(|it| key(it) == key(&signed));
+            let held = held.map(|it| &it.statement);
+            let is_newer = |it: &DataNote| it.observed > new.observed && it.observed <= horizon;
+            if held.is_some_and(|it| is_newer(it) || !new.known.covers(&it.known)) {
+                return;
+            }
+            let data = |it: &DataNote| it.known.mark.as_ref().map(|mark| mark.data.clone());
+            if held.is_none_or(|it| !it.known.is_like(&new.known) || data(it) != data(new)) {
+                memory.mark_changes.0 += 1;
+            }
+            memory.marks.insert(new.agent.clone(), signed);
+        });
+    }
+
+    /// Returns an agent's memory of its member's data, if the key that the charter gives it has signed one.
+    pub(crate) fn data_of(&self, line: &AgentLine) -> Option<Signed<DataNote>> {
+        let memory = self.memory.borrow();
+        let held = memory.marks.get(line.key.name())?;
+        let is_by = held.statement.cluster == line.cluster
+            && held.lines.iter().all(|signature| signature.key_id == line.key.id());
+        is_by.then(|| held.clone())
+    }
+
+    /// Saves the marks if one has changed.
+    async fn save_marks(&self) {
+        let (changes, saved) = self.memory.borrow().mark_changes;
+        if changes == saved {
+            return;
+        }
+        let all: Vec<_> = self.memory.borrow().marks.values().cloned().collect();
+        let data_dir = Arc::clone(&self.data_dir);
+        let saving = blocking::run(move || readings::save_data(&data_dir, &all));
+        let Ok(result) = saving.await else { return };
+        self.memory.send_modify(|memory| {
+            match &result {
+                Ok(()) => memory.mark_changes.1 = changes,
+                Err(_) if memory.have_marks_failed => {}
+                Err(error) => tracing::warn!(%error, "cannot save the members' marks"),
+            }
+            memory.have_marks_failed = result.is_err();
+        });
+    }
+
     /// Records what a check-in said about backups.
     pub(crate) fn record_backups(&self, agent: &KeyName, status: Option<BackupStatus>) {
         let now = Instant::now();
@@ -173,8 +237,9 @@ impl HeldReadings {
         self.memory.borrow().backups.get(agent).map(|(known, _)| known.clone()).unwrap_or_default()
     }
 
-    /// Saves all readings if an unsaved one is no longer renewed, or if there is one and `is_urgent`.
+    /// Saves the marks, and all readings if an unsaved one is no longer renewed, or if there is one and `is_urgent`.
     pub(crate) async fn save(&self, handle: &Handle, is_urgent: bool) {
+        self.save_marks().await;
         let is_due = |held: &HeldReading| {
             !held.is_saved && (is_urgent || held.arrived.elapsed() >= SAVE_AFTER)
         };
@@ -182,11 +247,12 @@ impl HeldReadings {
             return;
         }
         let (mut all, in_force) = (Vec::new(), handle.in_force());
-        self.memory.send_modify(|Memory { readings, .. }| {
+        self.memory.send_modify(|Memory { readings, marks, .. }| {
             let is_listed = |agent: &KeyName| {
                 in_force.as_ref().is_none_or(|known| known.signers.has_name(agent.as_str()))
             };
             readings.retain(|agent, _| is_listed(agent));
+            marks.retain(|agent, _| is_listed(agent));
             all.extend(readings.values().map(|held| held.signed.clone()));
         });
         let data_dir = Arc::clone(&self.data_dir);

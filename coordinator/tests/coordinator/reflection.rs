@@ -13,7 +13,7 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 13] = [
+const SERVICES: [&str; 14] = [
     "Agents",
     "Automation",
     "Charters",
@@ -21,6 +21,7 @@ const SERVICES: [&str; 13] = [
     "Executors",
     "Hosts",
     "Log",
+    "Marks",
     "Notifications",
     "Proposals",
     "Quorum",

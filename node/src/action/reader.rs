@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
 
@@ -41,6 +42,13 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// The data cannot be read, or this system has no way to read it.
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
         Err(DiskProblem::Unsupported.to_string())
+    }
+
+    /// Returns how wrong data could displace a better copy. By default it does so in a quorum if the
+    /// system has declarations, and otherwise not at all.
+    #[doc(hidden)]
+    fn replication(&self) -> Option<Replication> {
+        None
     }
 
     /// Returns the reader that may write, if only such a one can tell a stopped member's position.

@@ -14,6 +14,7 @@ use quorate_attest::position::Position;
 use quorate_attest::preflight::{Purpose, printable};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ReadingNote;
+use quorate_attest::reading::data::DataNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::UNSTARTED_FACT;
 use quorate_attest::text::Statement as _;
@@ -487,6 +488,35 @@ impl Quorum for Link {
             readings.filter_map(|note| Signed::parse(note).ok()).collect(),
             positions.filter_map(|note| Signed::parse(note).ok()).collect(),
         ))
+    }
+
+    async fn data_notes(
+        &self,
+        cluster: &ClusterId,
+        own: Option<&Signed<DataNote>>,
+    ) -> Result<Vec<Signed<DataNote>>, Asked> {
+        let (mut calls, own) = (JoinSet::new(), own.map(Signed::to_bytes).unwrap_or_default());
+        for id in self.coordinators() {
+            let (client, cluster, own) = (self.quick.clone(), cluster.to_string(), own.clone());
+            calls.spawn(async move { client.data_notes(Route::Only(id), &cluster, own).await });
+        }
+        let majority = calls.len() / 2 + 1;
+        let mut answers: Vec<Vec<Signed<DataNote>>> = Vec::new();
+        loop {
+            let limit = match answers.len() {
+                0 => QUICK * 2,
+                some if some < majority => STRAGGLERS * 4,
+                _ => STRAGGLERS,
+            };
+            let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
+                break;
+            };
+            answers.extend(joined.ok().and_then(Result::ok));
+        }
+        if answers.is_empty() {
+            return Err(Unanswered { why: "no coordinator listed the marks".to_owned() }.into());
+        }
+        Ok(answers.concat())
     }
 
     fn explain(&self, number: DecisionNumber, detail: &str) {

@@ -11,6 +11,7 @@ use quorate_attest::number::DecisionNumber;
 use quorate_attest::position::Position;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ReadingNote;
+use quorate_attest::reading::data::DataNote;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Vote;
 use thiserror::Error;
@@ -227,6 +228,17 @@ pub trait Quorum: Send + Sync + fmt::Debug {
         cluster: &ClusterId,
     ) -> Result<(Vec<Signed<ReadingNote>>, Vec<Signed<Position>>), Asked> {
         Ok((Vec::new(), self.positions(cluster).await?))
+    }
+
+    /// Submits this agent's memory of its member's data, and fetches those of the cluster, unverified
+    /// and perhaps several of one agent. One coordinator's answer is enough.
+    #[doc(hidden)]
+    async fn data_notes(
+        &self,
+        _cluster: &ClusterId,
+        _own: Option<&Signed<DataNote>>,
+    ) -> Result<Vec<Signed<DataNote>>, Asked> {
+        Ok(Vec::new())
     }
 
     /// Fetches the submitted evidence with `digest`; `None` if no coordinator returns it.

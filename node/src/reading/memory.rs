@@ -1,22 +1,24 @@
-//! The member's last reading and highest position, kept across restarts in the file `reading.state`.
+//! The member's last reading and the memory of its data, kept across restarts in the file `reading.state`.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::history::History;
-use quorate_attest::id::{ClusterId, KeyName};
+use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::reading::{Reading, ReadingNote, Source};
+use quorate_attest::reading::data::{DiskClass, Era, Finding, KnownData, Mark, Replication};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
-use quorate_attest::text::Statement as _;
+use quorate_attest::text::{Statement as _, TextReader, TextWriter};
 use quorate_attest::wording::DiskProblem;
 use quorate_proto::cost::discards_data;
 use quorate_proto::file;
 
 use crate::host::durable;
 
-const FIRST_LINE: &str = "quorate-reading-state/v1";
+const FIRST_LINE: &str = "quorate-reading-state/v2";
+const FIRST_LINE_V1: &str = "quorate-reading-state/v1";
 /// A member that has not participated for this long is reported as idle. An election is shorter.
 const IDLE_AFTER: Span = Span::from_secs(3);
 
@@ -60,12 +62,28 @@ impl Doubt {
     }
 }
 
+/// The progress of this process in taking in the coordinators' marks.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
+enum Hearing {
+    #[default]
+    Pending,
+    Heard,
+    /// A gate finds them in the file.
+    Saved,
+}
+
 /// The last reading, and what is needed to judge the next.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Memory {
     note: Option<ReadingNote>,
-    /// The highest position of the running member since the last decision on its data.
-    peak: Option<(u64, LogTime)>,
+    known: KnownData,
+    /// The newest decision that has changed or accepted this member's data.
+    granted: Era,
+    /// Whether this agent executes such a decision now.
+    is_acting: bool,
+    /// The number of the gate's last finding that was taken up.
+    gate_findings: u64,
+    hearing: Hearing,
     data_decision: u64,
     /// Whether a decision may still lower the position: the member has not participated since one.
     may_fall: bool,
@@ -75,6 +93,23 @@ pub(crate) struct Memory {
 impl Memory {
     pub(crate) const fn note(&self) -> Option<&ReadingNote> {
         self.note.as_ref()
+    }
+
+    pub(crate) const fn known(&self) -> &KnownData {
+        &self.known
+    }
+
+    /// Returns the history and positions of the mark.
+    pub(crate) fn marked(&self) -> Option<&Reading> {
+        self.known.mark.as_ref().map(|mark| &mark.data)
+    }
+
+    pub(super) fn has_heard(&self) -> bool {
+        self.hearing == Hearing::Saved
+    }
+
+    pub(crate) const fn set_replication(&mut self, replication: Replication) {
+        self.known.replication = replication;
     }
 
     /// Returns whether the member has held data on this host, even if only its disk has shown that.
@@ -89,7 +124,7 @@ impl Memory {
 
     /// Returns whether the member has held data as a part of its cluster.
     pub(super) fn has_held_data(&self) -> bool {
-        self.peak.is_some_and(|(position, _)| position > 0)
+        self.marked().is_some_and(|mark| mark.position > Some(0))
     }
 
     pub(super) fn is_idle(&self) -> bool {
@@ -129,6 +164,8 @@ impl Memory {
         let newest = numbers.fold(self.data_decision, u64::max);
         self.may_fall |= on_data.is_some() || newest > self.data_decision;
         self.data_decision = newest;
+        self.follow_decisions(&attempt, (history, cluster, agent));
+        self.record_data(&attempt, cluster, now);
 
         let names = (history.origin().clone(), cluster.clone(), agent.clone());
         // A cold start empties no disk, whether it succeeds or fails.
@@ -136,7 +173,7 @@ impl Memory {
         let may_be_empty = self.may_fall && start.is_none_or(|it| it.kind != StartKind::Cold);
         let held = self.note.as_ref().and_then(|last| last.reading.position);
         let is_empty = matches!(&attempt, Attempt::Disk(disk) if disk.position == Some(0));
-        // Its volume may only be unmounted, and what it held was acknowledged either way.
+        // Released programs know no marks, so the note keeps the position that the disk has lost.
         let attempt = if is_empty && held > Some(0) && !may_be_empty {
             let why = Some(DiskProblem::DataGone.to_string());
             Attempt::Failed { why, is_stopped: true }
@@ -159,7 +196,9 @@ impl Memory {
             let rejoined = readmitted.map(|it| it.token).filter(|_| on_data.is_none());
             let tokens = as_survivor.into_iter().chain(rejoined);
             note.joined = tokens.filter_map(number_of).fold(note.joined, u64::max);
-            self.follow_peak(&mut note);
+            if note.reading.position.is_some() {
+                note.highest = self.fall(&note.reading);
+            }
             self.may_fall = on_data.is_some();
         }
         let is_idle = note.source == Source::Running && !takes_part;
@@ -223,15 +262,124 @@ impl Memory {
         Some(note)
     }
 
-    /// Moves the peak, or notes a fall from it. Another history starts anew, unless it is empty.
-    fn follow_peak(&mut self, note: &mut ReadingNote) {
-        let Some(position) = note.reading.position else { return };
-        let last = self.note.as_ref().map(|last| &last.reading);
-        let is_other =
-            last.is_some_and(|last| last.history != note.reading.history) && position > 0;
-        let is_new = self.may_fall || is_other;
-        note.highest = self.peak.filter(|(peak, _)| *peak > position && !is_new);
-        self.peak = note.highest.or(Some((position, note.observed)));
+    /// Notes the decisions that change or accept this member's data.
+    fn follow_decisions(
+        &mut self,
+        attempt: &Attempt,
+        (history, cluster, agent): (&History, &ClusterId, &KeyName),
+    ) {
+        let Some(state) = history.cluster(cluster) else { return };
+        let member = history.charter().agent(agent).map(|line| &line.member);
+        let survived =
+            state.standing.survivor.as_ref().filter(|it| it.runs && Some(&it.member) == member);
+        let readmitted = member.and_then(|member| state.standing.readmitted.get(member));
+        let acting = state.slot().filter(|slot| {
+            discards_data(slot.kind)
+                && !matches!(slot.kind, Kind::AddMember | Kind::RemoveMember)
+                && slot.executors.contains(agent)
+        });
+        // The log keeps no other effect than a declaration's. A decision that starts nothing accepts nothing.
+        let runs =
+            matches!(attempt, Attempt::Running(_) | Attempt::Failed { is_stopped: false, .. });
+        let executed = acting.filter(|slot| runs && slot.kind != Kind::DeclareDead);
+        let tokens = [
+            survived.map(|it| it.token),
+            readmitted.map(|it| it.token),
+            executed.map(|it| it.token),
+        ];
+        self.granted = tokens.into_iter().flatten().map(Era::from).fold(self.granted, Era::max);
+        self.is_acting = acting.is_some();
+    }
+
+    /// Updates the mark and the finding.
+    fn record_data(&mut self, attempt: &Attempt, cluster: &ClusterId, now: LogTime) {
+        let took_part = self.note.as_ref().is_some_and(|it| it.reading.participating == Some(true));
+        let known = &mut self.known;
+        if let Some(finding) = &mut known.finding {
+            // The clock may have been set back.
+            finding.since = finding.since.min(now);
+            // The evidence serves one start, because the member may have acknowledged writes since.
+            if finding.is_cleared && took_part && !matches!(attempt, Attempt::Running(_)) {
+                *finding = Finding::new(finding.class, now);
+            }
+        }
+        match attempt {
+            Attempt::Running(data) => {
+                let era = if self.is_acting { Era::default() } else { self.granted };
+                known.record_running((cluster, data), (era, self.may_fall), now);
+            }
+            Attempt::Disk(disk) => known.record_class(known.classify(cluster, Some(disk)), now),
+            Attempt::Failed { .. } => known.record_class(DiskClass::Unread, now),
+        }
+        self.update_decided();
+    }
+
+    fn update_decided(&mut self) {
+        self.known.is_decided = self.is_acting || self.granted > self.known.era();
+    }
+
+    /// Returns the mark and its time if the participating member is below it, and no decision explains that.
+    fn fall(&self, data: &Reading) -> Option<(u64, LogTime)> {
+        let is_foreign = self.known.finding.is_some_and(|it| it.class == DiskClass::Foreign);
+        let mark = self.known.mark.as_ref().filter(|_| !self.may_fall && !is_foreign)?;
+        mark.data.position.filter(|it| Some(*it) > data.position).zip(mark.read)
+    }
+
+    /// Records that the disk holds data of which its system can tell nothing more.
+    pub(crate) fn record_some_data(&mut self, cluster: &ClusterId, now: LogTime) {
+        if self
+            .known
+            .finding
+            .is_some_and(|it| it.class == DiskClass::Emptied && it.strayed.is_none())
+        {
+            let marked = self.known.mark.as_ref().map(|mark| &mark.data);
+            let class = self.known.classify(cluster, marked);
+            self.known.record_class(class, now);
+        }
+    }
+
+    /// Returns the number of the gate's next finding.
+    pub(super) const fn next_finding(&self) -> u64 {
+        self.gate_findings.saturating_add(1)
+    }
+
+    /// Takes up a finding of the gate, and returns whether it is new.
+    pub(crate) fn take_finding(&mut self, found: Option<(u64, DiskClass)>, now: LogTime) -> bool {
+        let Some((number, class)) = found.filter(|it| it.0 == self.next_finding()) else {
+            return false;
+        };
+        self.gate_findings = number;
+        self.known.record_class(class, now);
+        true
+    }
+
+    /// Records that the cluster has served without the member after the finding of `since`.
+    pub(crate) fn clear(&mut self, since: LogTime) {
+        if let Some(finding) = self.known.finding.as_mut().filter(|it| it.since == since) {
+            finding.is_cleared = true;
+        }
+    }
+
+    /// Takes in the coordinators' memory of a cluster of `size` members.
+    pub(crate) fn hear(&mut self, all: &ClusterReadings, own: &MemberId, size: usize) {
+        if let Some(held) = all.known_data(own) {
+            self.known.recall(held);
+        }
+        let others = all.iter().filter(|(member, _)| *member != own);
+        let marks: Vec<_> =
+            others.filter_map(|(member, _)| all.known_data(member)?.mark.as_ref()).collect();
+        self.known.hear(&marks, size);
+        self.update_decided();
+        self.hearing = self.hearing.max(Hearing::Heard);
+    }
+
+    /// Records that `saved` has been written, and returns whether that changes anything.
+    pub(crate) fn set_saved(&mut self, saved: &Self) -> bool {
+        let is_new = saved.hearing == Hearing::Heard;
+        if is_new {
+            self.hearing = Hearing::Saved;
+        }
+        is_new
     }
 
     /// Returns whether both differ at most in times and positions, which may be saved a little later.
@@ -250,9 +398,9 @@ impl Memory {
                     gap.map(|it| it.from),
                 )
             });
-            (note, it.data_decision, it.may_fall)
+            (note, it.data_decision, it.may_fall, it.granted, it.gate_findings, it.hearing)
         };
-        key(self) == key(other)
+        key(self) == key(other) && self.known.is_like(&other.known)
     }
 
     fn path(data_dir: &Path) -> PathBuf {
@@ -261,12 +409,14 @@ impl Memory {
 
     /// Saves it durably. This call blocks.
     pub(crate) fn save(&self, data_dir: &Path) -> io::Result<()> {
-        let peak = self.peak.map_or("-".to_owned(), |(peak, time)| format!("{peak} {time}"));
-        let note = self.note.as_ref().map(ReadingNote::text).unwrap_or_default();
-        let Self { data_decision, may_fall, .. } = self;
-        let text = format!(
-            "{FIRST_LINE}\ndata-decision {data_decision}\nmay-fall {may_fall}\npeak {peak}\n{note}"
-        );
+        let mut writer = TextWriter::start(FIRST_LINE);
+        writer
+            .line("data-decision", self.data_decision)
+            .line("may-fall", self.may_fall)
+            .line("granted", format!("{} {}", self.granted.0, self.granted.1))
+            .line("gate-findings", self.gate_findings);
+        self.known.write(&mut writer);
+        let text = writer.finish() + &self.note.as_ref().map(ReadingNote::text).unwrap_or_default();
         durable::replace(&Self::path(data_dir), text.as_bytes())
     }
 
@@ -284,18 +434,48 @@ impl Memory {
     }
 
     fn parse(text: &str) -> Option<Self> {
-        let mut lines = text.strip_prefix(FIRST_LINE)?.strip_prefix('\n')?.splitn(4, '\n');
-        let data_decision = lines.next()?.strip_prefix("data-decision ")?.parse().ok()?;
-        let may_fall = lines.next()?.strip_prefix("may-fall ")?.parse().ok()?;
-        let peak = match lines.next()?.strip_prefix("peak ")?.split_once(' ') {
-            Some((position, time)) => Some((position.parse().ok()?, time.parse().ok()?)),
-            None => None,
+        let end = text.find(&format!("\n{}\n", ReadingNote::FIRST_LINE));
+        let (head, note) = text.split_at(end.map_or(text.len(), |at| at + 1));
+        let is_old = head.starts_with(FIRST_LINE_V1);
+        let mut reader =
+            TextReader::start(head, if is_old { FIRST_LINE_V1 } else { FIRST_LINE }).ok()?;
+        let mut memory = Self {
+            note: if note.is_empty() { None } else { Some(ReadingNote::parse(note).ok()?) },
+            data_decision: reader.value("data-decision").ok()?,
+            may_fall: reader.value("may-fall").ok()?,
+            ..Self::default()
         };
-        let note = match lines.next()? {
-            "" => None,
-            text => Some(ReadingNote::parse(text).ok()?),
+        let pair = |line: &str| {
+            let (first, second) = line.split_once(' ')?;
+            first.parse::<u64>().ok().zip(second.parse::<u64>().ok())
         };
-        Some(Self { note, peak, data_decision, may_fall, idle_since: None })
+        if is_old {
+            let peak = reader.value_with("peak", |line| Some(pair(line))).ok()?;
+            memory.known.mark = peak.and_then(|peak| memory.mark_at(peak));
+            // The file does not say what kind of system this is, so no start waits until the agent has run.
+            memory.known.replication = Replication::Unguarded;
+        } else {
+            let (incarnation, number) = reader.value_with("granted", pair).ok()?;
+            memory.granted = Era(incarnation, number);
+            memory.gate_findings = reader.value("gate-findings").ok()?;
+            memory.known = KnownData::read(&mut reader).ok()?;
+        }
+        reader.finish().ok().map(|()| memory)
+    }
+
+    /// Turns the peak of a file of version 1 into a mark. Nothing says that it was flushed.
+    fn mark_at(&self, (position, time): (u64, u64)) -> Option<Mark> {
+        let (mut data, mut era) = (Reading::at(Some(position)), Era::default());
+        if let Some(note) = &self.note {
+            // The last reading of a stopped member may be that of a foreign disk.
+            if note.reading.participating != Some(false) {
+                (data.history, data.forks) =
+                    (note.reading.history.clone(), note.reading.forks.clone());
+            }
+            let completed = self.data_decision.saturating_sub(self.may_fall.into());
+            era = Era(note.origin.incarnation.get(), completed.min(note.decided));
+        }
+        Some(Mark { data, era, read: Some(LogTime::new(time).ok()?), ..Mark::default() })
     }
 }
 
@@ -304,6 +484,7 @@ mod tests {
     use quorate_attest::agent_statement::Effect;
     use quorate_attest::charter::{Settlement, Version};
     use quorate_attest::memory::{Entry, Stamp, Subject, Topic};
+    use quorate_attest::reading::data::Start;
     use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
     use quorate_world::{CLUSTER, World, note_signer};
 
@@ -341,7 +522,7 @@ mod tests {
     }
 
     #[test]
-    fn the_frozen_file_opens_and_is_written_back_unchanged() {
+    fn the_frozen_files_open_and_the_newest_is_written_back_unchanged() {
         let frozen = include_str!("../../../tests/fixtures/reading-state-1/reading.state");
         let folder = tempfile::tempdir().unwrap();
         let memory = Memory::parse(frozen).unwrap();
@@ -349,7 +530,12 @@ mod tests {
             (memory.data_decision(), memory.note().unwrap().reading.position),
             (4, Some(800))
         );
+        let mark = memory.known.mark.as_ref().unwrap();
+        assert_eq!((mark.data.position, mark.data.flushed, mark.era), (Some(900), None, Era(1, 4)));
         memory.save(folder.path()).unwrap();
+        assert_eq!(Memory::load(folder.path()).unwrap(), memory);
+        let frozen = include_str!("../../../tests/fixtures/reading-state-2/reading.state");
+        Memory::parse(frozen).unwrap().save(folder.path()).unwrap();
         assert_eq!(std::fs::read_to_string(Memory::path(folder.path())).unwrap(), frozen);
         for cut in [0, 10, 60, 120] {
             std::fs::write(Memory::path(folder.path()), &frozen[..cut]).unwrap();
@@ -481,6 +667,25 @@ mod tests {
         assert_eq!((missed.decided, missed.joined, memory.may_fall), (0, 0, true));
         let running = record(&mut memory, &mut declared, at(40));
         assert_eq!((running.decided, running.joined), (1, 1));
+    }
+
+    #[test]
+    fn foreign_data_becomes_the_history_only_by_an_effective_declaration() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        world.amend_to(Version::V3);
+        let mut start = |world: &mut World, attempt: fn(Reading) -> Attempt, history: &str| {
+            let mut data = Reading::at(Some(40));
+            data.history = history.parse().ok();
+            record(&mut memory, world, attempt(data));
+            memory.known.start()
+        };
+        assert_eq!(start(&mut world, Attempt::Running, "true"), Start::Allowed);
+        assert_eq!(start(&mut world, Attempt::Running, "restored"), Start::Refused);
+        assert_eq!(start(&mut world, Attempt::Disk, "restored"), Start::Refused);
+        declare_n1(&mut world);
+        assert_eq!(start(&mut world, Attempt::Disk, "restored"), Start::Decided);
+        assert_eq!(start(&mut world, Attempt::Running, "restored"), Start::Allowed);
+        assert_eq!(start(&mut world, Attempt::Disk, "true"), Start::Refused);
     }
 
     #[test]

@@ -2,6 +2,7 @@
 //! before an action.
 
 mod chain;
+mod finding;
 mod forecast;
 mod memory;
 mod one_writer;
@@ -10,10 +11,12 @@ use std::sync::Arc;
 
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName};
+use quorate_attest::reading::data::KnownData;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
 pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain, is_needed};
+pub(crate) use self::finding::{DiskCheck, check_disk, gate_finding};
 pub(crate) use self::forecast::{Discard, Forecast};
 pub(crate) use self::memory::{Attempt, Doubt, Memory};
 pub(crate) use self::one_writer::{adds_no_writer, other_writer, restarts_no_writer};
@@ -41,6 +44,16 @@ impl Readings {
         self.memory.borrow().note().cloned()
     }
 
+    /// Returns the memory of this agent's member's data.
+    pub(crate) fn known_data(&self) -> KnownData {
+        self.memory.borrow().known().clone()
+    }
+
+    /// Returns whether this process has taken in the coordinators' marks and saved the result.
+    pub(crate) fn has_heard(&self) -> bool {
+        self.memory.borrow().has_heard()
+    }
+
     /// Returns the number of the newest decision that may have discarded data; 0 if this agent has seen none.
     pub(crate) fn last_data_decision(&self) -> u64 {
         self.memory.borrow().data_decision()
@@ -61,9 +74,21 @@ impl Readings {
 
     /// Fetches the readings of all members.
     pub(crate) async fn fetch(&self, history: &History) -> Result<ClusterReadings, Asked> {
-        let (notes, positions) = self.quorum.readings(&self.cluster).await?;
+        let (listed, data) = tokio::join!(
+            self.quorum.readings(&self.cluster),
+            self.quorum.data_notes(&self.cluster, None)
+        );
+        let (notes, positions) = listed?;
         let (charter, now) = (history.charter(), self.clock.now());
         let mut all = ClusterReadings::verified((charter, &self.cluster), &notes, &positions, now);
+        all.add_data((charter, &self.cluster), &data?);
+        if let Some(line) = charter.agent(&self.name) {
+            let mut known = self.known_data();
+            if let Some(held) = all.known_data(&line.member) {
+                known.recall(held);
+            }
+            all.insert_data(&line.member, known);
+        }
         // The decision numbers in a note of another incarnation do not compare with the others.
         let own = self.own().filter(|own| own.origin == charter.origin);
         if let Some((own, line)) = own.zip(charter.agent(&self.name))

@@ -1,9 +1,13 @@
-//! The methods of the `Executors` and `Readings` services.
+//! The methods of the `Executors`, `Readings` and `Marks` services.
+
+use quorate_attest::reading::data::DataNote;
+use quorate_attest::signed::Signed;
 
 use super::sender::sender;
 use super::{CallError, Client, Route};
 use crate::pb::v1::{
-    self as pb, executors_client::ExecutorsClient, readings_client::ReadingsClient,
+    self as pb, executors_client::ExecutorsClient, marks_client::MarksClient,
+    readings_client::ReadingsClient,
 };
 
 macro_rules! routed {
@@ -54,6 +58,28 @@ routed! {
 }
 
 impl Client {
+    /// Returns the agents' unverified memories of a cluster's data; none from a coordinator of an
+    /// older version. `own` is the calling agent's note, or empty.
+    ///
+    /// # Errors
+    /// See [`CallError`].
+    #[doc(hidden)]
+    pub async fn data_notes(
+        &self,
+        route: Route,
+        cluster: &str,
+        own: Vec<u8>,
+    ) -> Result<Vec<Signed<DataNote>>, CallError> {
+        let request = pb::ExchangeMarksRequest { cluster: cluster.to_owned(), reading: own };
+        let send =
+            sender!(MarksClient.exchange_marks(ExchangeMarksRequest) -> ExchangeMarksResponse);
+        let answer: pb::ExchangeMarksResponse = match self.call(route, "", request, send).await {
+            Err(CallError::NotServed { .. }) => return Ok(Vec::new()),
+            answer => answer?,
+        };
+        Ok(answer.readings.iter().filter_map(|note| Signed::parse(note).ok()).collect())
+    }
+
     /// Returns the readings of all clusters.
     ///
     /// # Errors

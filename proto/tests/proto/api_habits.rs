@@ -40,6 +40,7 @@ fn there_is_one_service_for_each_noun() {
         "Executors",
         "Hosts",
         "Log",
+        "Marks",
         "Notifications",
         "Proposals",
         "Quorum",

@@ -24,6 +24,7 @@ mod incidents;
 mod leaves;
 mod log;
 mod log_watch;
+mod marks;
 mod notifications;
 pub(crate) mod proposals;
 mod quorum;
@@ -134,9 +135,9 @@ pub(crate) fn routes(
         agents_server::AgentsServer, automation_server::AutomationServer,
         charters_server::ChartersServer, evidence_server::EvidenceServer,
         executors_server::ExecutorsServer, hosts_server::HostsServer, log_server::LogServer,
-        notifications_server::NotificationsServer, proposals_server::ProposalsServer,
-        quorum_server::QuorumServer, readings_server::ReadingsServer, status_server::StatusServer,
-        votes_server::VotesServer,
+        marks_server::MarksServer, notifications_server::NotificationsServer,
+        proposals_server::ProposalsServer, quorum_server::QuorumServer,
+        readings_server::ReadingsServer, status_server::StatusServer, votes_server::VotesServer,
     };
     macro_rules! limited {
         ($server:ident, $bytes:expr) => {
@@ -155,6 +156,7 @@ pub(crate) fn routes(
         .add_service(limited!(ExecutorsServer, SMALL_BYTES_MAX))
         .add_service(limited!(HostsServer, SMALL_BYTES_MAX))
         .add_service(limited!(LogServer, REQUEST_BYTES_MAX))
+        .add_service(limited!(MarksServer, SMALL_BYTES_MAX))
         .add_service(limited!(NotificationsServer, SMALL_BYTES_MAX))
         .add_service(limited!(ProposalsServer, REQUEST_BYTES_MAX))
         .add_service(limited!(QuorumServer, SMALL_BYTES_MAX))
@@ -174,6 +176,7 @@ pub(crate) fn routes(
         ExecutorsServer::<Context>::NAME,
         HostsServer::<Context>::NAME,
         LogServer::<Context>::NAME,
+        MarksServer::<Context>::NAME,
         NotificationsServer::<Context>::NAME,
         ProposalsServer::<Context>::NAME,
         QuorumServer::<Context>::NAME,

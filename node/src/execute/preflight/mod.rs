@@ -7,6 +7,7 @@
 
 mod measure;
 mod poll;
+mod remember;
 mod requests;
 pub(super) mod start;
 

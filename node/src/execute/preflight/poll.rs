@@ -6,9 +6,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
+use quorate_attest::history::History;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::position::Position;
+use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -18,18 +20,16 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::INTERVAL;
+use super::{INTERVAL, remember};
 use crate::action::Adapter;
 use crate::adapters::Adapters;
 use crate::host::patience::timeout;
-use crate::reading::{Attempt, Doubt, Memory, Readings};
+use crate::reading::{Attempt, Doubt, Memory, Readings, gate_finding};
 
 /// An unchanged reading is signed again after this time, so that every check-in of a quiet agent renews it.
 const RENEW_AFTER: Span = Span::from_millis(1_500);
 /// A renewal after this time is sent at once, so that a held reading stays under 7 s old.
 const LATE_AFTER: Span = Span::from_millis(3_500);
-/// A position that only moves is saved after this time.
-const SAVE_AFTER: Span = Span::from_secs(5);
 /// The time that the reading of a stopped member's disk may take.
 const DISK_MAX: Duration = Duration::from_secs(600);
 /// The pause after a disk could not be read.
@@ -90,13 +90,20 @@ impl Poller {
         if sources.is_empty() && self.adapters.reader().is_none() {
             return;
         }
+        tokio::join!(
+            remember::save(&self.memory, &self.data_dir),
+            Box::pin(remember::share(&self.memory, &self.readings, &self.signer)),
+            Box::pin(self.poll(&sources, publish)),
+        );
+    }
+
+    async fn poll(&self, sources: &[Arc<dyn Adapter>], publish: watch::Sender<Notes>) {
         let Readings { name, cluster, view, clock, .. } = &self.readings;
         let interval =
             self.adapters.reader().and_then(|reader| reader.interval()).unwrap_or(INTERVAL);
         let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut disk, mut was_acting) = (Disk::Unread, false);
-        let mut saved = self.memory.borrow().clone();
         let mut doubt = Doubt::default();
         loop {
             tick.tick().await;
@@ -105,31 +112,50 @@ impl Poller {
             let Some(history) = view.history() else { continue };
             let slot = history.cluster(cluster).and_then(|known| known.slot());
             let is_acting = slot.is_some_and(|slot| slot.executors.contains(name));
-            let is_outdated = self.adapters.agent().take_disk_opened() || was_acting;
+            self.memory.send_modify(|it| it.set_replication(self.replication(history)));
+            let is_found = self.take_finding().await;
+            let is_outdated = self.adapters.agent().take_disk_opened() || was_acting || is_found;
             if is_outdated && !is_acting || is_acting && !matches!(disk, Disk::Read(..)) {
                 disk = Disk::Unread;
             }
             was_acting = is_acting;
             let began = Instant::now();
-            let attempt = self.read(&sources, &mut disk, is_acting).await;
+            let attempt = self.read(sources, &mut disk, is_acting).await;
             if doubt.drops(&attempt, pace::starved_since(began)) {
                 continue;
+            }
+            // Such a reader still tells an empty disk, so this one holds data.
+            if matches!(&disk, Disk::Failed { why, .. } if is_unsupported(why)) {
+                self.memory.send_modify(|it| it.record_some_data(cluster, now));
             }
             self.memory.send_modify(|it| it.record(attempt, (history, cluster, name), now));
             let memory = self.memory.borrow().clone();
             if let Some(note) = memory.note() {
                 publish.send_if_modified(|notes| self.sign(note, slot.is_some(), notes));
             }
-            if needs_saving(&memory, &saved) {
-                saved = memory.clone();
-                let folder = self.data_dir.clone();
-                if let Ok(Err(why)) =
-                    quorate_proto::blocking::run(move || memory.save(&folder)).await
-                {
-                    tracing::warn!(%why, "cannot save the member's last reading");
-                }
-            }
         }
+    }
+
+    fn replication(&self, history: &History) -> Replication {
+        // A sole member has no better copy beside it.
+        let has_peers = history.charter().members(&self.readings.cluster).count() > 1;
+        let Some(reader) = self.adapters.reader().filter(|_| has_peers) else {
+            return Replication::Unguarded;
+        };
+        let declares = self.adapters.of(Kind::DeclareDead).is_ok();
+        reader.replication().unwrap_or(if declares {
+            Replication::Quorum
+        } else {
+            Replication::Unguarded
+        })
+    }
+
+    /// Takes up a new finding of the gate, and returns whether there was one.
+    async fn take_finding(&self) -> bool {
+        let folder = self.data_dir.clone();
+        let found = quorate_proto::blocking::run(move || gate_finding(&folder)).await;
+        let now = self.readings.clock.now();
+        self.memory.send_if_modified(|it| it.take_finding(found.ok().flatten(), now))
     }
 
     async fn read(
@@ -282,15 +308,6 @@ impl Poller {
 /// one, if it said the same. A slow member, a starved agent or a long `interval` renews it late.
 fn is_news(age: Option<Span>) -> bool {
     age.is_none_or(|age| age >= LATE_AFTER)
-}
-
-/// A position that only moves is saved every few seconds, and an idle member's never.
-fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
-    let has_moved = memory.note().zip(saved.note()).is_some_and(|(new, old)| {
-        new.reading.position != old.reading.position
-            && new.observed.distance(old.observed) >= SAVE_AFTER
-    });
-    has_moved || !memory.is_like(saved)
 }
 
 /// Returns whether a reader's `error` means that its system has no reading from a disk.

@@ -5,14 +5,13 @@
 //! may pass its old position again.
 
 use quorate_attest::preflight::Loss;
+pub(crate) use quorate_attest::reading::data::RUN_HISTORY;
 use serde::{Deserialize, Serialize};
 
 use super::{Backup, Manifest};
 
 /// The number of backups that are held for one fall.
 pub(super) const HELD: usize = 3;
-/// The start of the name of a history that may end with its writer's process, although the data lives on.
-pub(crate) const RUN_HISTORY: &str = "run:";
 
 /// The record of a held backup, which describes the first backup after the fall.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

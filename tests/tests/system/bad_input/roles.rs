@@ -111,6 +111,7 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Log/ListLeaves", Read),
     ("quorate.v1.Log/WatchDecisions", Read),
     ("quorate.v1.Log/WatchLog", Read),
+    ("quorate.v1.Marks/ExchangeMarks", Read),
     ("quorate.v1.Notifications/DismissDraft", Operators),
     ("quorate.v1.Notifications/InspectSinks", Read),
     ("quorate.v1.Notifications/ListDrafts", Read),

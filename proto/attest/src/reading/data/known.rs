@@ -43,6 +43,11 @@ impl Finding {
     pub const fn new(class: DiskClass, since: LogTime) -> Self {
         Self { class, since, is_cleared: false, strayed: None }
     }
+
+    /// Returns whether a cluster that serves without the member would let it start.
+    pub fn awaits_evidence(self) -> bool {
+        !self.is_cleared && self.class != DiskClass::Foreign
+    }
 }
 
 /// The answer to a normal start.
@@ -205,7 +210,8 @@ impl KnownData {
             return;
         }
         let continues = |mark: &&mut Mark| {
-            let is_other = data.history.is_some() && data.history != mark.data.history;
+            let histories = data.history.as_ref().zip(mark.data.history.as_ref());
+            let is_other = histories.is_some_and(|(new, old)| new != old);
             let falls = data.position < mark.data.position;
             // Another history counts anew, unless it is empty.
             !(is_other && (data.position > Some(0) || !falls) || may_fall && falls)
@@ -235,7 +241,13 @@ impl KnownData {
     /// Takes back the mark that a coordinator holds of this member, if this memory has fallen behind it.
     pub fn recall(&mut self, held: &Self) {
         if !self.covers(held) {
-            self.mark.clone_from(&held.mark);
+            let own = std::mem::replace(&mut self.mark, held.mark.clone());
+            // Another coordinator may hold the mark that gives way here, and must accept this one.
+            if let Some((own, mark)) = own.zip(self.mark.as_mut())
+                && !own.data.is_related_to(&mark.data)
+            {
+                mark.resets = mark.resets.max(own.resets.saturating_add(1));
+            }
             let finding = held.finding.map(|it| Finding { is_cleared: false, ..it });
             self.finding = self.finding.or(finding);
         }

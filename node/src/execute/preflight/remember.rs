@@ -1,0 +1,122 @@
+//! Keeps the memory of the member's data on this host's disk and at the coordinators.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_attest::history::History;
+use quorate_attest::key::NoteSigner;
+use quorate_attest::log_time::Span;
+use quorate_attest::reading::ClusterReadings;
+use quorate_attest::reading::data::DataNote;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use crate::reading::{Memory, Readings};
+
+/// A position that only moves is saved after this time.
+const SAVE_AFTER: Span = Span::from_secs(5);
+/// A mark that only moves is sent after this time.
+const SEND_AFTER: Duration = Duration::from_secs(5);
+/// An unchanged memory is sent again after this time, for a coordinator that has missed it.
+const RENEW_AFTER: Duration = Duration::from_secs(60);
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+
+/// Saves `memory` whenever it has changed. Runs for ever.
+pub(super) async fn save(memory: &watch::Sender<Memory>, data_dir: &Path) {
+    let mut changes = memory.subscribe();
+    let mut saved = changes.borrow().clone();
+    let mut has_failed = false;
+    while changes.changed().await.is_ok() {
+        let new = changes.borrow_and_update().clone();
+        if !has_failed && !needs_saving(&new, &saved) {
+            continue;
+        }
+        saved = new.clone();
+        let folder = data_dir.to_owned();
+        let result = quorate_proto::blocking::run(move || new.save(&folder)).await;
+        // A gate may be waiting for the file, so a failed save is repeated, and is logged once.
+        if let (Ok(Err(why)), false) = (&result, has_failed) {
+            tracing::warn!(%why, "cannot save the member's last reading");
+        }
+        has_failed = !matches!(result, Ok(Ok(())));
+        memory.send_if_modified(|it| it.set_saved(&saved));
+    }
+}
+
+/// A position that only moves is saved every few seconds, and an idle member's never.
+fn needs_saving(memory: &Memory, saved: &Memory) -> bool {
+    let has_moved = memory.note().zip(saved.note()).is_some_and(|(new, old)| {
+        (new.reading.position != old.reading.position || memory.marked() != saved.marked())
+            && new.observed.distance(old.observed) >= SAVE_AFTER
+    });
+    has_moved || !memory.is_like(saved)
+}
+
+/// Exchanges `memory` with the coordinators, and looks for the evidence that clears a finding. Runs for ever.
+pub(super) async fn share(
+    memory: &watch::Sender<Memory>,
+    readings: &Readings,
+    signer: &NoteSigner,
+) {
+    let mut sent: Option<(Memory, Instant)> = None;
+    loop {
+        let (view, own) = (readings.view.borrow().clone(), memory.borrow().clone());
+        if let Some(history) = view.history() {
+            let is_due = sent.as_ref().is_none_or(|(last, at)| {
+                let is_moving = own.marked() != last.marked() || own.known().finding.is_some();
+                !own.is_like(last)
+                    || at.elapsed() >= if is_moving { SEND_AFTER } else { RENEW_AFTER }
+            });
+            if is_due && exchange(memory, (readings, history), signer).await.is_some() {
+                sent = Some((own, Instant::now()));
+            }
+            clear(memory, readings, history).await;
+        }
+        tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// Sends this agent's memory and takes in the coordinators'. Returns `None` if none has answered.
+async fn exchange(
+    memory: &watch::Sender<Memory>,
+    (readings, history): (&Readings, &History),
+    signer: &NoteSigner,
+) -> Option<()> {
+    let Readings { name, cluster, quorum, clock, .. } = readings;
+    let charter = history.charter();
+    let line = charter.agent(name)?;
+    // An agent that may have lost its memory listens first, and a key that the charter lacks is refused.
+    let may_send = readings.has_heard() && line.key.id() == signer.vkey().id();
+    let own = may_send.then(|| {
+        signer.signed(DataNote {
+            origin: charter.origin.clone(),
+            cluster: cluster.clone(),
+            agent: name.clone(),
+            observed: clock.now(),
+            known: readings.known_data(),
+            later: Vec::new(),
+        })
+    });
+    let notes = quorum.data_notes(cluster, own.as_ref()).await.ok()?;
+    let members = charter.members(cluster).map(|it| it.member.clone());
+    let mut all = ClusterReadings::new(members, clock.now());
+    all.add_data((charter, cluster), &notes);
+    let size = all.iter().count();
+    all.retain(|it| *it == line.member || !history.is_given_up(cluster, it));
+    memory.send_modify(|it| it.hear(&all, &line.member, size));
+    Some(())
+}
+
+/// Clears the finding if the cluster has served without the member since it.
+async fn clear(memory: &watch::Sender<Memory>, readings: &Readings, history: &History) {
+    let (known, charter) = (readings.known_data(), history.charter());
+    let Some(finding) = known.finding.filter(|it| it.awaits_evidence()) else { return };
+    let Some(line) = charter.agent(&readings.name) else { return };
+    let Ok(mut all) = readings.fetch(history).await else { return };
+    all.retain(|it| *it == line.member || !history.is_given_up(&readings.cluster, it));
+    // The others date their readings by their own clocks.
+    let since = finding.since.saturating_add(charter.skew);
+    if all.serves_without(&line.member, since, known.replication) {
+        memory.send_modify(|it| it.clear(finding.since));
+    }
+}
