@@ -538,3 +538,33 @@ async fn the_disk_of_a_member_killed_after_a_write_reads_as_what_a_start_alone_k
     let started = started.await;
     assert_eq!((started.position, started.history), (disk.position, disk.history));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs etcd-server and etcd-client"]
+async fn a_killed_disk_holds_what_was_flushed_and_an_older_copy_does_not() {
+    if !etcd::is_installed("etcd_adapter") {
+        return;
+    }
+    let stage = Stage::start().await;
+    let (seat, older) = (&stage.seats[0], stage.root.path().join("older"));
+    let reader = stage.adapter.roles().reader.expect("a reader");
+    stage.kill_own().await;
+    let copied = std::process::Command::new("cp").arg("-a").args([&seat.data, &older]).status();
+    assert!(copied.expect("cp").success());
+    let (writer, mut flushed) = (etcd::Load::start(vec![stage.seats[1].client_url()]), Some(21));
+    for _ in 0..3 {
+        stage.supervisor.start().await.expect("n1 starts");
+        let last = flushed;
+        let more = async || reader.read_running(MEASURE).await.ok().filter(|it| it.flushed > last);
+        let running = wait::until("more is flushed", WITHIN, more).await;
+        flushed = running.flushed;
+        stage.kill_own().await;
+        let disk = reader.read_disk(MEASURE).await.expect("a reading");
+        assert!(disk.position >= flushed && disk.history == running.history, "{disk:?}");
+    }
+    writer.end().await;
+    std::fs::remove_dir_all(&seat.data).expect("its data");
+    std::fs::rename(older, &seat.data).expect("the copy");
+    let disk = reader.read_disk(MEASURE).await.expect("a reading");
+    assert!(disk.position > Some(0) && disk.position < flushed, "{disk:?}");
+}

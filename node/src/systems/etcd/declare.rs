@@ -20,7 +20,7 @@ use tonic::Code;
 use super::act::Declaration;
 use super::client::CallFailed;
 use super::measure::{KeyspaceSummary, MemberState, revision_of};
-use super::{EtcdAdapter, Liveness, wal};
+use super::{EtcdAdapter, Liveness};
 use crate::action::{Execution, Measure, Order, Precondition, Prepared, Verdict, Witness};
 use crate::host::held::exclude_starts;
 use crate::remediations::declare::survivor::{Survivor, copy_time};
@@ -50,8 +50,7 @@ impl EtcdAdapter {
             Err(why) => return Execution::refused(why),
         };
         let survivor = Survivor { service, copies: &self.copies, permits: &self.permits };
-        let cluster = wal::cluster_id(&self.wal_dir().await).unwrap_or(0);
-        let kept = self.data_at(cluster, revision_of(&prepared.witness).unwrap_or(0));
+        let kept = self.data_to_keep(revision_of(&prepared.witness).unwrap_or(0)).await;
         let recover = async {
             let silent = self.silent(declared.ended().collect(), ASK);
             let start = |end| async move {

@@ -1,13 +1,16 @@
 //! The member's readings, from its API while it runs and from its disk otherwise.
 //!
 //! The history is the cluster id and the position is the revision. [`super::lineage`] adds the forks.
+//! Only the store's revision counts as flushed, because the log does not show which transactions add one.
 
 use std::io;
+use std::path::Path;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::Word;
-use quorate_attest::reading::{Reading, Role};
+use quorate_attest::mutant;
+use quorate_attest::reading::{Fork, Reading, Role};
 use quorate_proto::foreign::etcd::StatusResponse;
 use tokio::time::Instant;
 
@@ -38,22 +41,31 @@ pub(super) fn history(id: u64) -> Option<Word> {
 impl MemberReader for EtcdAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
         let end = Instant::now() + deadline.mul_f32(0.9);
+        // etcd gives no status during a commit of its store, so this revision is flushed once it answers.
+        let stored = tokio::time::timeout(deadline / 10, self.store.revision()).await;
         let status = match self.own.status(deadline / 2).await {
             Ok(status) => status,
             Err(failed) => return self.unanswered(&failed).await,
         };
         let absence = self.absence(&status, end).await;
+        let header = status.header.unwrap_or_default();
+        let leads = status.leader != 0 && status.leader == header.member_id;
+        let mut revision = header.revision;
         if absence.is_none() {
+            // A follower may acknowledge a write before the leader applies it.
+            if leads {
+                let again = self.own.status(end.saturating_duration_since(Instant::now())).await;
+                revision = again.ok().and_then(|it| it.header).map_or(revision, |it| it.revision);
+            }
             self.own
                 .try_password(POSITION.min(end.saturating_duration_since(Instant::now())))
                 .await;
         }
-        let header = status.header.unwrap_or_default();
-        let leads = status.leader != 0 && status.leader == header.member_id;
         let alarm = ALARMS
             .into_iter()
             .find(|(alarm, _)| status.errors.iter().any(|error| error.contains(alarm)));
-        let mut reading = self.data_at(header.cluster_id, header.revision);
+        let mut reading = self.data_at(header.cluster_id, revision);
+        reading.flushed = stored.ok().flatten().min(reading.position);
         reading.role = Some(if leads { Role::Writer } else { Role::Follower });
         reading.participating = Some(absence.is_none());
         reading.serving = match (&absence, alarm) {
@@ -91,8 +103,7 @@ impl EtcdAdapter {
         let (path, applied) = (folder.clone(), stored.applied);
         let read = tokio::task::spawn_blocking(move || wal::beyond(&path, applied));
         let log = read.await.unwrap_or_else(|stopped| Err(io::Error::from(stopped)));
-        let cluster = wal::cluster_id(&folder).unwrap_or(0);
-        let mut reading = self.data_at(cluster, stored.revision);
+        let mut reading = self.data_on_disk(&folder, stored.revision);
         reading.role = Some(Role::Follower);
         let is_log_unreadable = log.is_err();
         match log {
@@ -121,11 +132,41 @@ impl EtcdAdapter {
     }
 
     /// Returns the history, forks and position of this member's data.
-    pub(super) fn data_at(&self, cluster: u64, revision: i64) -> Reading {
+    fn data_at(&self, cluster: u64, revision: i64) -> Reading {
         let mut reading = Reading::at(u64::try_from(revision).ok());
         reading.history = history(cluster);
         reading.forks = self.lineage.forks_of(reading.history.as_ref());
         reading
+    }
+
+    /// Returns the same for a store at `revision` whose write-ahead log is in `log`.
+    ///
+    /// A snapshot that is restored with the same peers and token keeps the cluster id, but begins a new
+    /// log. A leader would apply its entries to that store a second time, so it is another history.
+    fn data_on_disk(&self, log: &Path, revision: i64) -> Reading {
+        let mut reading = self.data_at(wal::cluster_id(log).unwrap_or(0), revision);
+        // A member that has never run under this id may be founding its cluster from the snapshot.
+        let is_new = self.lineage.agent.readings().is_some_and(|readings| {
+            readings.known_data().mark.is_none_or(|mark| mark.data.history != reading.history)
+        });
+        let is_restored = revision > 1 && !is_new && wal::has_had_no_leader(log);
+        if is_restored && !mutant::is("restored-snapshot-keeps-history") {
+            reading.history =
+                reading.history.and_then(|id| format!("{id}-restored-{revision}").parse().ok());
+            reading.forks.clear();
+        }
+        reading
+    }
+
+    /// Returns the data from which a start alone at `revision` goes on. The running member shows only its
+    /// cluster id, so a restored snapshot becomes a fork.
+    pub(super) async fn data_to_keep(&self, revision: i64) -> Reading {
+        let log = self.wal_dir().await;
+        let mut kept = self.data_at(wal::cluster_id(&log).unwrap_or(0), revision);
+        let on_disk = self.data_on_disk(&log, revision).history;
+        let restored = on_disk.filter(|it| Some(it) != kept.history.as_ref()).zip(kept.position);
+        kept.forks.extend(restored.map(|(history, position)| Fork::new(history, position)));
+        kept
     }
 
     /// Reads the store; `None` if there is none, or only that of a start which the cluster turned away.
@@ -171,8 +212,7 @@ impl EtcdAdapter {
             return Err(why);
         }
         let Ok(Some(stored)) = self.stored_data().await else { return Err(why) };
-        let cluster = wal::cluster_id(&self.wal_dir().await).unwrap_or(0);
-        let mut reading = self.data_at(cluster, stored.revision);
+        let mut reading = self.data_on_disk(&self.wal_dir().await, stored.revision);
         // The store of a paused member lacks its last writes, which must not look like a loss.
         let last = self.lineage.last().filter(|last| last.history == reading.history);
         reading.position = reading.position.max(last.and_then(|last| last.position));

@@ -76,11 +76,14 @@ pub(super) struct Store {
     last: Arc<Mutex<Option<Arc<Scan>>>>,
     /// Held during a rehearsed scan, which goes on if its caller stops waiting.
     rehearsing: Arc<Mutex<()>>,
+    /// Held while the revision is read, so that a disk that hangs blocks only one thread.
+    polling: Arc<Mutex<()>>,
 }
 
 impl Store {
     pub(super) fn new(data_dir: &Path) -> Self {
-        Self { path: data_dir.join(DB), last: Arc::default(), rehearsing: Arc::default() }
+        let (last, rehearsing, polling) = Default::default();
+        Self { path: data_dir.join(DB), last, rehearsing, polling }
     }
 
     /// Returns the store in another data directory, whose scan becomes this store's last one.
@@ -90,6 +93,16 @@ impl Store {
 
     pub(super) async fn summary(&self) -> Result<Summary, String> {
         on_a_thread(self.path.clone(), |path| Bolt::read(path, summary)).await
+    }
+
+    /// Reads only the revision, which takes a few pages.
+    pub(super) async fn revision(&self) -> Option<u64> {
+        let alone = Arc::clone(&self.polling).try_lock_owned().ok()?;
+        let read = on_a_thread(self.path.clone(), move |path| {
+            let _alone = alone;
+            Bolt::read(path, revisions)
+        });
+        u64::try_from(read.await.ok()?.0).ok()
     }
 
     /// Scans all keys at the newest revision, unless the last scan is still current.

@@ -33,6 +33,8 @@ const SNAPSHOT: i64 = 5;
 const WORD: u64 = 8;
 /// The unit in which a disk writes.
 const SECTOR: u16 = 512;
+/// More than the records of a restore, which has one entry for each member.
+const RESTORE_BYTES_MAX: u64 = 32 << 10;
 
 /// etcd's decoder expects every number, even a zero.
 #[derive(Clone, PartialEq, prost::Message)]
@@ -60,6 +62,8 @@ struct Entry {
     /// 0 for a request; anything else changes the members.
     #[prost(int32, tag = "1")]
     kind: i32,
+    #[prost(uint64, tag = "2")]
+    term: u64,
     #[prost(uint64, tag = "3")]
     index: u64,
     #[prost(bytes = "vec", tag = "4")]
@@ -116,6 +120,8 @@ pub(super) struct Unapplied {
 struct Snapshot {
     #[prost(uint64, tag = "1")]
     index: u64,
+    #[prost(uint64, tag = "2")]
+    term: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -134,14 +140,16 @@ struct Tail {
     owner: Option<Metadata>,
     state: Option<HardState>,
     last_index: u64,
+    /// The highest term of an entry or a snapshot.
+    term: u64,
     /// The entries that change the store, by index.
     changes: BTreeMap<u64, Change>,
 }
 
 impl Tail {
     /// An entry replaces the one at its index, and all later ones.
-    fn append(&mut self, Entry { kind, index, data }: Entry) {
-        self.last_index = index;
+    fn append(&mut self, Entry { kind, term, index, data }: Entry) {
+        (self.last_index, self.term) = (index, self.term.max(term));
         drop(self.changes.split_off(&index));
         let request = Request::decode(data.as_slice()).ok().filter(|_| kind == 0);
         let change = match request.unwrap_or_default() {
@@ -172,10 +180,22 @@ pub(super) fn cluster_id(folder: &Path) -> Option<u64> {
     Some(owner(folder)?.cluster_id)
 }
 
+/// Returns whether no leader has written to the log in `folder`. A founding and a restore list the members
+/// in term 1, and the first leader has a later term.
+pub(super) fn has_had_no_leader(folder: &Path) -> bool {
+    let start = read_start(folder, 2 * RESTORE_BYTES_MAX);
+    start.is_some_and(|tail| tail.term == 1 && tail.offset < RESTORE_BYTES_MAX)
+}
+
 /// Every file names its owner in its first sector.
 fn owner(folder: &Path) -> Option<Metadata> {
+    read_start(folder, SECTOR.into())?.owner
+}
+
+/// Reads the first `length` bytes of the last file.
+fn read_start(folder: &Path, length: u64) -> Option<Tail> {
     let file = File::open(last_file(folder).ok()?.0).ok()?;
-    read(&file, file.metadata().ok()?.len().min(SECTOR.into()), 0).ok()?.owner
+    read(&file, file.metadata().ok()?.len().min(length), 0).ok()
 }
 
 /// Counts the writes after the entry `applied`. It takes no lock and reads only the last file.
@@ -268,7 +288,10 @@ fn read(file: &File, length: u64, first_index: u64) -> io::Result<Tail> {
         match record.kind {
             METADATA => tail.owner = Some(Metadata::decode(data)?),
             ENTRY => tail.append(Entry::decode(data)?),
-            SNAPSHOT => tail.last_index = tail.last_index.max(Snapshot::decode(data)?.index),
+            SNAPSHOT => {
+                let Snapshot { index, term } = Snapshot::decode(data)?;
+                (tail.last_index, tail.term) = (tail.last_index.max(index), tail.term.max(term));
+            }
             STATE => tail.state = Some(HardState::decode(data)?),
             _ => {}
         }
@@ -308,8 +331,9 @@ mod tests {
             let put = (index < 7).then(Put::default);
             Request { put, delete, lease_grant, ..Request::default() }.encode_to_vec()
         };
-        let entries = (5..=8)
-            .map(|index| (ENTRY, Entry { kind: 0, index, data: data(index) }.encode_to_vec()));
+        let entries = (5..=8).map(|index| {
+            (ENTRY, Entry { kind: 0, term: 2, index, data: data(index) }.encode_to_vec())
+        });
         let mut checksum = 1234;
         let mut bytes = frame(&Record { kind: CHECKSUM, checksum, data: Vec::new() });
         for (kind, data) in entries.chain([state]) {
@@ -349,8 +373,31 @@ mod tests {
     fn a_revoked_lease_may_add_a_revision() {
         let revoke = Request { lease_revoke: Some(Vec::new()), ..Request::default() };
         let mut tail = Tail::default();
-        tail.append(Entry { kind: 0, index: 1, data: revoke.encode_to_vec() });
+        tail.append(Entry { kind: 0, term: 2, index: 1, data: revoke.encode_to_vec() });
         assert_eq!(tail.changes.get(&1), Some(&Change::Conditional));
+    }
+
+    #[test]
+    fn an_entry_or_a_snapshot_shows_a_leader_but_a_lost_election_does_not() {
+        let entry = |term| (ENTRY, Entry { term, index: term, ..Entry::default() }.encode_to_vec());
+        let snapshot = (SNAPSHOT, Snapshot { index: 9, term: 2 }.encode_to_vec());
+        let election = (STATE, HardState { term: 7, vote: 1, commit: 1 }.encode_to_vec());
+        for (elections, last, had_none) in [
+            (3, None, true),
+            (3, Some(entry(2)), false),
+            (3, Some(snapshot), false),
+            (4_000, Some(entry(2)), false),
+        ] {
+            let (mut bytes, mut checksum) = (Vec::new(), 0);
+            let lost = std::iter::repeat_n(election.clone(), elections);
+            for (kind, data) in [entry(1)].into_iter().chain(lost).chain(last) {
+                checksum = crc32c(checksum, &data);
+                bytes.extend(frame(&Record { kind, checksum, data }));
+            }
+            let folder = tempfile::tempdir().expect("a folder");
+            fs::write(folder.path().join(NAME), bytes).expect("a file");
+            assert_eq!(has_had_no_leader(folder.path()), had_none, "{elections}");
+        }
     }
 
     #[test]
