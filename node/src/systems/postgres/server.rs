@@ -35,6 +35,8 @@ const STATE: &str = "SELECT json_build_object(
     FROM (SELECT) AS one LEFT JOIN pg_stat_wal_receiver ON status = 'streaming'";
 /// The silence after which a standby's WAL may end inside a record for good.
 const STALLED_MS: u64 = 1_000;
+/// Every size of a WAL page is a multiple of this.
+const PAGE_BYTES_MIN: u64 = 1_024;
 
 /// The answer to [`STATE`].
 #[derive(Debug, Deserialize)]
@@ -101,6 +103,9 @@ impl State {
 
     fn as_primary(&self, members: &[MemberId], reading: &mut Reading) {
         reading.role = Some(Role::Writer);
+        // A flush that ends with a page may end inside a record, which a crash would discard.
+        let is_whole = self.flushed.is_some_and(|end| !end.is_multiple_of(PAGE_BYTES_MIN));
+        reading.flushed = reading.position.filter(|_| is_whole);
         reading.problem = if self.is_read_only {
             Some("default_transaction_read_only is on; turn it off".to_owned())
         } else {
@@ -119,6 +124,7 @@ impl State {
         reading.copies = set.and_then(|set| u32::try_from(set.count).ok()?.checked_add(1));
     }
 
+    /// Nothing counts as flushed: an older standby replaces nobody's data, and is routinely made from a backup.
     fn as_standby(&self, reading: &mut Reading) {
         (reading.role, reading.serving) = (Some(Role::Follower), Some(false));
         let is_replaying = reading.position > self.replayed;
@@ -241,5 +247,24 @@ impl Server {
         self.end = Some((known, end));
         // WAL that is restored from an archive is replayed without being kept.
         Ok((state.replayed.max(Some(end.position)), Some(end.timeline)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_flush_that_ends_with_a_record_must_survive_a_crash() {
+        for (end, flushed) in [(8_200, Some(8_200)), (8_192, None)] {
+            let answer = serde_json::json!({
+                "system": 7, "flushed": end, "timeout_ms": 0, "delay": "0", "is_paused": false,
+                "standby_names": "", "commit": "off", "is_read_only": false, "confirmed": [],
+                "confirming": 0,
+            });
+            let mut reading = Reading::at(Some(end));
+            serde_json::from_value::<State>(answer).unwrap().as_primary(&[], &mut reading);
+            assert_eq!(reading.flushed, flushed);
+        }
     }
 }
