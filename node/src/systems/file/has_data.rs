@@ -21,7 +21,10 @@ impl FileAdapter {
             return Ok(has_data);
         }
         // No command can be confirmed before the member's first start, which operators vote on.
-        let needs_confirmation = self.here.file.has_data.is_some() && self.agent.has_held_data();
+        // An empty directory is recognised without the command.
+        let needs_confirmation = self.here.file.has_data.is_some()
+            && self.agent.has_held_data()
+            && !self.here.is_empty()?;
         match self.agent.confirmations().counts(Check::HasData, &self.here.member) {
             Err(why) if why.is_contradicted || needs_confirmation => Err(why.to_string()),
             Ok(()) | Err(_) => Ok(false),

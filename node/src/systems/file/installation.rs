@@ -113,24 +113,32 @@ impl Installation {
         ended.map_err(|why| format!("{}: {why}", script.setting))
     }
 
-    /// Returns whether the data directory holds a member's data.
-    pub(super) async fn has_data(&self, values: &Values) -> Result<bool, String> {
+    /// Returns whether the data directory is missing, or holds only Quorate's own files.
+    pub(super) fn is_empty(&self) -> Result<bool, String> {
         let entries = Place::look(&self.gate).and_then(|place| place.data()).map_err(|why| {
             format!(
                 "cannot read {}: {why}; give the agent's user access to it",
                 self.data.display()
             )
         })?;
-        let Some(script) = self.file.has_data.as_ref().filter(|_| !entries.is_empty()) else {
-            return Ok(!entries.is_empty());
+        Ok(entries.is_empty())
+    }
+
+    /// Returns whether the data directory holds a member's data.
+    pub(super) async fn has_data(&self, values: &Values) -> Result<bool, String> {
+        let is_empty = self.is_empty()?;
+        let Some(script) = self.file.has_data.as_ref().filter(|_| !is_empty) else {
+            return Ok(!is_empty);
         };
         let output = self.ask(script, values, ASK).await?;
         match output.status.code() {
             Some(0) => Ok(true),
             // Many programs also fail with 1, and a member without data is overwritten.
-            Some(1) if !output.has_errors => {
-                let (data, text) = (self.data.clone(), script.text());
-                let checked = quorate_proto::blocking::run(move || check_readable(&data, &text));
+            // `ls` and `grep` have 2 both for a missing file and for an unreadable one.
+            Some(code @ (1 | 2)) if !output.has_errors => {
+                let (data, text) = (self.data.clone(), (code == 1).then(|| script.text()));
+                let checked =
+                    quorate_proto::blocking::run(move || check_readable(&data, text.as_deref()));
                 checked.await.map_err(|why| why.to_string())?.map(|()| false)
             }
             Some(_) | None => Err(script.failure(&output)),
@@ -140,13 +148,14 @@ impl Installation {
 
 /// Checks that `script` could see what it looks for below `data`: `test -e` and `grep -s` answer "no"
 /// also when access is denied or the disk fails. Of the files, only those that it names are tried,
-/// because packages leave some that only root can read.
-fn check_readable(data: &Path, script: &str) -> Result<(), String> {
+/// because packages leave some that only root can read. Without a `script`, all are tried.
+fn check_readable(data: &Path, script: Option<&str>) -> Result<(), String> {
     let entries = walkdir::WalkDir::new(data).into_iter();
     for entry in entries.filter_entry(|entry| entry.file_name() != "lost+found") {
         let (path, result) = match entry {
             Ok(entry) => {
-                let is_named = script.contains(&*entry.file_name().to_string_lossy());
+                let is_named =
+                    script.is_none_or(|it| it.contains(&*entry.file_name().to_string_lossy()));
                 (entry.path().to_owned(), if is_named { try_reading(entry.path()) } else { Ok(()) })
             }
             Err(why) => (why.path().unwrap_or(data).to_owned(), Err(io::Error::from(why))),
@@ -199,14 +208,41 @@ impl Script {
 mod tests {
     use super::*;
 
+    #[tokio::test]
+    async fn a_listing_that_silently_finds_nothing_means_no_data() {
+        let data = tempfile::tempdir().unwrap();
+        let path = data.path().join("system.toml");
+        let shipped = include_str!("../../../../deploy/systems/consul.toml");
+        for (command, expected) in [
+            ("ls {data}/*.toml", Some(true)),
+            ("ls {data}/*.log 2>/dev/null", Some(false)),
+            ("ls {data}/*.log", None),
+            ("exit 3", None),
+        ] {
+            std::fs::write(&path, shipped.replace("test -e {data}/raft/raft.db", command)).unwrap();
+            let here = Installation {
+                file: Arc::new(SystemFile::read(&path).unwrap()),
+                cluster: "kv".parse().unwrap(),
+                member: "n1".parse().unwrap(),
+                folder: data.path().into(),
+                state: data.path().into(),
+                data: data.path().into(),
+                gate: GateConfig { directory: Some(data.path().into()), ..GateConfig::default() },
+                configured: BTreeMap::new(),
+            };
+            assert_eq!(here.has_data(&here.values(None)).await.ok(), expected, "{command}");
+        }
+    }
+
     #[test]
     fn a_file_that_has_data_cannot_reach_is_not_taken_for_a_missing_one() {
         let data = tempfile::tempdir().unwrap();
-        let check = || check_readable(data.path(), "test -e $data/raft.db");
+        let check = || check_readable(data.path(), Some("test -e $data/raft.db"));
         // A link to itself fails for root too.
         let break_file = |name| std::os::unix::fs::symlink(name, data.path().join(name)).unwrap();
         break_file("upgrade_info");
         assert_eq!(check(), Ok(()));
+        assert!(check_readable(data.path(), None).unwrap_err().contains("upgrade_info"));
         break_file("raft.db");
         assert!(check().unwrap_err().contains("raft.db"));
     }

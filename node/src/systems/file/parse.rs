@@ -27,8 +27,8 @@ const KEYS: &[(&str, &str)] = &[
     ("service", "start stop running command"),
     (
         "read",
-        "participating serving role history position stopped_position stopped_history running \
-         stopped interval",
+        "participating serving role history position flushed stopped_position stopped_history \
+         running stopped interval",
     ),
     ("alone", "before arguments after restart new_history cold_start before_return detect"),
     ("first", "before arguments after"),
@@ -389,7 +389,7 @@ fn readings(read: &Section<'_>) -> Parsed<Read> {
             }
         }
     };
-    let all = ["position", "participating", "serving", "role", "history"];
+    let all = ["position", "participating", "serving", "role", "history", "flushed"];
     let running = source("running", "", &all, &["position", "participating"])?;
     let remedy = "add participating and position, or one command `running` that prints both";
     Ok(Read {

@@ -19,6 +19,10 @@ use crate::action::{DiskOpener, MemberReader};
 use crate::host::join::join_all;
 
 const KEYS: [&str; 5] = ["participating", "serving", "role", "history", "position"];
+/// This key is not checked for misspellings, because older files may print similar words as chatter.
+const FLUSHED: &str = "flushed";
+/// A member that is still receiving its first copy may print this as its history.
+const NIL_UUID: &str = "00000000-0000-0000-0000-000000000000";
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -144,7 +148,8 @@ fn lines(printed: &str) -> Result<BTreeMap<&'static str, String>, String> {
     let mut found = BTreeMap::new();
     for (key, value) in printed.lines().filter_map(|line| line.split_once('=')) {
         let (key, value) = (key.trim(), value.trim());
-        match nearest(key, &KEYS).filter(|_| !key.contains(' ')) {
+        let near = if key == FLUSHED { Some(FLUSHED) } else { nearest(key, &KEYS) };
+        match near.filter(|_| !key.contains(' ')) {
             Some(known) if known != key => {
                 return Err(format!("it printed {}=; did you mean {known}=?", shown(key)));
             }
@@ -163,7 +168,7 @@ fn shown(value: &str) -> String {
 
 fn reading_of(found: &BTreeMap<&str, String>) -> Result<Reading, String> {
     let mut reading = Reading::default();
-    for (key, value) in found.iter().filter(|(_, value)| !value.is_empty()) {
+    for (key, value) in found.iter().filter(|(_, value)| !matches!(value.as_str(), "" | NIL_UUID)) {
         let wrong = |expected| format!("{key} is \"{}\"; print {expected}", shown(value));
         let word = value.to_ascii_lowercase();
         let answer = || match word.as_str() {
@@ -191,9 +196,11 @@ fn reading_of(found: &BTreeMap<&str, String>) -> Result<Reading, String> {
                 reading.history = Some(history.ok_or_else(|| wrong(expected))?);
             }
             _ if value.parse::<i64>().is_ok_and(|number| number < 0) => {}
+            FLUSHED => reading.flushed = Some(value.parse().map_err(|_| wrong("only a number"))?),
             _ => reading.position = Some(value.parse().map_err(|_| wrong("only a number"))?),
         }
     }
+    reading.flushed = reading.flushed.min(reading.position);
     Ok(reading)
 }
 
@@ -225,6 +232,19 @@ mod tests {
         assert_eq!((position, role), (Some(7), Some(Role::Writer)));
         assert_eq!((serving, participating), (None, Some(true)));
         assert_eq!(read("position=-1").unwrap().position, None);
+        assert_eq!(read(&format!("history={NIL_UUID}")).unwrap().history, None);
+    }
+
+    #[test]
+    fn a_position_is_flushed_only_as_far_as_the_file_says() {
+        for (printed, flushed) in [
+            ("position=7\nflush=on", None),
+            ("position=7\nflushed=5", Some(5)),
+            ("position=7\nflushed=9", Some(7)),
+            ("flushed=5", None),
+        ] {
+            assert_eq!(read(printed).unwrap().flushed, flushed, "{printed}");
+        }
     }
 
     /// A joining server writes its id only some time after its start.
