@@ -15,6 +15,7 @@ mod restart;
 mod round;
 mod rpc;
 mod settings;
+mod signing;
 mod snapshot;
 mod stall;
 #[cfg(test)]
@@ -33,6 +34,7 @@ use self::conflicts::Search;
 pub(crate) use self::evidence::CometBft;
 use self::rpc::{Node, Status, within};
 use self::settings::Timeouts;
+use self::signing::SigningState;
 use self::snapshot::Seen;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
@@ -93,6 +95,7 @@ struct CometAdapter {
     timeouts: Arc<OnceCell<Timeouts>>,
     seen: Arc<Mutex<Seen>>,
     search: Arc<Mutex<Search>>,
+    signing: Arc<SigningState>,
 }
 
 impl CometAdapter {
@@ -128,14 +131,17 @@ impl CometAdapter {
         if config.stall_ms == Some(0) {
             return Err(table.refuse("stall_ms", "0", "give a time, or remove the key"));
         }
+        let home = config.home.map(|home| site.path(&home));
+        let signing = Arc::new(SigningState::new(home.clone(), table.guarded().agent));
         Ok(Self {
             own: Arc::new(own),
             nodes: nodes.into(),
-            home: config.home.map(|home| site.path(&home)),
+            home,
             stall: config.stall_ms.map(Duration::from_millis),
             timeouts: Arc::default(),
             seen: Arc::default(),
             search: Arc::default(),
+            signing,
         })
     }
 

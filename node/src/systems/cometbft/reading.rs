@@ -48,6 +48,9 @@ impl MemberReader for CometAdapter {
             Standing::Unknown(why) => (None, Some(why)),
             Standing::Out(why) => (Some(false), Some(why)),
         };
+        if reading.participating == Some(true) {
+            reading.flushed = self.signing.note(deadline / 10).await.min(reading.position);
+        }
         Ok(reading)
     }
 }

@@ -1,7 +1,7 @@
 //! The chain's judgement of a restart: the node has caught up, and its vote counts again.
 //!
-//! A restart has no precondition here. The floors keep a needed validator running, and a node that
-//! keeps its `priv_validator_state.json` signs nothing twice.
+//! The only precondition here is the [signing state](super::signing). The floors keep a needed
+//! validator running.
 
 use std::time::Duration;
 
@@ -25,7 +25,9 @@ const ASK: Duration = Duration::from_secs(3);
 impl RestartJudge for CometAdapter {
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>) {
         // A node that hangs must leave time for the restarting adapter's own checks.
-        (self.witness(ASK.min(deadline / 2)).await, Vec::new())
+        let each = ASK.min(deadline / 2);
+        let (witness, lost) = tokio::join!(self.witness(each), self.signing.check(each));
+        (witness, lost.into_iter().collect())
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {

@@ -57,3 +57,15 @@ fn a_stall_is_told_from_an_idle_chain_and_ended_by_a_restart_on_the_fake() {
 fn a_stall_is_told_from_an_idle_chain_and_ended_by_a_restart_on_real_nodes() {
     run_real("stall");
 }
+
+#[test]
+#[ignore = "a minute; needs root, python3, nft, ip, curl and jq"]
+fn a_validator_without_its_signing_state_is_not_restarted_on_the_fake() {
+    run("fake", "signing");
+}
+
+#[test]
+#[ignore = "a minute; needs root, cometbft, nft, ip, curl and jq"]
+fn a_validator_without_its_signing_state_is_not_restarted_on_real_nodes() {
+    run_real("signing");
+}

@@ -3,8 +3,8 @@
 
 Its RPC fills in answers that were recorded from CometBFT 0.37.4. Nodes exchange their heights and votes over
 their P2P ports, so a firewall cuts them, and a block needs more than two thirds of the power. They sign nothing,
-store nothing, relay no votes, and have neither proposers nor rounds. The file `evidence` beside the home folders
-names the block that holds the recorded duplicate vote of the fourth validator.
+store only the height of their last vote, relay no votes, and have neither proposers nor rounds. The file
+`evidence` beside the home folders names the block that holds the recorded duplicate vote of the fourth validator.
 """
 
 import argparse
@@ -69,6 +69,7 @@ def testnet(folder: Path, validators: int, others: int) -> None:
     for n, key in enumerate(keys):
         config = folder / f"node{n}/config"
         config.mkdir(parents=True)
+        (config.parent / "data").mkdir()
         (config / "config.toml").write_text(CONFIG)
         (config / "genesis.json").write_text(json.dumps(genesis))
         (config / "priv_validator_key.json").write_text(json.dumps({"pub_key": {"value": key}}))
@@ -92,6 +93,8 @@ class Node:
         self.heard: dict[str, float] = {}
         # The height up to which transactions ask for blocks.
         self.wanted = 1
+        self.state = home / "data/priv_validator_state.json"
+        self.signed = int(json.loads(self.state.read_text())["height"]) if self.state.exists() else 0
 
     @property
     def height(self) -> int:
@@ -104,6 +107,10 @@ class Node:
 
     def vote(self) -> None:
         self.votes.get(self.address, set()).add(self.height + 1)
+        if self.address in self.votes and self.height >= self.signed:
+            self.signed = self.height + 1
+            self.state.with_suffix(".new").write_text(json.dumps({"height": str(self.signed)}))
+            self.state.with_suffix(".new").replace(self.state)
 
     def advance(self) -> None:
         if self.step() == 4:

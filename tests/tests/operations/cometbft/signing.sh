@@ -1,0 +1,18 @@
+# shellcheck shell=bash
+# A validator whose signing state was reset is not restarted. A start by hand brings it back.
+make_chain '[10, 10, 10, 10]'
+guard
+more_blocks 1 3
+quorate automation pause --for 1h --reason 'the reset comes first'
+kill_member 4
+state=chain/n4/data/priv_validator_state.json
+echo '{"height": "0", "round": 0, "step": 0}' > "$state"
+quorate automation resume --reason 'restart it'
+eventually grep -Rq 'it could sign twice' prod
+more_blocks 1 3
+refused . rpc 4 status
+jq -e '.height == "0"' "$state"
+
+start_member 4
+eventually participating 5
+eventually jq -e '.height != "0"' "$state"
