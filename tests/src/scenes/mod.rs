@@ -51,6 +51,7 @@ mod old_majority;
 mod open_checks;
 mod other_adapter;
 mod proposal_lifecycle;
+mod readers;
 mod readmission;
 mod removed;
 mod repeated_restart;
@@ -150,6 +151,8 @@ pub const ALL: &[Scene] = &[
     scene("failover", "a fenced primary starts at each moment of a failover and its return", offline::failover::play),
     scene("slow-device", "a device is told to power off, and still reports on; another always says off", offline::failover::slow_device),
     scene("has-data", "a check that was wrong about a running member finds no data", checks::has_data),
+    scene("etcd-disks", "an etcd is killed, wiped, or restored under its cluster id", readers::etcd_disks),
+    scene("signing-state", "a validator's signing state is reset before a restart", readers::signing_state),
     scene("wrapper", "a held member's wrapper ends, and the member goes on", stops::wrapper),
     scene("lost-flags", "a member's command has lost its data directory", stops::lost_flags),
     scene("gates", "every member starts again after a declaration", gates::play),
