@@ -44,6 +44,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::reading::Reading;
+use quorate_attest::reading::data::Replication;
 use quorate_attest::remediation::Kind;
 
 pub(crate) use self::backups::BackupState;
@@ -204,6 +205,10 @@ impl MemberReader for Data {
 
     async fn read_disk(&self, deadline: Duration) -> Result<Reading, String> {
         self.system.read_disk(&self.directory.path, deadline).await
+    }
+
+    fn replication(&self) -> Option<Replication> {
+        self.system.guarded.reader()?.replication()
     }
 
     async fn was_started(&self) -> Option<bool> {

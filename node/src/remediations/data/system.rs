@@ -193,6 +193,7 @@ impl System {
 /// The history and its forks stay only if both agree. `copies` never does: the commands of the other
 /// members may print less than those members have confirmed.
 fn set_position(reading: &mut Reading, position: Option<u64>) {
+    reading.flushed = None;
     if position.is_none() || position != reading.position {
         (reading.history, reading.forks) = (None, Vec::new());
     }

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Reading, Role};
 
 use super::wal::{self, WalFiles};
@@ -129,6 +130,10 @@ impl MemberReader for DirectoryReader {
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
         read(&self.data_dir).await
+    }
+
+    fn replication(&self) -> Option<Replication> {
+        Some(Replication::Primary)
     }
 
     async fn was_started(&self) -> Option<bool> {

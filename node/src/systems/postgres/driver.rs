@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
-use quorate_attest::reading::{FRESH, Reading};
+use quorate_attest::reading::{FRESH, Reading, data};
 
 use super::server::{Server, State};
 use super::session::Session;
@@ -74,6 +74,10 @@ impl MemberReader for Postgres {
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
         disk::read(&self.data_dir).await
+    }
+
+    fn replication(&self) -> Option<data::Replication> {
+        Some(data::Replication::Primary)
     }
 
     async fn was_started(&self) -> Option<bool> {
