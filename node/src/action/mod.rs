@@ -503,7 +503,7 @@ pub trait Adapter: Send + Sync + fmt::Debug {
         None
     }
 
-    /// Returns the time that slow devices may add to the order's deadline.
+    /// Returns the time that slow devices, or the undo of a failed step, may add to the order's deadline.
     fn device_time(&self, _action: &Action) -> Duration {
         Duration::ZERO
     }

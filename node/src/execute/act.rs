@@ -24,7 +24,7 @@ use crate::action::{
     plan_of,
 };
 use crate::host::orphan::kill_orphans;
-use crate::host::{Contents, GateConfig, Place};
+use crate::host::{Contents, GateConfig, Place, patience};
 use crate::journal::{ArmedUndo, Phase};
 use crate::log::trust::{DecisionStatus, Ordered};
 
@@ -316,9 +316,7 @@ impl Executor {
                 Orders::Rollback => adapter.verify_rollback(&measured, &proposal, limit).await,
             }
         };
-        let verdict = tokio::time::timeout(limit.saturating_add(REST), verifying)
-            .await
-            .unwrap_or_else(|_| Verdict::unmeasured("no measurement within the deadline"));
+        let verdict = verdict_within(limit, verifying).await;
         let declares = order.orders == Orders::Action && measured.action.kind == Kind::DeclareDead;
         let alone = declares && adapter.starts_alone();
         if alone && verdict.effect == Effect::Effective && !self.was_permitted(order).await {
@@ -439,5 +437,33 @@ impl Executor {
             due: started.saturating_add(ttl),
             prepared: prepared.clone(),
         })
+    }
+}
+
+/// Awaits an adapter's verdict. Load lengthens its last survey, which may begin just before `limit`. A fixed
+/// deadline would cut off that survey at every attempt, and the outcome would keep the slot.
+async fn verdict_within(limit: Duration, verifying: impl Future<Output = Verdict>) -> Verdict {
+    let verdict = patience::timeout(limit.saturating_add(REST), verifying).await;
+    verdict.unwrap_or_else(|_| Verdict::unmeasured("no measurement within the deadline"))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::future::pending;
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_starved_agent_gets_its_last_survey_and_gives_up_on_an_adapter_that_hangs() {
+        let limit = Duration::from_secs(10);
+        let verifying = async {
+            tokio::time::sleep(limit).await;
+            patience::timeout(Duration::from_secs(4), pending::<()>()).await.unwrap_err();
+            Verdict { effect: Effect::Ineffective, ..Verdict::unmeasured("a node is silent") }
+        };
+        let (verdict, _) = patience::starved(verdict_within(limit, verifying)).await;
+        assert_eq!(verdict.effect, Effect::Ineffective);
+        let (verdict, _) = patience::starved(verdict_within(limit, pending())).await;
+        assert_eq!(verdict.effect, Effect::Inconclusive);
     }
 }

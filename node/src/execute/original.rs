@@ -70,6 +70,7 @@ impl Executor {
     }
 
     /// Returns when the original has executed and verified at the latest, by this agent's deadlines.
+    /// Under load it may measure for longer, but it has stopped acting.
     fn latest_end(&self, order: &VerifiedDecision, entry: &Entry) -> LogTime {
         // A continuation has a later window than the entry that it continues.
         let expires = order.decision().expires.min(entry.forget_after);

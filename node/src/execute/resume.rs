@@ -3,6 +3,8 @@
 //! No effect is repeated. The only thing executed here is a rollback that a continuation orders,
 //! which is a separate action with its own `started`.
 
+use std::time::Duration;
+
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::history::Orders;
 use quorate_attest::id::Nonce;
@@ -65,8 +67,8 @@ impl Executor {
         if let (Orders::Action, Ok(adapter)) =
             (order.orders, self.adapters.of(prepared.action.kind))
         {
-            let _late =
-                tokio::time::timeout(self.deadlines.execute, adapter.clean_up(prepared)).await;
+            let limit = self.time_to_act(order, Duration::ZERO);
+            let _late = tokio::time::timeout(limit, adapter.clean_up(prepared)).await;
         }
         if mutant::is("retry-on-unknown") {
             drop(self.act(order, prepared, CancellationToken::new()).await);

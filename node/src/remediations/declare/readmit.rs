@@ -299,6 +299,10 @@ impl Adapter for ReadmitAdapter {
         }
     }
 
+    fn device_time(&self, action: &Action) -> Duration {
+        self.joiner_of(action).map_or(Duration::ZERO, |joiner| joiner.device_time(action))
+    }
+
     fn copies(&self, kind: Kind) -> bool {
         self.joiner.as_ref().is_some_and(|(_, joiner)| joiner.copies(kind))
     }

@@ -165,6 +165,9 @@ impl ProcessAdapter {
         if let Some(unmet) = Precondition::first_unmet(&conditions) {
             return Execution::refused(&unmet.fact);
         }
+        if let Err(refusal) = order.after_checks(begin.elapsed().saturating_sub(recheck)) {
+            return refusal;
+        }
         let (now, left) = (self.supervisor.find(), order.deadline.saturating_sub(begin.elapsed()));
         match order.within(left, self.replace(now, left)).await {
             Err(why) => self.give_up(now, why).await,
@@ -424,5 +427,20 @@ mod tests {
         adapter.supervisor().kill(running).await.unwrap();
         assert_eq!(verdict.effect, Effect::Ineffective, "{verdict:?}");
         assert!(verdict.difference.contains("stopped answering"), "{verdict:?}");
+    }
+
+    #[tokio::test]
+    async fn a_restart_whose_checks_used_up_its_time_is_refused() {
+        let base = tempfile::tempdir().unwrap();
+        // The fake member accepts connections and never answers.
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let health = format!("http://{}/health", listener.local_addr().unwrap()).parse().unwrap();
+        let adapter = adapter(base.path(), health);
+        let prepared = prepared(&ProcessAdapter { health: None, ..adapter.clone() }).await;
+        tokio::time::pause();
+        let (done, _) = crate::host::patience::starved(adapter.execute(&prepared, &order())).await;
+        assert_eq!(done.answer, Answer::RefusedPrecondition, "{done:?}");
+        assert!(done.detail.contains("action.execute_ms"), "{done:?}");
+        assert_eq!(adapter.supervisor().find(), None, "nothing was started");
     }
 }

@@ -267,8 +267,8 @@ impl Adapter for ServiceAdapter {
     }
 
     async fn execute(&self, prepared: &Prepared, order: &Order) -> Execution {
-        let begin = Instant::now();
-        let now = match self.look(ANSWER.min(order.deadline / 4)).await {
+        let (begin, recheck) = (Instant::now(), ANSWER.min(order.deadline / 4));
+        let now = match self.look(recheck).await {
             Ok(now) => now,
             Err(why) => return Execution::refused(why),
         };
@@ -278,6 +278,9 @@ impl Adapter for ServiceAdapter {
         let condition = self.condition(&prepared.action, &now);
         if !condition.holds() {
             return Execution::refused(condition.fact);
+        }
+        if let Err(refusal) = order.after_checks(begin.elapsed().saturating_sub(recheck)) {
+            return refusal;
         }
         let left = order.deadline.saturating_sub(begin.elapsed());
         let restart = async {

@@ -216,6 +216,7 @@ impl SystemdAdapter {
     }
 
     async fn run(&self, unit: &Unit, prepared: &Prepared, order: &Order) -> Execution {
+        let begin = Instant::now();
         let now = match within(order.deadline, self.look(unit)).await {
             Ok(now) => now,
             Err(failed) => return Execution::refused(failed.text()),
@@ -232,7 +233,11 @@ impl SystemdAdapter {
         if !condition.holds() {
             return Execution::refused(condition.fact);
         }
-        match order.within(order.deadline, self.job("RestartUnit", unit)).await {
+        let left = match order.after_checks(begin.elapsed().saturating_sub(LOOK)) {
+            Ok(rest) => rest.deadline,
+            Err(refusal) => return refusal,
+        };
+        match order.within(left, self.job("RestartUnit", unit)).await {
             Ok(Ok(job)) => Execution::applied(format!("systemd queued the job {}", job.as_str())),
             Ok(Err(BusFailed::Refused(why))) => Execution::failed(why),
             Ok(Err(BusFailed::Silent(why))) => Execution::unknown(why),

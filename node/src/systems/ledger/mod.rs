@@ -76,6 +76,9 @@ pub(crate) const PARAMETERS: Parameters = Parameters {
 };
 
 const POLL: Duration = Duration::from_millis(200);
+/// The longest undo of a failed join on a starved host: three surveys of 16 s, 30 s for the removal, and
+/// two kills of 20 s.
+const UNDO_JOIN_MAX: Duration = Duration::from_secs(120);
 
 #[derive(Debug, Clone)]
 struct LedgerAdapter {
@@ -342,6 +345,10 @@ impl Adapter for LedgerAdapter {
     /// recovers a vault for as long as that takes.
     fn goes_on(&self, kind: Kind) -> bool {
         !matches!(kind, Kind::DeclareDead | Kind::Readmit)
+    }
+
+    fn device_time(&self, action: &Action) -> Duration {
+        if action.kind == Kind::Readmit { UNDO_JOIN_MAX } else { Duration::ZERO }
     }
 
     async fn clean_up(&self, prepared: &Prepared) {

@@ -23,6 +23,7 @@ use crate::action::{
     Action, Execution, Interruption, Measure, Order, Plan, Precondition, PrepareRefused, Prepared,
     Verdict, Witness,
 };
+use crate::host::patience;
 use crate::remediations::declare::readmit::{has_opened_gate, open_gate, with_marker};
 use crate::toolkit::wait::Wait;
 
@@ -180,7 +181,8 @@ impl LedgerAdapter {
         }
         if let Some(id) = new {
             // A node that is still a voter keeps running: the others may need it for their quorum.
-            self.take_out(id, Instant::now() + CLEAN_UP / 2).await.map_err(|stuck| {
+            let end = Instant::now() + patience::for_process(CLEAN_UP / 2, None);
+            self.take_out(id, end).await.map_err(|stuck| {
                 let remove = shell::quorate("proposal create remove-member")
                     .argument(format_args!("member:{}", self.member))
                     .option("--param", format_args!("node-id={id}"))
