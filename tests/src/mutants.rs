@@ -486,6 +486,8 @@ pub const ALL: &[Mutant] = &[
         "a validator is restarted although it has forgotten what it signed"),
     mutant("contradicted-has-data-counts", "last-copy", "has-data",
         "a disk counts as empty by a check that found no data while its member worked"),
+    mutant("failure-confirms-fence-program", "one-writer", "fence-program",
+        "a fence program that has only ever failed counts as confirmed"),
     mutant("unconfirmed-device-fences", "one-writer", "slow-device",
         "a device that has never said on fences a member"),
     mutant("restores-a-second-writer", "one-writer", "whole-cluster",

@@ -59,18 +59,22 @@ impl FenceProbe {
         let (member, checks) = (&self.fence.member, self.agent.confirmations());
         let mut tick = tokio::time::interval(interval);
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-        let mut told = None;
+        let (mut told, mut has_failed) = (None, false);
         let mut disputed: Option<Instant> = None;
         while !self.proofs.is_closed() {
             tick.tick().await;
-            let asked = Instant::now();
-            let answer = self.fence.read(timeout).await;
+            let result = self.fence.ask(timeout).await;
+            if let (Err(why), false) = (&result, has_failed) {
+                tracing::warn!(%member, why, "a fencing probe has failed");
+            }
+            has_failed = result.is_err();
+            let answer = result.ok().flatten();
             let runs = self.agent.answers(member);
             disputed = (runs && answer.is_some()).then(|| disputed.unwrap_or_else(Instant::now));
             // The member's probe needs some time to notice a true fence.
             if disputed.is_some_and(|since| since.elapsed() > interval + timeout + ANSWER_LASTS) {
                 checks.record(Check::FenceProbe, member, Standing::Contradicted);
-            } else if runs && answer.is_none() && asked.elapsed() < timeout {
+            } else if runs && answer.is_none() && !has_failed {
                 checks.record(Check::FenceProbe, member, Standing::Confirmed);
             }
             let why = self.agent.check_device((&self.cluster, member), "[[fence]]", self.host_key);
@@ -118,5 +122,8 @@ pub(super) async fn watch_power(
         }
         told = why;
         tokio::time::sleep(PAUSE).await;
+        while devices.is_backing_off(&member) && probed.is_failing(&member) {
+            tokio::time::sleep(LOOK).await;
+        }
     }
 }

@@ -8,6 +8,7 @@
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::mutant;
 
 use crate::host::program::{Program, Stdout};
 
@@ -25,12 +26,25 @@ pub struct Fence {
 impl Fence {
     /// Runs the probe, and returns the answer's digest if the member is fenced.
     pub async fn read(&self, deadline: Duration) -> Option<Digest> {
+        self.ask(deadline).await.ok().flatten()
+    }
+
+    /// Like [`Self::read`], but tells a denial, `Ok(None)`, from a failure. A program denies the fence
+    /// with exit code 1 or an empty answer, and prints nothing on standard error.
+    #[doc(hidden)]
+    pub async fn ask(&self, deadline: Duration) -> Result<Option<Digest>, String> {
         let stdout = Stdout::Answer { limit: ANSWER_BYTES_MAX };
         let program = Program { stdout, ..Program::new(&self.command) };
         // The deadline bounds the age of a proof, so load does not extend it.
         let ended = tokio::time::timeout(deadline, Box::pin(program.output(None))).await;
-        let answer = ended.ok()?.ok()?.answer().ok()?;
-        (!answer.is_empty()).then(|| Digest::of(&answer))
+        let ended = ended.map_err(|_| "no answer within probe.timeout_ms".to_owned())?;
+        let output = ended.map_err(|why| why.to_string())?;
+        match output.status.code() {
+            Some(0) if !output.stdout.is_empty() => Ok(Some(Digest::of(&output.stdout))),
+            Some(0 | 1) if !output.has_errors => Ok(None),
+            _ if mutant::is("failure-confirms-fence-program") => Ok(None),
+            _ => Err(output.summary()),
+        }
     }
 }
 

@@ -8,6 +8,7 @@ use quorate_node::adapters::Adapters;
 use quorate_node::app::open_checks;
 use quorate_node::config::Config;
 use quorate_node::gate::Permits;
+use quorate_node::probe::Fence;
 
 use super::replicas::Replicas;
 use super::stops::real_time;
@@ -60,6 +61,27 @@ pub(super) fn has_data(chance: Seed) -> Vec<String> {
         let read = real_time().block_on(reader.read_disk(Duration::from_secs(5)));
         if read.as_ref().ok().and_then(|it| it.position) != position {
             violations.push(format!("{guarantee}: a {standing} has_data gives {read:?}"));
+        }
+    }
+    violations
+}
+
+/// Only a denial confirms a `[[fence]]` program, and a failure is none (*one-writer*).
+pub(super) fn fence_program(_: Seed) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (script, denies) in [
+        ("echo port 7 is up; exit 1", true),
+        ("true", true),
+        ("echo login failed >&2; exit 1", false),
+        ("exit 255", false),
+        ("kill -9 $$", false),
+    ] {
+        let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();
+        let fence = Fence { member: "n2".parse().expect("a name"), command };
+        let answer = real_time().block_on(fence.ask(Duration::from_secs(60)));
+        if matches!(answer, Ok(None)) != denies {
+            let guarantee = if denies { "progress" } else { "one-writer" };
+            violations.push(format!("{guarantee}: `{script}` gives {answer:?}"));
         }
     }
     violations

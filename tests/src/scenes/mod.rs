@@ -150,6 +150,7 @@ pub const ALL: &[Scene] = &[
     scene("readmission", "a readmitted member's first start command runs", readmission::play),
     scene("failover", "a fenced primary starts at each moment of a failover and its return", offline::failover::play),
     scene("slow-device", "a device is told to power off, and still reports on; another always says off", offline::failover::slow_device),
+    scene("fence-program", "fence programs deny a fence, or fail in several ways", checks::fence_program),
     scene("has-data", "a check that was wrong about a running member finds no data", checks::has_data),
     scene("etcd-disks", "an etcd is killed, wiped, or restored under its cluster id", readers::etcd_disks),
     scene("signing-state", "a validator's signing state is reset before a restart", readers::signing_state),

@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 use std::path::PathBuf;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_attest::key::KeyId;
 use serde::Deserialize;
@@ -30,6 +30,11 @@ const WAITS: [&str; 3] = ["delay", "power_timeout", "power_wait"];
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 /// The pause between two readings of a device that is switching.
 const POLL: Duration = Duration::from_secs(2);
+/// The pause after a call that may have been a failed login. A device locks its account after a few of
+/// those, and a fence agent's exit code does not tell them from other failures.
+const BACKOFF_MIN: Duration = Duration::from_secs(60);
+/// Each further failure makes that pause five times as long, up to this one.
+const BACKOFF_MAX: Duration = Duration::from_secs(900);
 
 /// The table `[adapter.fence.devices.MEMBER]`.
 #[derive(Debug, Deserialize)]
@@ -66,6 +71,19 @@ impl fmt::Display for Power {
     }
 }
 
+/// The result of the attempts to log in to a device.
+#[derive(Debug)]
+enum Login {
+    Untried,
+    /// The device has answered, and has failed no test since. So a failure is taken for an outage.
+    Works,
+    Failed {
+        at: Instant,
+        pause: Duration,
+        secrets: Vec<Option<SystemTime>>,
+    },
+}
+
 #[derive(Debug, Clone)]
 pub(super) struct Device {
     command: Program,
@@ -77,6 +95,8 @@ pub(super) struct Device {
     pub(super) host_key: Option<KeyId>,
     /// The time of its newest answer, if that was on. Clones share it.
     said_on: watch::Sender<Option<Instant>>,
+    /// Clones share it.
+    login: watch::Sender<Login>,
 }
 
 impl Device {
@@ -123,6 +143,7 @@ impl Device {
             switch_timeout: timeout.unwrap_or(default),
             host_key,
             said_on: watch::Sender::new(None),
+            login: watch::Sender::new(Login::Untried),
         })
     }
 
@@ -137,6 +158,7 @@ impl Device {
             switch_timeout: SWITCH,
             host_key,
             said_on: watch::Sender::new(None),
+            login: watch::Sender::new(Login::Untried),
         }
     }
 
@@ -145,18 +167,46 @@ impl Device {
         self.command.name()
     }
 
-    /// Asks for the status, without keeping the answer for [`said_on`](Self::said_on).
-    pub(super) async fn ask(&self) -> Result<Power, String> {
-        let output = self.call("status", None).await?;
-        match output.status.code() {
+    /// Asks for the status of a host that runs, without keeping the answer for [`said_on`](Self::said_on).
+    pub(super) async fn test(&self) -> Result<Power, String> {
+        self.ask(true).await
+    }
+
+    async fn ask(&self, is_test: bool) -> Result<Power, String> {
+        let secrets = self.secret_times();
+        let power = self.call("status", None).await.and_then(|output| match output.status.code() {
             Some(0) => Ok(Power::On),
             Some(2) => Ok(Power::Off),
             Some(_) | None => Err(self.failed("status", &output)),
-        }
+        });
+        self.login.send_modify(|login| {
+            let failed = |pause| Login::Failed { at: Instant::now(), pause, secrets };
+            *login = match &*login {
+                _ if power.is_ok() => Login::Works,
+                Login::Works if !is_test => Login::Works,
+                Login::Works | Login::Untried => failed(BACKOFF_MIN),
+                // Calls that operators or actions cause during a pause do not lengthen the next one.
+                Login::Failed { at, pause, .. } if at.elapsed() < *pause => failed(*pause),
+                Login::Failed { pause, .. } => failed(BACKOFF_MAX.min(*pause * 5)),
+            };
+        });
+        power
+    }
+
+    /// Returns whether a login may have failed recently, with the present secrets.
+    pub(super) fn is_backing_off(&self) -> bool {
+        let login = self.login.borrow();
+        let Login::Failed { at, pause, secrets } = &*login else { return false };
+        at.elapsed() < *pause && *secrets == self.secret_times()
+    }
+
+    /// Returns when each secret's file was last written.
+    fn secret_times(&self) -> Vec<Option<SystemTime>> {
+        self.secret_files.values().map(|path| path.metadata().ok()?.modified().ok()).collect()
     }
 
     pub(super) async fn status(&self) -> Result<Power, String> {
-        let power = self.ask().await?;
+        let power = self.ask(false).await?;
         self.said_on.send_replace((power == Power::On).then(Instant::now));
         Ok(power)
     }
@@ -224,5 +274,36 @@ impl Device {
 
     fn failed(&self, action: &str, output: &Output) -> String {
         format!("{} {action} ended with {}", self.name(), output.summary())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_device_that_fails_its_test_is_left_alone_until_it_answers_or_its_secret_changes() {
+        let (working, folder) = (Device::fake(None), tempfile::tempdir().unwrap());
+        let password = folder.path().join("password");
+        // Every call of this clone fails, because its password is missing.
+        let secret_files = [("password".to_owned(), password.clone())].into();
+        let broken = Device { secret_files, ..working.clone() };
+        broken.status().await.unwrap_err();
+        assert!(broken.is_backing_off(), "its login has never worked");
+        working.status().await.unwrap();
+        broken.status().await.unwrap_err();
+        assert!(!broken.is_backing_off(), "an outage must not delay a proof");
+
+        tokio::time::pause();
+        for seconds in [60, 300, 900, 900] {
+            broken.test().await.unwrap_err();
+            tokio::time::advance(Duration::from_secs(seconds - 1)).await;
+            assert!(broken.is_backing_off());
+            tokio::time::advance(Duration::from_secs(1)).await;
+            assert!(!broken.is_backing_off());
+        }
+        broken.test().await.unwrap_err();
+        std::fs::write(password, "corrected").unwrap();
+        assert!(!broken.is_backing_off());
     }
 }

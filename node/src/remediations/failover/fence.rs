@@ -110,7 +110,7 @@ impl Fence {
     /// Tests the device of a member that runs. This "on" is not kept: if the host and its device then
     /// lost power together, it would contradict the operators' true attestation.
     pub(super) async fn test(&self, member: &MemberId) -> Result<(), String> {
-        let power = self.device(member)?.ask().await?;
+        let power = self.device(member)?.test().await?;
         self.compare(member, power).await
     }
 
