@@ -396,6 +396,8 @@ pub const ALL: &[Mutant] = &[
         "the order of decisions depends on the process's hash seed"),
     mutant("released-before-durable", "sign-once", "other-log",
         "a coordinator releases a cosignature before recording it"),
+    mutant("rollback-forgotten", "sign-once", "rolled-back",
+        "a coordinator starts on a rolled-back disk once no peer can show the rollback"),
     mutant("used-key-gets-store", "sign-once", "wiped-disk",
         "a key that has cosigned gets a second, empty sign-once store"),
     mutant("validator-signs-both", "sign-once", "vote-reversal",

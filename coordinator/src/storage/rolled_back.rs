@@ -9,6 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use quorate_attest::mutant;
 use quorate_proto::file::{self, Replace};
 
 pub(super) const FILE: &str = "rolled-back";
@@ -30,7 +31,7 @@ pub(crate) fn save(data_dir: &Path, finding: &dyn Display) {
 /// Fails with the saved finding, if there is one.
 pub(crate) fn check(data_dir: &Path) -> io::Result<()> {
     let path = path(data_dir);
-    if !path.exists() {
+    if !path.exists() || mutant::is("rollback-forgotten") {
         return Ok(());
     }
     let text = file::read(&path, file::TEXT_BYTES_MAX)?;

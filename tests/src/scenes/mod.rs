@@ -57,6 +57,7 @@ mod removed;
 mod repeated_restart;
 mod replacement;
 mod restored;
+mod rolled_back;
 mod second_choice;
 mod settlements;
 mod silent_executor;
@@ -168,6 +169,7 @@ pub const ALL: &[Scene] = &[
     scene("blocked-plan", "a recovery plan meets a newcomer, a rule and a held slot", blocked_plan::play),
     scene("newcomer", "a member that the others have not heard of is to be the survivor", offline::newcomer),
     scene("permits", "operators are asked for a permit for a dead member", offline::permits),
+    scene("rolled-back", "a coordinator starts again after it has found its disk rolled back", rolled_back::play),
     scene("wiped-disk", "a coordinator's disk is wiped, and its key survives", joining::wiped_disk),
     scene("false-successor", "coordinators show `join` forged charters", joining::false_successor),
     scene("former-host", "a host is replaced or gets a new key, and returns", former_host::play),

@@ -51,6 +51,23 @@ const SEARCH_REFUSALS_MAX: u64 = 64;
 /// entries that it acknowledged.
 const REFUSAL_PAUSE: Duration = Duration::from_millis(500);
 
+/// The number of appends that a peer has refused in a row.
+#[derive(Default)]
+struct Refusals(AtomicU64);
+
+impl Refusals {
+    /// Counts one more, and pauses if no search explains so many.
+    async fn count(&self) {
+        if self.0.fetch_add(1, Ordering::Relaxed) >= SEARCH_REFUSALS_MAX {
+            sleep(REFUSAL_PAUSE).await;
+        }
+    }
+
+    fn reset(&self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
+}
+
 /// Makes a lane for each purpose and peer.
 #[derive(Clone)]
 pub struct Network {
@@ -96,8 +113,7 @@ pub struct PeerLane {
     network: Network,
     /// Heartbeats only: the stream of the last one.
     pub(super) line: Option<Line>,
-    /// The number of appends that the peer has refused in a row.
-    refusals: Arc<AtomicU64>,
+    refusals: Arc<Refusals>,
 }
 
 impl PeerLane {
@@ -270,7 +286,7 @@ struct AnswerStream {
     answers: tonic::Streaming<Message>,
     sent: Arc<AtomicU64>,
     answered: u64,
-    refusals: Arc<AtomicU64>,
+    refusals: Arc<Refusals>,
     within: Duration,
     peer: u64,
     network: Network,
@@ -291,15 +307,12 @@ impl AnswerStream {
                         open::<StreamAppendAnswer>(&state.network.peers, state.peer, &message);
                     return match answer {
                         Ok(StreamAppendAnswer(Ok(matching))) => {
-                            state.refusals.store(0, Ordering::Relaxed);
+                            state.refusals.reset();
                             Some((Ok(Ok(matching)), Some(state)))
                         }
                         // A conflict or a higher vote ends the stream, as openraft expects.
                         Ok(StreamAppendAnswer(Err(refused))) => {
-                            let earlier = state.refusals.fetch_add(1, Ordering::Relaxed);
-                            if earlier >= SEARCH_REFUSALS_MAX {
-                                sleep(REFUSAL_PAUSE).await;
-                            }
+                            state.refusals.count().await;
                             Some((Ok(Err(refused.into())), None))
                         }
                         Err(error) => Some((Err(error), None)),
@@ -363,5 +376,23 @@ impl NetTransferLeader<TypeConfig> for PeerLane {
             })
             .await?;
         Ok(answer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_leader_searches_without_a_pause_and_slows_down_for_a_rolled_back_follower() {
+        let refusals = Refusals::default();
+        for (count, paused_seconds) in [(64, 0), (84, 10), (64, 0)] {
+            let began = Instant::now();
+            for _ in 0..count {
+                refusals.count().await;
+            }
+            assert_eq!(began.elapsed(), Duration::from_secs(paused_seconds));
+            refusals.reset();
+        }
     }
 }
