@@ -58,6 +58,8 @@ pub const ALL: &[Mutant] = &[
         "an agent compares its pinned charter only with a log of that very epoch"),
     mutant("host-goes-by-name", "one-writer", "former-host",
         "a gate opens on a host whose key was replaced or revoked"),
+    mutant("settlement-leaves-two-writers", "one-writer", "settled-writers",
+        "a settlement is submitted although two remaining members are read as writers"),
     mutant("replacement-forgotten", "one-writer", "former-host",
         "a replaced host's gate opens once a restored log lists it again"),
     mutant("replaced-agent-confirms", "one-writer", "former-host",

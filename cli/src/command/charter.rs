@@ -404,6 +404,21 @@ pub(super) async fn submit(
     Ok(Exit::Ok)
 }
 
+/// Refuses a settlement that leaves two writers, and shows the data of the members that it ends.
+async fn review_settlement(
+    session: &quorate_ops::Session,
+    next: &Charter,
+    env: &Env,
+) -> Result<(), Failure> {
+    if next.settlement().is_some_and(|it| !it.entries.is_empty()) {
+        let replay = quorate_ops::settle::read(session, &session.charter().await?).await?;
+        for sentence in quorate_ops::settle::members::review(session, &replay, next).await? {
+            env.printer.explain(sentence);
+        }
+    }
+    Ok(())
+}
+
 /// Does the work of [`submit`], and returns the answer instead of printing it.
 pub(super) async fn send(
     signed: &Signed<Charter>,
@@ -425,6 +440,7 @@ pub(super) async fn send(
     };
     let assessed = session.client.amend_charter(request(true, String::new())).await?;
     warn_of_actions(&session, &assessed.ended_proposals, env).await;
+    Box::pin(review_settlement(&session, &signed.statement, env)).await?;
     if args.mutation.dry_run {
         return Ok(ReviewedResult { result: assessed, review });
     }

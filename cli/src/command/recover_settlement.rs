@@ -154,6 +154,11 @@ pub(super) async fn settle(args: &SettleArgs, env: &Env) -> CommandResult {
         let impact = format!("settles     {} differences", listing.differences.len());
         return submit(&signed_by(next, &args.keys)?, &args.submission, Some(impact), env).await;
     }
+    // The listing names the subjects for --keep, so only the submission is refused.
+    match settle::members::review(&session, &replay, &next).await {
+        Ok(sentences) => sentences.into_iter().for_each(|it| env.printer.explain(it)),
+        Err(why) => env.printer.explain(format!("warning: {}", why.message)),
+    }
     let next_steps = match &args.out {
         Some(out) => {
             files::create(out, next.text().as_bytes())?;

@@ -59,6 +59,7 @@ mod replacement;
 mod restored;
 mod rolled_back;
 mod second_choice;
+mod settled_writers;
 mod settlements;
 mod silent_executor;
 mod starts;
@@ -175,6 +176,7 @@ pub const ALL: &[Scene] = &[
     scene("former-host", "a host is replaced or gets a new key, and returns", former_host::play),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
     scene("restored", "a backup lacks a failover, new keys or an incarnation", restored::play),
+    scene("settled-writers", "operators settle while the readings show a second writer", settled_writers::play),
     scene("settlements", "a backup lacks a lift, a readmission or a journal", settlements::play),
     scene("second-choice", "one survivor after another fails or is lost", second_choice::play),
     scene("same-survivor", "a survivor loses the member that rejoined it", second_choice::same_survivor),

@@ -7,6 +7,8 @@
 
 mod listing;
 mod live;
+#[doc(hidden)]
+pub mod members;
 mod survey;
 
 pub use self::listing::{Listed, Listing, Unknown, describe};

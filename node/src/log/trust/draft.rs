@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::charter::{Charter, Settlement};
 use quorate_attest::history::{History, LeafRefused};
+use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::leaf::CanonicalLeaf;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::memory::{Entry, Memory, Stamp, Subject, Topic};
@@ -83,6 +84,13 @@ impl Replay {
     #[must_use]
     pub const fn history(&self) -> Option<&History> {
         self.history.as_ref()
+    }
+
+    /// Returns whether an isolation keeps the gate of `member` closed after the last leaf.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn is_isolated(&self, cluster: &ClusterId, member: &MemberId) -> bool {
+        self.isolations.closed_by(cluster, member).is_some()
     }
 
     /// Drafts the settlement that gives each register the newest value that any source remembers.
