@@ -220,6 +220,12 @@ is_public() { ! grep -q 'PRIVATE KEY' "$@"; }
 # Succeeds if $2 members' agents have reported the position $1.
 reported() { [ "$(quorate status -o json | grep -c "\"position\": \"$1\"")" -ge "$2" ]; }
 
+# Waits until every agent has seen the member with this number up, because only then do their probes count.
+until_seen_up() {
+    local agent
+    for agent in prod/agent-n?; do eventually grep -q "^probe n$1 .* confirmed$" "$agent/data/checks.state"; done
+}
+
 healthy() { holds "[.clusters[0].members[] | select(.health == \"MEMBER_STATE_UP\")] | length == $1" status; }
 ends() { eventually holds ".state == \"DECISION_STATE_$2\"" decision show "$1"; }
 decisions() { holds ".decisions // [] | length == $1" decision list; }

@@ -111,7 +111,13 @@ impl Deployment {
 /// Returns whether the agent in `folder` has seen `member` up. Automation ignores its probe until then.
 #[must_use]
 pub fn is_probe_confirmed(folder: &Path, member: &str) -> bool {
+    is_confirmed(folder, "probe", member)
+}
+
+/// Returns whether the agent in `folder` has confirmed a `check` of `member`, such as `device`.
+#[must_use]
+pub fn is_confirmed(folder: &Path, check: &str, member: &str) -> bool {
     let checks = std::fs::read_to_string(folder.join("data/checks.state")).unwrap_or_default();
-    let start = format!("probe {member} ");
+    let start = format!("{check} {member} ");
     checks.lines().any(|line| line.starts_with(&start) && line.ends_with(" confirmed"))
 }

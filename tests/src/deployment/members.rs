@@ -59,11 +59,16 @@ impl Deployment {
         .await;
     }
 
-    /// Kills a member once every agent has seen it up, because only then do their probes count.
-    pub async fn crash_member(&mut self, name: &str, limit: Duration) {
+    /// Waits until every agent has seen a member up, because only then do their probes count.
+    pub async fn until_seen_up(&self, name: &str, limit: Duration) {
         let what = format!("every agent has seen {name} up\n{}", self.logs());
         let is_seen = || self.agents.values().all(|agent| is_probe_confirmed(&agent.folder, name));
         wait::until_true(&what, limit, is_seen).await;
+    }
+
+    /// Kills a member once every agent has seen it up.
+    pub async fn crash_member(&mut self, name: &str, limit: Duration) {
+        self.until_seen_up(name, limit).await;
         self.members.get_mut(name).expect("a member").kill();
     }
 

@@ -200,6 +200,7 @@ async fn a_bar_is_found_until_it_is_acknowledged() {
     succeeds(&deployment, &["charter", "set", &hold, &key("o1"), &key("o2"), &confirm]);
     let members = format!("members:{}", deployment.cluster);
     reports(run, 0, &[(&bar, "passed", ""), (&members, "passed", "")]).await;
+    deployment.until_seen_up("n1", WITHIN).await;
     deployment.members["n1"].process.signal(Signal::KILL);
     let proposed = wait::until_or(WITHIN, async || {
         let list = deployment.stdout("o1", &["proposal", "list", "-o", "json"]);

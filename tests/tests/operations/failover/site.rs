@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use quorate_harness::deployment::is_confirmed;
 use quorate_harness::poll;
 use quorate_harness::postgres::{Client, Guarded, Hosts, MEMBERS, PASSWORD};
 use quorate_harness::process::Daemon;
@@ -87,6 +88,13 @@ impl Site {
         site.hosts().write(&[0], "CREATE TABLE t (n int)").expect("the primary takes writes");
         let has_table = |at: u8| site.hosts().sql(&[at], "SELECT FROM t").is_some();
         site.wait("the standbys have the table", || has_table(1) && has_table(2));
+        let confirms = |agent: &str, member: &str| {
+            let folder = site.guarded.deployment.path(&format!("agent-{agent}"));
+            agent == member || is_confirmed(&folder, "device", member)
+        };
+        site.wait("every device has said on", || {
+            MEMBERS.iter().all(|agent| MEMBERS.iter().all(|member| confirms(agent, member)))
+        });
         site
     }
 

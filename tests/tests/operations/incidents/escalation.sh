@@ -8,6 +8,7 @@ printf '\n[rto]\ntarget = "10s"\nmax = "30s"\n' >> s35.toml
 init_etcd --playbook s35.toml
 start_all 1 2 3
 etcd_at 1 put key value
+until_seen_up 2
 kill -STOP "$(pid_of 2)"
 head -c 16384 /dev/urandom | dd of=prod/agent-n2/member/member/snap/db conv=notrunc
 kill_member 2

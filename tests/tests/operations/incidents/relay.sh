@@ -7,6 +7,7 @@ configure_redis 1 2 3
 start_all 1 2 3
 redis_at 2 -r 50 xadd events '*' text stored > /dev/null
 BEFORE=$(pid_of 2)
+until_seen_up 2
 kill_member 2
 refused 'Connection refused' redis_at 2 ping
 

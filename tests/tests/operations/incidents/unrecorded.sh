@@ -6,6 +6,7 @@ start_all 1 2 3
 etcd_at 1 put key value
 # A file stands where the folder would be; a mode would not stop root.
 echo 'in the way' > prod/agent-n2/data/evidence
+until_seen_up 2
 kill_member 2
 ends 1 EFFECTIVE
 says value etcd_at 2 get key

@@ -9,6 +9,7 @@ for n in 1 2 3; do
     sed "s/127.0.0.1:2379/$(address $n)/" >> "$(config $n)"
 done
 start_etcd
+until_seen_up 2
 kill -9 "$(pid_of 2)"
 eventually holds '.state == "DECISION_STATE_EFFECTIVE"' decision show 1
 open_checks() {

@@ -176,7 +176,7 @@ async fn the_last_member_of_fifty_is_restarted_by_real_agents() {
     deployment.start_agents();
     // An idle agent does not repeat a report that the leader missed, so a majority has to do.
     seen_up(&deployment, &last, 26).await;
-    deployment.members.get_mut(&last).expect("the last member").kill();
+    deployment.crash_member(&last, WITHIN).await;
 
     let reader = deployment.operator("o1");
     let decision = reader.ends(&deployment.cluster, 1, DecisionState::Effective, WITHIN).await;
