@@ -18,6 +18,13 @@ power_off() {
 
 start_member_of() { quorate agent start-member --config "$1/agent/agent.toml"; }
 
+# Prints the time from now until member number $1 acknowledges a write. $2 names the present moment.
+time_to_write() {
+    local began=${EPOCHREALTIME//[.,]/}
+    ETCDCTL_LIMIT=1s POLL_SECONDS=0.1 write "$1" timed
+    echo "measured: etcd wrote $(((${EPOCHREALTIME//[.,]/} - began) / 1000)) ms after $2"
+}
+
 init_hosts() { init_etcd --shared-hosts; }
 
 # Writes host1 to host3 with the charter of `init`, to which any arguments are applied with sed.

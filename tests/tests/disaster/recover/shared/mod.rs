@@ -13,6 +13,11 @@ fn run_under(rules: u32, name: &str) -> String {
     manual::run_script(&scripts, &format!("RULES={rules}"), "20m")
 }
 
+/// Prints the times that a script has measured. They depend on the host, so no test asserts them.
+fn print_times(said: &str) {
+    said.lines().filter(|line| line.starts_with("measured: ")).for_each(|line| eprintln!("{line}"));
+}
+
 #[test]
 #[ignore = "seven minutes, mostly the default charter's waits; needs etcd and etcdctl"]
 fn a_second_disaster_on_one_day_takes_six_commands_and_one_signature_each() {
@@ -28,7 +33,13 @@ fn a_second_disaster_on_one_day_takes_six_commands_and_one_signature_each() {
 #[test]
 #[ignore = "three minutes; needs etcd and etcdctl"]
 fn members_start_after_a_power_cut_once_the_last_host_is_back_or_operators_permit_it() {
-    run("power_cut");
+    print_times(&run("power_cut"));
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn with_dedicated_coordinators_a_majority_of_hosts_serves_after_a_power_cut() {
+    print_times(&run("power_cut_dedicated"));
 }
 
 #[test]

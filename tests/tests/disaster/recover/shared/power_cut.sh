@@ -33,6 +33,7 @@ boot_two
 sleep 70
 refused . etcd_at 2 get first
 boot host3
+time_to_write 2 "the boot of the last shared host"
 wait "$starting"
 write 2 late
 start_member_of host3
