@@ -90,10 +90,15 @@ impl Site {
         }
         let coordinators = &validators[..3];
         if topology.sentries == Sentries::Enforcers {
-            self.guard(&all, coordinators, &[format!("--full-nodes={}", SENTRIES.join(","))])?;
+            self.guard(
+                &all,
+                coordinators,
+                &[format!("--full-nodes={}", SENTRIES.join(","))],
+                false,
+            )?;
         } else {
             on_each(&sentries, |host| self.run_node(host))?;
-            self.guard(&validators, coordinators, &[])?;
+            self.guard(&validators, coordinators, &[], false)?;
         }
         self.wait_until("start the chain", || {
             let heights = self.heights(&validators).map_err(|it| it.message.clone())?;

@@ -1,8 +1,8 @@
-//! The clients: they write a new key to every member, and keep the record by which a run is judged.
+//! The clients: they write, overwrite and delete on every member, and keep the record by which a run is judged.
 //!
 //! Each runs on its member's host, so a partition hides no member that still takes writes.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering::SeqCst};
 use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
@@ -11,6 +11,7 @@ use quorate_node::profile::HostPort;
 use quorate_node::systems::file::Values;
 use tokio::sync::Mutex;
 
+use super::changes::{self, Change};
 use super::subject::Step;
 use super::{CLUSTER, Host, MEMBERS, Output, Result, Site, failed};
 use crate::output::time::now_ms;
@@ -19,6 +20,8 @@ const WRITE_LIMIT: Duration = Duration::from_secs(5);
 const READ_LIMIT: Duration = Duration::from_secs(15);
 /// The time between the starts of two writes to one host.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The longest pause within one round of writes, in milliseconds. No recovery is that quick.
+const ROUND_GAP_MS: u64 = 2_000;
 const POLL: Duration = Duration::from_millis(100);
 
 /// The result of a write, as its client saw it.
@@ -31,10 +34,10 @@ pub(crate) enum WriteResult {
     Unknown,
 }
 
-/// One attempt to write a key.
+/// One attempt to write, overwrite or delete a key.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Write {
-    /// No two attempts have the same key.
+    /// The number of the attempt, which is also the key if it writes a new one.
     pub key: u64,
     pub host: Host,
     pub member: &'static str,
@@ -50,6 +53,8 @@ pub(super) struct Clients {
     /// The clients that have looked at `is_running`, and may be writing.
     busy: AtomicUsize,
     keys: AtomicU64,
+    /// The overwrites and deletes by their numbers, with those that are under way.
+    changes: Mutex<BTreeMap<u64, Change>>,
     record: Mutex<Vec<Write>>,
 }
 
@@ -70,13 +75,19 @@ impl Site {
 
     /// Writes a new key to the member on `host`, and records the attempt.
     pub(crate) fn write(&self, host: Host) -> Write {
-        self.attempt(host).0
+        self.attempt(host, None).0
     }
 
-    pub(super) fn attempt(&self, host: Host) -> (Write, Output) {
+    pub(super) fn attempt(&self, host: Host, change: Option<Change>) -> (Write, Output) {
         let key = self.clients.keys.fetch_add(1, SeqCst) + 1;
+        self.clients.changes.blocking_lock().extend(change.map(|it| (key, it)));
+        let (step, row) = match change {
+            None => (Step::Write, key),
+            Some(Change::Overwrite { row }) => (Step::Overwrite, row),
+            Some(Change::Delete { row, .. }) => (Step::Delete, row),
+        };
         let began_ms = now_ms();
-        let output = self.step(host, Step::Write, key, WRITE_LIMIT);
+        let output = self.step(host, step, row, WRITE_LIMIT);
         let ended_ms = now_ms();
         let result = match output.code {
             Some(0) => WriteResult::Acknowledged,
@@ -86,7 +97,7 @@ impl Site {
         let member = self.member(host).unwrap_or_default();
         let write = Write { key, host, member, began_ms, ended_ms, result };
         self.clients.record.blocking_lock().push(write);
-        self.logs.write(&write, &output);
+        self.logs.write(&write, format_args!("{step:?} {row}"), &output);
         (write, output)
     }
 
@@ -95,17 +106,16 @@ impl Site {
         self.clients.record.blocking_lock().clone()
     }
 
-    /// Reads the keys that the member on `host` holds itself.
+    /// Returns the numbers of the writes that the member on `host` holds itself.
     pub(crate) fn keys(&self, host: Host) -> Result<BTreeSet<u64>> {
         let (output, what) = (self.step(host, Step::Read, 0, READ_LIMIT), format!("read {host}"));
         if !output.is_success() {
             return Err(failed(what, format!("[test] read {}", output.summary())));
         }
-        let key = |line: &str| {
-            let why = |_| format!("[test] read printed {line:?}; it must print one key a line");
-            line.parse().map_err(|error| failed(&what, why(error)))
-        };
-        output.stdout.lines().map(str::trim).filter(|line| !line.is_empty()).map(key).collect()
+        let attempted = self.clients.changes.blocking_lock();
+        changes::held(&output.stdout, &attempted).map_err(|line| {
+            failed(&what, format!("[test] read printed {line:?}; it must print one key a line"))
+        })
     }
 
     /// Lets the clients write to every member's host that is on, former hosts included.
@@ -135,13 +145,35 @@ impl Site {
         }
     }
 
+    /// Makes the next write of a round: two new keys, an overwrite of the second, a delete of the first.
+    /// `round` has its writes so far. A failure or a pause ends it, because its rows may then be lost.
+    fn continue_round(&self, host: Host, round: &mut Vec<Write>) {
+        let has = |step| self.subject.script(step).is_some();
+        if round.last().is_some_and(|it| now_ms() > it.ended_ms + ROUND_GAP_MS) {
+            round.clear();
+        }
+        let change = match round.as_slice() {
+            [_, second] if has(Step::Overwrite) => Some(Change::Overwrite { row: second.key }),
+            [first, .., last] if has(Step::Delete) => {
+                Some(Change::Delete { row: first.key, witness: last.key })
+            }
+            _ => None,
+        };
+        let (write, _) = self.attempt(host, change);
+        round.push(write);
+        let length = 2 + usize::from(has(Step::Overwrite)) + usize::from(has(Step::Delete));
+        if write.result != WriteResult::Acknowledged || round.len() == length {
+            round.clear();
+        }
+    }
+
     fn client(&self, host: Host) {
-        let mut due = Instant::now();
+        let (mut due, mut round) = (Instant::now(), Vec::new());
         while !self.is_closed() {
             self.clients.busy.fetch_add(1, SeqCst);
             if self.clients.is_running.load(SeqCst) && Instant::now() >= due && self.is_on(host) {
                 due = Instant::now() + INTERVAL;
-                self.write(host);
+                self.continue_round(host, &mut round);
             }
             self.clients.busy.fetch_sub(1, SeqCst);
             thread::sleep(POLL);

@@ -59,6 +59,13 @@ impl Site {
         listen.rsplit_once(':')?.1.parse().ok()
     }
 
+    /// Returns whether the agent on `host` has tried its checks on members that work. Until then they
+    /// cause no automatic action.
+    pub(crate) fn has_tried_checks(&self, host: Host) -> bool {
+        let state = self.read_file(host, "/etc/quorate/agent/data/checks.state");
+        state.is_ok_and(|text| !text.lines().any(|line| line.ends_with(" unconfirmed")))
+    }
+
     /// Writes a file as the host's user.
     pub(super) fn write_file(&self, host: Host, path: &str, text: &str) -> Result<()> {
         let script = format!("printf %s \"$TEXT\" >{}", shell::command([path]));
@@ -122,6 +129,16 @@ impl Site {
         let (stop, runs) = (daemon.signal("TERM"), daemon.signal("0"));
         let script = format!("{stop}; while {runs}; do sleep 0.1; done");
         self.manage(host, &format!("stop the {daemon}"), &script)
+    }
+
+    /// Kills the daemon, and leaves it stopped.
+    pub(crate) fn kill_daemon(&self, host: Host, daemon: Daemon) -> Result<()> {
+        self.manage(
+            host,
+            &format!("kill the {daemon}"),
+            &format!("{}; true", daemon.signal("KILL")),
+        )?;
+        self.stop_daemon(host, daemon)
     }
 
     fn manage(&self, host: Host, what: &str, script: &str) -> Result<()> {

@@ -15,10 +15,20 @@ use super::{failed, timers};
 /// The place of the three coordinators.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Layout {
-    /// On the members' hosts.
+    /// On the first three members' hosts.
     Shared,
     /// On hosts of their own.
     Dedicated,
+}
+
+/// The choices that a history makes about its deployment.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Shape {
+    pub layout: Layout,
+    /// The number of members.
+    pub members: usize,
+    /// Whether decisions expire early, because only then can they be abandoned.
+    pub expires_early: bool,
 }
 
 /// The time limit of a first start that copies data to the other members.
@@ -71,19 +81,20 @@ impl Site {
     }
 
     /// Creates the hosts, installs the deployment, and starts it.
-    pub(super) fn install(&self, layout: Layout) -> Result<()> {
+    pub(super) fn install(&self, shape: Shape) -> Result<()> {
         self.add_bridge(0)?;
         self.add_machine(None, None)?;
-        let members = MEMBERS.iter().map(|member| self.add_machine(Some(member), None));
+        let members =
+            MEMBERS.iter().take(shape.members).map(|member| self.add_machine(Some(member), None));
         let members = members.collect::<Result<Vec<Host>>>()?;
-        let coordinators = match layout {
-            Layout::Shared => members.clone(),
+        let coordinators = match shape.layout {
+            Layout::Shared => members[..3].to_vec(),
             Layout::Dedicated => {
                 (0..3).map(|_| self.add_machine(None, None)).collect::<Result<_>>()?
             }
         };
         on_each(&self.hosts(), |host| self.prepare(host))?;
-        self.guard(&members, &coordinators, &[])?;
+        self.guard(&members, &coordinators, &[], shape.expires_early)?;
         self.await_service(&members)
     }
 
@@ -93,8 +104,9 @@ impl Site {
         members: &[Host],
         coordinators: &[Host],
         flags: &[String],
+        expires_early: bool,
     ) -> Result<()> {
-        self.init(members, coordinators, flags)?;
+        self.init(members, coordinators, flags, expires_early)?;
         for (id, host) in (1..).zip(coordinators) {
             self.must(
                 *host,
@@ -110,7 +122,13 @@ impl Site {
     }
 
     /// Runs `init`, and has the operators sign its charter with shorter times.
-    fn init(&self, members: &[Host], coordinators: &[Host], flags: &[String]) -> Result<()> {
+    fn init(
+        &self,
+        members: &[Host],
+        coordinators: &[Host],
+        flags: &[String],
+        expires_early: bool,
+    ) -> Result<()> {
         let here = Host::WORKSTATION;
         if let Some((path, text)) = self.subject.file_for_init() {
             self.write_file(here, &path, &text)?;
@@ -135,7 +153,11 @@ impl Site {
             ),
         )?;
         let show = format!("quorate charter show --file {DEPLOYMENT}/charter.leaf --text");
-        self.write_file(here, "/tmp/charter", &timers::charter(&self.must(here, &show)?))?;
+        self.write_file(
+            here,
+            "/tmp/charter",
+            &timers::charter(&self.must(here, &show)?, expires_early),
+        )?;
         let sign = format!(
             "set -e; cd {DEPLOYMENT}; for key in operators/*/key.pem; do \
              quorate charter sign --key $key /tmp/charter >/tmp/signed; mv /tmp/signed /tmp/charter; \
@@ -195,7 +217,7 @@ impl Site {
         })?;
         let mut key = 0;
         self.repeat("write to the new cluster", "[test] write", || {
-            let (write, output) = self.attempt(next());
+            let (write, output) = self.attempt(next(), None);
             key = write.key;
             output
         })?;

@@ -156,12 +156,18 @@ impl Site {
     /// Powers on a host with its old disk, starts its daemons, and tries once to start its member, as
     /// their units would. A host that is on is left alone.
     pub(crate) fn boot(&self, host: Host) -> Result<()> {
+        self.boot_after(host, &|| Ok(()))
+    }
+
+    /// Boots a host like [`Self::boot`], and calls `first` before anything starts on it.
+    pub(super) fn boot_after(&self, host: Host, first: &dyn Fn() -> Result<()>) -> Result<()> {
         let mut rack = self.rack.blocking_lock();
         if rack.machines[host.index()].power.is_some() {
             return Ok(());
         }
         self.switch_on(&mut rack, host)?;
         drop(rack);
+        first()?;
         self.start_daemons(host)?;
         if self.has(host, Daemon::Agent) {
             let start = "setsid -f quorate agent start-member >>/var/log/quorate/start.log 2>&1";

@@ -37,11 +37,14 @@ impl Logs {
         Ok(Self { commands: open(COMMANDS)?, writes: open(WRITES)? })
     }
 
-    pub(super) fn write(&self, write: &Write, output: &Output) {
+    pub(super) fn write(&self, write: &Write, act: impl Display, output: &Output) {
         let Write { key, host, member, result, .. } = write;
         let (took, said) = (write.ended_ms.saturating_sub(write.began_ms), output.stderr.trim());
         let said = said.lines().next_back().unwrap_or_default();
-        append(&self.writes, format_args!("{key} {host} {member} {result:?} {took} ms {said}"));
+        append(
+            &self.writes,
+            format_args!("{key} {host} {member} {result:?} {took} ms ({act}) {said}"),
+        );
     }
 }
 

@@ -8,11 +8,25 @@ use std::time::Duration;
 use quorate_node::host::process_marker;
 use quorate_proto::{file, shell};
 
+use super::hosts::PATIENCE;
 use super::sandbox::Sandbox;
+use super::subject::Step;
 use super::{CLUSTER, Host, Result, Site, failed};
 
 /// The pid file that `init` gives a member.
 const PID_FILE: &str = "/etc/quorate/agent/data/member.pid";
+/// The place of an older copy of a member's data.
+const COPY: &str = "/lab/home/older-data";
+
+/// The data with which a host comes back instead of its own.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Swap {
+    Empty,
+    /// The copy that [`Site::copy_data`] has taken.
+    Older,
+    /// The result of `[test] foreign`.
+    Foreign,
+}
 
 /// A live process of a host.
 struct Process {
@@ -109,6 +123,34 @@ impl Site {
     pub(crate) fn wipe_data(&self, host: Host) -> Result<()> {
         let data = shell::command([self.data(host)]);
         self.must(host, &format!("find {data}/ -mindepth 1 -delete")).map(drop)
+    }
+
+    /// Copies the data of a running member at one moment, as a snapshot of its volume would.
+    pub(crate) fn copy_data(&self, host: Host) -> Result<()> {
+        let data = shell::command([self.data(host)]);
+        self.freeze_member(host)?;
+        let copied =
+            self.must(host, &format!("rm -rf {COPY} && cp -a --sparse=always {data}/. {COPY}"));
+        self.signal_member(host, "CONT");
+        copied.map(drop)
+    }
+
+    /// Boots a host that is off with other data. Its agent's own files stay as they were.
+    pub(crate) fn boot_with(&self, host: Host, swap: Swap) -> Result<()> {
+        self.boot_after(host, &|| match swap {
+            Swap::Empty => self.wipe_data(host),
+            Swap::Older => {
+                self.wipe_data(host)?;
+                let data = shell::command([self.data(host)]);
+                self.must(host, &format!("cp -a {COPY}/. {data} && rm -rf {COPY}")).map(drop)
+            }
+            Swap::Foreign => {
+                let output = self.step(host, Step::Foreign, 0, PATIENCE);
+                let said = format!("[test] foreign {}", output.summary());
+                self.note(format_args!("{host}: {said}"));
+                if output.is_success() { Ok(()) } else { Err(failed("make foreign data", said)) }
+            }
+        })
     }
 
     /// Overwrites the first 64 KiB of every file in the data directory of a stopped member.

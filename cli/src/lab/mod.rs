@@ -7,6 +7,7 @@
 //! All calls block, and may come from several threads.
 
 mod chain;
+mod changes;
 mod clients;
 mod daemons;
 mod deploy;
@@ -37,10 +38,11 @@ pub(crate) use self::chain::{Sentries, Topology, VALIDATORS, WireFault};
 use self::clients::Clients;
 pub(crate) use self::clients::{Write, WriteResult};
 pub(crate) use self::daemons::Daemon;
-pub(crate) use self::deploy::Layout;
+pub(crate) use self::deploy::{Layout, Shape};
 pub(crate) use self::hosts::Host;
 use self::hosts::Rack;
 use self::logs::Logs;
+pub(crate) use self::member::Swap;
 pub(crate) use self::process::Output;
 use self::sandbox::{Sandbox, TOOLS};
 pub(crate) use self::subject::Subject;
@@ -48,7 +50,8 @@ use self::view::View;
 
 pub(crate) const NETWORK: &str = "lab.test/trial";
 pub(crate) const CLUSTER: &str = "lab";
-pub(crate) const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+/// The names of the members. A cluster has the first three, or all.
+pub(crate) const MEMBERS: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
 pub(crate) const OPERATORS: [&str; 3] = ["ana", "ben", "chen"];
 /// The working directory of every command, which all hosts share.
 const SHARED: &str = "/lab/shared";
@@ -150,11 +153,11 @@ impl Lab {
         create().map_err(|why| failed("create throw-away hosts", why).help(REQUIREMENTS))
     }
 
-    /// Starts `subject` on three hosts, guarded by what `init` writes, and waits until every member holds
-    /// a first write. The hosts 1 to 3 have the members, and dedicated coordinators the hosts 4 to 6. The
+    /// Starts `subject` on its hosts, guarded by what `init` writes, and waits until every member holds
+    /// a first write. The first hosts have the members, and the next three any dedicated coordinators. The
     /// clients are paused. If it fails and `keeps_logs`, the failure names a folder with the logs.
-    pub(crate) fn deploy(subject: &Subject, layout: Layout, keeps_logs: bool) -> Result<Self> {
-        Self::set_up(subject, keeps_logs, |site| site.install(layout))
+    pub(crate) fn deploy(subject: &Subject, shape: Shape, keeps_logs: bool) -> Result<Self> {
+        Self::set_up(subject, keeps_logs, |site| site.install(shape))
     }
 
     /// Starts a chain, guarded by what `init` writes, and waits until every validator has a block. The

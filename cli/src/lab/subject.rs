@@ -20,6 +20,9 @@ pub(super) enum Step {
     Setup,
     Write,
     Read,
+    Overwrite,
+    Delete,
+    Foreign,
 }
 
 #[derive(Debug, Clone)]
@@ -139,6 +142,17 @@ impl Subject {
         self.profile().is_some_and(|profile| profile.flags.contains(&"--backup-store"))
     }
 
+    /// Returns whether its test can make the data of another cluster.
+    pub(crate) fn has_foreign_data(&self) -> bool {
+        self.script(Step::Foreign).is_some()
+    }
+
+    /// Returns whether its members stay down after a full stop, until one is started alone.
+    pub(crate) fn needs_cold_start(&self) -> bool {
+        let Source::File(_, settings) = &self.source else { return false };
+        settings.get("alone").and_then(|it| it.get("cold_start")?.as_bool()) == Some(true)
+    }
+
     /// Returns whether one member founds the cluster, by `quorate system start`.
     pub(super) fn has_founder(&self) -> bool {
         matches!(&self.source, Source::File(_, settings) if settings.contains_key("first"))
@@ -160,6 +174,9 @@ impl Subject {
             Step::Setup => commands.setup.as_ref(),
             Step::Write => Some(&commands.write),
             Step::Read => Some(&commands.read),
+            Step::Overwrite => commands.overwrite.as_ref(),
+            Step::Delete => commands.delete.as_ref(),
+            Step::Foreign => commands.foreign.as_ref(),
         }
     }
 
@@ -219,5 +236,28 @@ impl Subject {
             .filter(|it| it.is_file())
             .map(Into::into)
             .collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn three_systems_can_overwrite_delete_and_make_foreign_data() {
+        for name in ["etcd", "postgres", "galera"] {
+            let subject = Subject::load(name).unwrap();
+            for step in [Step::Overwrite, Step::Delete, Step::Foreign] {
+                assert!(subject.script(step).is_some(), "{name}: {step:?}");
+            }
+            assert_eq!(subject.needs_cold_start(), name == "galera");
+        }
+    }
+
+    #[test]
+    fn a_delete_without_its_key_is_refused() {
+        let text = "write = 'touch {key}'\nread = 'ls'\ndelete = 'true'";
+        let refusal = TestCommands::parse("test", text).unwrap_err().to_string();
+        assert!(refusal.contains("it must change {key}"), "{refusal}");
     }
 }

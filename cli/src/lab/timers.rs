@@ -6,13 +6,15 @@ const SKEW_MS: u64 = 500;
 const MAX_AGE_MS: u64 = 8_000;
 /// The grace period, the veto window, and the quiet time after a storm.
 const WAIT_MS: u64 = 2_000;
+/// The start window of a decision that expires early.
+const START_MS: u64 = 45_000;
 const FRESHNESS_MS: u32 = 8_000;
 /// How much sooner budgets recover. That of irreversible actions stays, because a second disaster on one
 /// day must be able to override it.
 const BUDGET_SPEED: u64 = 30;
 
 /// Returns the text of a charter with shorter times.
-pub(super) fn charter(text: &str) -> String {
+pub(super) fn charter(text: &str, expires_early: bool) -> String {
     let line = |line: &str| {
         let mut words: Vec<String> = line.split(' ').map(str::to_owned).collect();
         // A time is the last part of its word, as in `50/60000`.
@@ -26,7 +28,10 @@ pub(super) fn charter(text: &str) -> String {
         match line.split(' ').collect::<Vec<_>>()[..] {
             ["skew", _] => change(1, &|_| SKEW_MS),
             ["max-age", _] => change(1, &|_| MAX_AGE_MS),
-            ["class", ..] => change(6, &|veto| veto.min(WAIT_MS)),
+            ["class", ..] => {
+                change(6, &|veto| veto.min(WAIT_MS));
+                change(7, &|start| if expires_early { start.min(START_MS) } else { start });
+            }
             ["budget", _, limited, ..] if limited != "irreversible" => {
                 change(4, &|period| period / BUDGET_SPEED);
                 change(5, &|cooldown| cooldown / BUDGET_SPEED);
@@ -86,7 +91,11 @@ mod tests {
             ("rule * retry-cap 3/5/3600000", "rule * retry-cap 3/5/120000"),
         ];
         for (before, after) in lines {
-            assert_eq!(super::charter(before), format!("{after}\n"));
+            assert_eq!(super::charter(before, false), format!("{after}\n"));
         }
+        assert_eq!(
+            super::charter("class * local 1/3 2 0 0 60000", true),
+            "class * local 1/3 2 0 0 45000\n"
+        );
     }
 }

@@ -1,17 +1,19 @@
 //! Checks a history from the clients' records and the signed log alone. Times are Unix milliseconds.
 
+mod claim;
+
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::preflight::{AcceptedLoss, Loss};
 
+pub(super) use self::claim::Claim;
 use super::violation::{Checked, Part, Requirement, Violation};
 use crate::output::time::span;
 
 /// The time in which a write follows an effective restart or failover.
 const RESUME_MAX: u64 = 60_000;
 
-/// The keys that a client read from one member.
+/// The numbers of the writes that one member holds.
 pub(super) type Keys = BTreeSet<u64>;
 
 /// A write that a member acknowledged.
@@ -31,7 +33,9 @@ pub(super) struct Action {
     /// Its token, kind and target.
     pub name: String,
     /// The loss that its voted text accepts, if it chooses the data with which the cluster goes on.
-    pub accepts: Option<AcceptedLoss>,
+    pub accepts: Option<Claim>,
+    /// The loss that its executor signed afterwards, if that is known.
+    pub signed: Option<Claim>,
     /// The member that it starts alone.
     pub survivor: Option<String>,
     /// The members that may not start until a later action admits them.
@@ -51,6 +55,11 @@ impl Action {
         self.outcome.map(|(effect, _)| effect)
     }
 
+    /// Returns the last word on its loss.
+    fn final_claim(&self) -> Option<Claim> {
+        self.signed.or(self.accepts)
+    }
+
     fn lets_in(&self, member: &str) -> bool {
         [self.admits.as_deref(), self.survivor.as_deref()].contains(&Some(member))
     }
@@ -63,8 +72,10 @@ impl Action {
 /// The time from one state in which the cluster served to the next.
 #[derive(Debug, Clone)]
 pub(super) struct Period {
-    /// When the operator began.
+    /// When the operator began, or began again after an interruption.
     pub began: u64,
+    /// Whether a fault struck at that time, in the middle of an action.
+    pub was_interrupted: bool,
     /// The keys that each surviving disk or backup held by then, at least.
     pub copies: BTreeMap<String, Keys>,
     /// A time before which every write was reported to coordinators that stayed up.
@@ -109,6 +120,7 @@ pub(super) fn check(records: &Records, limit: u64) -> Checked {
         review.one_writer()?;
         review.best_copy()?;
         review.announced_loss()?;
+        review.signed_loss()?;
         review.true_outcomes(records)?;
         review.writes_resume(records)?;
         review.true_forecast()?;
@@ -140,17 +152,14 @@ pub(super) fn is_barred(actions: &[Action], member: &str) -> bool {
     last.is_some_and(|at| !actions[at..].iter().any(|it| it.lets_in(member)))
 }
 
-/// Counts the writes lost in the last period, if the accepted loss put no bound on them.
+/// Counts the writes lost in the last period, if the stated loss put no bound on them.
 pub(super) fn unbounded_loss(records: &Records) -> usize {
     let mut periods = records.periods.iter().rev();
     let Some(Period { end: Ok(served), reported, .. }) = periods.next() else { return 0 };
     let before = periods.next().and_then(|it| it.end.as_ref().ok());
     let since = before.map_or(0, |it| it.at);
     let is_open = |it: &Action| {
-        let is_bounded = matches!(
-            it.accepts,
-            Some(AcceptedLoss::UpTo(loss)) if !loss.has_unknown || reported.is_some()
-        );
+        let is_bounded = it.final_claim().is_some_and(|claim| claim.excuses_from(*reported) > 0);
         it.may_have_lost_data() && (since..served.at).contains(&it.started) && !is_bounded
     };
     let is_lost = |it: &&Write| {
@@ -233,31 +242,38 @@ impl Review<'_> {
         }
     }
 
-    /// `unknown` covers only the writes that the coordinators had not heard of.
     fn announced_loss(&self) -> Checked {
-        let mut accepted = Loss::NONE;
-        let mut names = Vec::new();
+        let excess = self.excess("announced", |it| it.accepts);
+        excess.map_or(Ok(()), |cause| Err(Violation::new(Requirement::AnnouncedLoss, cause)))
+    }
+
+    fn signed_loss(&self) -> Checked {
+        let excess = self.excess("signed", Action::final_claim);
+        excess.map_or(Ok(()), |cause| Err(Violation::new(Requirement::SignedLoss, cause)))
+    }
+
+    /// Describes the real loss, if the actions' claims together do not cover it.
+    fn excess(&self, verb: &str, claim_of: fn(&Action) -> Option<Claim>) -> Option<String> {
+        let (mut counted, mut excused_from, mut said) = (0_u64, u64::MAX, Vec::new());
         for action in self.actions.iter().filter(|it| it.may_have_lost_data()) {
-            let Some(AcceptedLoss::UpTo(loss)) = action.accepts else { return Ok(()) };
-            accepted.known = accepted.known.saturating_add(loss.known);
-            accepted.has_unknown |= loss.has_unknown;
-            names.push(action.name.as_str());
+            let Some(claim) = claim_of(action) else { continue };
+            counted = counted.saturating_add(claim.count());
+            excused_from = excused_from.min(claim.excuses_from(self.period.reported));
+            said.push(format!("{} {verb} a loss of {claim}", action.name));
         }
-        let is_reported = |write: &&&Write| self.period.reported.is_some_and(|it| write.ended < it);
-        let (lost, reported) = (self.lost.len(), self.lost.iter().filter(is_reported).count());
-        if (if accepted.has_unknown { reported } else { lost }) as u64 <= accepted.known {
-            return Ok(());
+        let lost = self.lost.len();
+        let due = self.lost.iter().filter(|write| write.ended < excused_from).count();
+        if due as u64 <= counted {
+            return None;
         }
-        let cause = if names.is_empty() {
+        Some(if said.is_empty() {
             format!("{lost} acknowledged writes are lost, and no decision accepted a loss")
         } else {
+            let said = said.join(", and ");
             format!(
-                "{lost} acknowledged writes are lost, {reported} of them from before the members' last \
-                 readings, but {} announced a loss of {accepted}",
-                names.join(" and ")
+                "{lost} acknowledged writes are lost, of which {due} had to be counted, but {said}"
             )
-        };
-        Err(Violation::new(Requirement::AnnouncedLoss, cause))
+        })
     }
 
     fn true_outcomes(&self, records: &Records) -> Checked {
@@ -272,11 +288,17 @@ impl Review<'_> {
                 let next = later.iter().find(|it| it.accepts.is_some());
                 let until = next.map_or(self.served.at, |it| it.started);
                 let mut writes = records.writes.iter().filter(|it| it.began <= until);
+                // The fault may come before the first write, or leave the executor unable to tell.
+                let is_cut_short = self.period.was_interrupted
+                    && action.started <= self.period.began
+                    && (finished <= self.period.began || effect == Effect::Inconclusive);
                 if effect == Effect::Effective {
-                    if !writes.any(|it| it.ended > action.started) {
+                    if !is_cut_short && !writes.any(|it| it.ended > action.started) {
                         return untrue(action, effect, "no member took a write".to_owned());
                     }
-                } else if writes.any(|it| it.member == *survivor && it.began > finished) {
+                } else if !is_cut_short
+                    && writes.any(|it| it.member == *survivor && it.began > finished)
+                {
                     return untrue(action, effect, format!("{survivor} went on to take writes"));
                 }
             }
@@ -295,7 +317,7 @@ impl Review<'_> {
     }
 
     /// A write follows an effective restart or failover, unless the cluster needs a further action.
-    /// Faults are injected only before the operator begins, so the time counts from then at the earliest.
+    /// The time counts from the last fault at the earliest.
     fn writes_resume(&self, records: &Records) -> Checked {
         for (at, action) in self.actions.iter().enumerate() {
             let Some((Effect::Effective, finished)) = action.outcome else { continue };

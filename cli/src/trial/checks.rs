@@ -13,7 +13,7 @@ const WITH_QUORUM: [&Sequence; 2] = [
         ("rejoin", "recover, compare"),
     ],
     &[
-        ("cold start", "shared, off n1 n2 n3, on, recover"),
+        ("cold start", "shared, lag n1, off n1 n2 n3, on, recover"),
         ("two hosts lost", "doctor, off n2 n3, declare-dead"),
         ("failing survivor", "damage n1, on n2, serve"),
     ],
@@ -28,7 +28,7 @@ const WITH_FAILOVER: [&Sequence; 2] = [
         ("rejoin", "recover, compare"),
     ],
     &[
-        ("cold start", "shared, off n1 n2 n3, on, recover"),
+        ("cold start", "shared, lag standby, off n1 n2 n3, on, recover"),
         ("two hosts lost", "doctor, lose standby, recover, lose writer, serve"),
         ("failing survivor", "recover, damage writer, serve"),
     ],

@@ -24,10 +24,10 @@ impl Dice {
         (1..items.len()).rev().for_each(|at| items.swap(at, self.below(at + 1)));
     }
 
-    /// Picks one of `choices`, and names its members `A`, `B` and `C` in a random order.
-    fn pick(&mut self, choices: &[&str]) -> String {
+    /// Picks one of `choices`, and names `A`, `B` and `C` at random among `count` members.
+    fn pick(&mut self, choices: &[&str], count: usize) -> String {
         let mut members = MEMBERS;
-        self.shuffle(&mut members);
+        self.shuffle(&mut members[..count]);
         let text = choices[self.below(choices.len())].to_owned();
         ["A", "B", "C"]
             .into_iter()
@@ -40,21 +40,33 @@ impl Dice {
 pub(super) fn history(seed: u64, traits: Traits) -> Result<History, String> {
     let mut dice = Dice(seed);
     let is_shared = dice.happens(50);
+    let count = if dice.happens(12) { 5 } else { 3 };
     let mut past = Vec::new();
-    for (percent, choices) in episodes(traits, is_shared) {
-        if dice.happens(percent) {
-            past.push(dice.pick(&choices));
+    for (percent, mut choices) in episodes(traits, is_shared) {
+        // The episodes that name several members are written for three.
+        let names_several = |text: &str| ["A B", "n3", "hide"].iter().any(|it| text.contains(*it));
+        choices.retain(|text| count == 3 || !names_several(text));
+        if dice.happens(percent) && !choices.is_empty() {
+            past.push(dice.pick(&choices, count));
         }
     }
     dice.shuffle(&mut past);
-    let mut disaster = dice.pick(&disasters(traits, is_shared));
-    let ending = dice.pick(&["", "", "", "return, serve", "return, serve", "recover"]);
-    // When all hosts have lost power, the verdict may name a start instead of a declaration.
-    if !traits.fails_over && !disaster.contains("off n1 n2 n3") && dice.happens(60) {
+    let choices = if count == 5 {
+        disasters_of_five(traits, is_shared)
+    } else {
+        disasters(traits, is_shared)
+    };
+    let mut disaster = dice.pick(&choices, count);
+    let ending = dice.pick(&["", "", "", "return, serve", "return, serve", "recover"], count);
+    // After these faults the verdict may name a start or a release. The guided command is not interrupted.
+    let is_manual =
+        ["n1 n2 n3", "empty", "older", "hold", "midway"].iter().any(|it| disaster.contains(*it));
+    if !traits.fails_over && !is_manual && dice.happens(60) {
         disaster = disaster.replacen("serve", "declare-dead", 1);
     }
     let layout = if is_shared { "shared" } else { "dedicated" };
-    format!("{layout}, {}, doctor, {disaster}, {ending}", past.join(", ")).parse()
+    let size = if count == 5 { "-five" } else { "" };
+    format!("{layout}{size}, {}, doctor, {disaster}, {ending}", past.join(", ")).parse()
 }
 
 /// Lists the episodes of a past, each with its chance in percent and its variants.
@@ -64,9 +76,14 @@ fn episodes(traits: Traits, is_shared: bool) -> Vec<(usize, Vec<&'static str>)> 
         (35, vec!["rotate A", "rotate A", "rotate-operator"]),
         (30, vec!["backup"]),
         (22, vec!["damage A, recover", "damage A, recover", "erase A, recover"]),
+        (15, vec!["empty A, recover"]),
+        (15, vec!["older A, recover"]),
+        (if traits.has_foreign_data { 18 } else { 0 }, vec!["foreign A, recover"]),
     ];
     if traits.fails_over {
         all.extend([
+            (15, vec!["hold standby, recover"]),
+            (15, vec!["hide writer standby, recover"]),
             (22, vec!["hang standby, recover", "hang writer, recover"]),
             (15, vec!["lag standby, recover", "cut standby, recover"]),
             (35, vec!["off writer, recover", "lose writer, recover", "cut writer, serve, recover"]),
@@ -74,6 +91,8 @@ fn episodes(traits: Traits, is_shared: bool) -> Vec<(usize, Vec<&'static str>)> 
         ]);
     } else {
         all.extend([
+            (12, vec!["hold A, recover"]),
+            (10, vec!["hide A B, recover"]),
             (22, vec!["hang A, recover"]),
             (15, vec!["lag A, recover", "cut A, recover"]),
             (20, vec!["lose A B, recover", "off A B, recover", "lag C, off A B, recover"]),
@@ -94,15 +113,33 @@ fn episodes(traits: Traits, is_shared: bool) -> Vec<(usize, Vec<&'static str>)> 
     all
 }
 
+fn disasters_of_five(traits: Traits, is_shared: bool) -> Vec<&'static str> {
+    let loss = match (traits.fails_over, is_shared) {
+        (true, _) => "lag standby, lose writer, serve",
+        (false, true) => "lag n1, lose n3 n4 n5, serve",
+        (false, false) => "lose A B C, serve",
+    };
+    vec![loss, loss, "off n1 n2 n3 n4 n5, on, serve"]
+}
+
 fn disasters(traits: Traits, is_shared: bool) -> Vec<&'static str> {
     if traits.fails_over {
-        return vec![
+        let mut all = vec![
             "lose writer, serve",
             "lag standby, lose writer, serve",
             "damage writer, serve",
             "cut writer, serve",
             "off n1 n2 n3, on, serve",
+            "empty writer, serve",
+            "older writer, serve",
         ];
+        if !is_shared {
+            all.extend([
+                "lose writer, midway-crash-coordinators, serve",
+                "lose writer, midway-reboot, serve",
+            ]);
+        }
+        return all;
     }
     let mut all = vec![
         "lose A B, serve",
@@ -113,9 +150,21 @@ fn disasters(traits: Traits, is_shared: bool) -> Vec<&'static str> {
         "lag C, off n1 n2 n3, on, serve",
         "off n1 n2 n3, on A B, serve",
         "off n1 n2 n3, on C, serve",
+        "empty A B, serve",
+        "lag C, hold A, lose B, serve",
+        "hide A B, lose A B, serve",
+        "lose A B, midway-crash-coordinators, serve",
     ];
+    if traits.stops_older_majority {
+        all.extend(["older A B, serve", "older n1 n2 n3, serve"]);
+    }
     if !is_shared {
-        all.extend(["lose A B, lose-coordinators, serve", "off A B, serve, lose C, on, serve"]);
+        all.extend([
+            "lose A B, lose-coordinators, serve",
+            "off A B, serve, lose C, on, serve",
+            "lose A B, midway-reboot, serve",
+            "off A B, midway-lose, serve",
+        ]);
     }
     all
 }
@@ -127,7 +176,12 @@ mod tests {
     use super::super::step::Verb;
     use super::*;
 
-    const QUORUM: Traits = Traits { fails_over: false, has_backups: true };
+    const QUORUM: Traits = Traits {
+        fails_over: false,
+        has_backups: true,
+        has_foreign_data: true,
+        stops_older_majority: true,
+    };
 
     #[test]
     fn a_seed_always_gives_the_same_history() {
@@ -143,7 +197,9 @@ mod tests {
             [(false, false), (false, true), (true, false), (true, true)]
         {
             for seed in (0..500).chain([u64::MAX]) {
-                let steps = history(seed, Traits { fails_over, has_backups }).unwrap().0;
+                let drawn = history(seed, Traits { fails_over, has_backups, ..QUORUM }).unwrap();
+                assert_eq!(drawn.check_members(), Ok(()));
+                let steps = drawn.0;
                 assert!(steps[0].is_layout() && steps.last().unwrap().is_recovery());
                 assert!(steps.iter().any(|step| step.verb == Verb::Doctor));
                 assert!(has_backups || steps.iter().all(|step| step.verb != Verb::BackupData));
@@ -153,13 +209,26 @@ mod tests {
     }
 
     #[test]
-    fn a_hundred_histories_have_each_kind_of_step_ten_times() {
-        let all: Vec<History> = (0..100).map(|seed| history(seed, QUORUM).unwrap()).collect();
+    fn no_history_has_damage_that_the_system_cannot_make_or_show() {
+        let plain = Traits { has_foreign_data: false, stops_older_majority: false, ..QUORUM };
+        for step in (0..500).flat_map(|seed| history(seed, plain).unwrap().0) {
+            assert_ne!(step.verb, Verb::Foreign);
+            assert!(step.verb != Verb::Older || step.members.len() == 1);
+        }
+    }
+
+    #[test]
+    fn each_kind_of_step_is_in_a_tenth_of_the_histories() {
+        let all: Vec<History> = (0..2_000).map(|seed| history(seed, QUORUM).unwrap()).collect();
         let kinds = "shared, hang n1, lag n1, damage n1, lose n1, rotate n1, backup, backup-data n1, \
-                     erase-coordinators, return, declare-dead";
+                     erase-coordinators, return, declare-dead, empty n1, older n1, foreign n1, \
+                     hold n1, hide n1 n2";
         for kind in kinds.parse::<History>().unwrap().0 {
             let count = all.iter().filter(|it| it.0.iter().any(|it| it.verb == kind.verb)).count();
-            assert!(count >= 10, "{kind}: {count}");
+            assert!(count >= 200, "{kind}: {count}");
+        }
+        for word in ["-five", "midway-"] {
+            assert!(all.iter().filter(|it| it.to_string().contains(word)).count() >= 150, "{word}");
         }
     }
 }

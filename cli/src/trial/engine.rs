@@ -1,5 +1,6 @@
 //! Runs one history in a lab of its own, and has it checked after each recovery.
 
+mod disks;
 mod faults;
 mod positions;
 
@@ -16,11 +17,14 @@ use super::log::Log;
 use super::operator::{Goal, Operator};
 use super::report::{EventKind, Gaps};
 use super::step::{History, Step, Verb};
-use super::testbed::{Disk, Testbed};
+use super::testbed::{Disk, Fate, Testbed, until};
 use super::violation::{Checked, Requirement, Violation};
 use super::{Engine, draw, export};
-use crate::lab::{DEPLOYMENT, Host, Layout, Subject, WriteResult};
+use crate::lab::{DEPLOYMENT, Host, Subject, Swap, WriteResult};
 use crate::output::time::{ms_of, now_ms};
+
+/// The time in which the agents of a whole cluster confirm their checks.
+const CONFIRM_MAX: Duration = Duration::from_secs(20);
 
 /// How far the deployment is from its normal state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -66,7 +70,9 @@ impl<'a> Engine<'a> for Trial<'a> {
     }
 
     fn admit(subject: &Subject, history: &History) -> Result<(), String> {
+        history.check_members()?;
         let needs = [
+            (Verb::Foreign, "foreign", Event::ForeignDisk),
             (Verb::BackupData, "backup-data", Event::DataBackup),
             (Verb::DeclareDead, "declare-dead", Event::GuidedRecovery),
         ];
@@ -91,12 +97,7 @@ impl<'a> Engine<'a> for Trial<'a> {
         limit: Duration,
         keeps_logs: bool,
     ) -> Checked<Self> {
-        let is_dedicated = history.0.iter().any(|step| step.verb == Verb::Dedicated);
-        let testbed = Testbed::deploy(
-            subject,
-            if is_dedicated { Layout::Dedicated } else { Layout::Shared },
-            keeps_logs,
-        )?;
+        let testbed = Testbed::deploy(subject, history.shape(), keeps_logs)?;
         let charter =
             testbed.lab.must(Host::WORKSTATION, &format!("cat {DEPLOYMENT}/charter.leaf"))?;
         Ok(Self {
@@ -148,8 +149,22 @@ impl<'a> Engine<'a> for Trial<'a> {
 
 impl Trial<'_> {
     fn step(&mut self, step: &Step) -> Checked {
+        if self.condition == Condition::Whole {
+            self.await_confirmed_checks();
+        }
         match step.verb {
-            Verb::Shared | Verb::Dedicated => Ok(()),
+            Verb::Shared | Verb::Dedicated | Verb::SharedFive | Verb::DedicatedFive => Ok(()),
+            Verb::Empty => self.swap_disks(step, Swap::Empty),
+            Verb::Older => self.swap_disks(step, Swap::Older),
+            Verb::Foreign => self.swap_disks(step, Swap::Foreign),
+            Verb::Hold => self.hold(step),
+            Verb::Hide => self.hide(step),
+            Verb::Midway(fault) => {
+                self.drop_interruption("a later fault took its place");
+                self.testbed.interruption = Some(fault);
+                self.drop_forecast(step);
+                Ok(())
+            }
             Verb::Hang => self.hang(step),
             Verb::Lag | Verb::Cut => self.lag(step),
             Verb::Crash | Verb::Damage | Verb::Erase | Verb::Off | Verb::Lose => self.strike(step),
@@ -179,6 +194,23 @@ impl Trial<'_> {
             Verb::Serve => self.recover(Goal::Serving),
             Verb::DeclareDead => self.declare_dead(step),
             Verb::Recover => self.recover(Goal::Whole),
+        }
+    }
+
+    /// Lets the agents see the cluster work, as those of a real one have before its first fault.
+    fn await_confirmed_checks(&self) {
+        let (lab, members) = (&self.testbed.lab, self.testbed.members());
+        let are_tried =
+            || members.iter().all(|(_, host)| lab.has_tried_checks(*host)).then_some(());
+        if until(CONFIRM_MAX, are_tried).is_none() {
+            lab.note("some of the agents' checks stay unconfirmed");
+        }
+    }
+
+    /// Reports the fault that still waits for an action as skipped.
+    fn drop_interruption(&mut self, why: &str) {
+        if let Some(fault) = self.testbed.interruption.take() {
+            self.skip(&Step { verb: Verb::Midway(fault), members: Vec::new() }, why);
         }
     }
 
@@ -242,9 +274,19 @@ impl Trial<'_> {
         if !is_failing_over {
             self.reconnect()?;
         }
-        self.boot_last_copies()?;
-        let (copies, began) = (self.surviving_copies(), now_ms());
+        self.testbed.boot_last_copies()?;
+        let (mut disks, began) = (self.surviving_disks(), now_ms());
+        let backup = self.testbed.data_backup.clone().filter(|_| disks.is_empty());
         let mut end = Operator::new(&mut self.testbed, self.limit).pursue(goal);
+        self.drop_interruption("no action was seen under way, or its host has the last copy");
+        self.testbed.passed.clear();
+        let interrupted = self.testbed.interrupted.take();
+        let (began, was_interrupted) = (interrupted.unwrap_or(began), interrupted.is_some());
+        disks.retain(|host, _| !was_interrupted || self.testbed.fate(*host) == Fate::Kept);
+        let name =
+            |host| format!("the disk of {}", self.testbed.lab.member(host).unwrap_or_default());
+        let copies = disks.into_iter().map(|(host, keys)| (name(host), keys));
+        let copies = copies.chain(backup.map(|keys| ("the backup".to_owned(), keys))).collect();
         let forecast = self.forecast.take();
         if let (Err(obstacle), Some([doubt, ..])) = (&mut end, forecast.as_deref()) {
             obstacle.cause += &format!("; doctor had warned of {doubt}");
@@ -252,11 +294,12 @@ impl Trial<'_> {
         self.read_log(end.is_ok())?;
         let (reported, was_promised) =
             (self.testbed.reported.take(), forecast.is_some_and(|it| it.is_empty()));
-        self.periods.push(Period { began, copies, reported, was_promised, end });
+        self.periods.push(Period { began, was_interrupted, copies, reported, was_promised, end });
         self.check()?;
         self.condition = self.condition.min(Condition::Serving);
         if goal == Goal::Whole {
             (self.condition, self.hung) = (Condition::Whole, Vec::new());
+            self.testbed.held.clear();
         }
         self.reconnect()
     }
@@ -270,33 +313,18 @@ impl Trial<'_> {
         Ok(on.try_for_each(|host| lab.reconnect_member(host))?)
     }
 
-    /// Boots the hosts that were switched off if no running one has data, or a coordinator's store.
-    fn boot_last_copies(&mut self) -> Checked {
-        let testbed = &self.testbed;
-        let has_data = testbed
-            .members()
-            .iter()
-            .any(|(_, it)| testbed.lab.is_on(*it) && testbed.is_intact(*it));
-        if !has_data || !testbed.coordinators.keys().any(|host| testbed.lab.is_on(*host)) {
-            testbed.switched_off().into_iter().try_for_each(|host| testbed.lab.boot(host))?;
-        }
-        Ok(())
-    }
-
     /// Reads the running members, and returns what each disk within reach is known to hold.
-    fn surviving_copies(&mut self) -> BTreeMap<String, Keys> {
+    fn surviving_disks(&mut self) -> BTreeMap<Host, Keys> {
         if self.condition == Condition::Faulty {
             self.read_disks();
         }
         let testbed = &self.testbed;
         let on = testbed.members().into_iter().filter(|(_, host)| testbed.lab.is_on(*host));
-        let disks = on.filter_map(|(member, host)| match testbed.disks.get(&host)? {
-            Disk::Intact(keys) => Some((format!("the disk of {member}"), keys.clone())),
+        let disks = on.filter_map(|(_, host)| match testbed.disks.get(&host)? {
+            Disk::Intact(keys) => Some((host, keys.clone())),
             Disk::Damaged | Disk::Empty => None,
         });
-        let disks: BTreeMap<String, Keys> = disks.collect();
-        let backup = testbed.data_backup.clone().filter(|_| disks.is_empty());
-        backup.map_or(disks, |keys| [("the backup".to_owned(), keys)].into())
+        disks.collect()
     }
 
     fn read_disks(&mut self) {
@@ -307,6 +335,14 @@ impl Trial<'_> {
 
     fn read_log(&mut self, has_recovered: bool) -> Checked {
         let began = export::read(&mut self.log, has_recovered, || export::once(&self.testbed.lab))?;
+        if has_recovered {
+            let lab = &self.testbed.lab;
+            let missing =
+                self.log.add_losses(self.logged, &|token| export::signed_loss(lab, token));
+            for name in missing {
+                self.leave_unchecked(format!("the signed loss of {name}, because none is shown"));
+            }
+        }
         self.logged = began.unwrap_or(self.logged);
         Ok(())
     }

@@ -9,11 +9,21 @@ pub(super) struct Traits {
     pub fails_over: bool,
     /// Whether its agents back its data up.
     pub has_backups: bool,
+    /// Whether its test can make another cluster's data.
+    pub has_foreign_data: bool,
+    /// Whether Quorate can keep a majority on older disks from serving. That takes a reader which knows
+    /// what was flushed, or a system that does not form a cluster by itself.
+    pub stops_older_majority: bool,
 }
 
 impl Traits {
     pub(super) fn of(subject: &Subject) -> Self {
-        Self { fails_over: subject.is_single_writer(), has_backups: subject.has_backups() }
+        Self {
+            fails_over: subject.is_single_writer(),
+            has_backups: subject.has_backups(),
+            has_foreign_data: subject.has_foreign_data(),
+            stops_older_majority: subject.file().is_none() || subject.needs_cold_start(),
+        }
     }
 
     /// Returns whether a cluster that has lost all its data is restored from a backup.
@@ -46,11 +56,18 @@ pub(super) enum Event {
     PoweredOff,
     /// The operators signed a recovery through `quorate declare-dead`.
     GuidedRecovery,
+    FiveMembers,
+    EmptiedDisk,
+    OlderDisk,
+    ForeignDisk,
+    HeldMember,
+    HiddenMajority,
+    InterruptedRecovery,
 }
 
 impl Event {
     /// Every kind, with its name in the output.
-    pub(super) const ALL: [(Self, &'static str); 18] = [
+    pub(super) const ALL: [(Self, &'static str); 25] = [
         (Self::SharedCoordinators, "shared-coordinators"),
         (Self::DedicatedCoordinators, "dedicated-coordinators"),
         (Self::ReplacedHost, "replaced-host"),
@@ -69,6 +86,13 @@ impl Event {
         (Self::StaysOff, "attested-stays-off"),
         (Self::PoweredOff, "attested-powered-off"),
         (Self::GuidedRecovery, "guided-recovery"),
+        (Self::FiveMembers, "five-members"),
+        (Self::EmptiedDisk, "emptied-disk"),
+        (Self::OlderDisk, "older-disk"),
+        (Self::ForeignDisk, "foreign-disk"),
+        (Self::HeldMember, "held-member"),
+        (Self::HiddenMajority, "hidden-majority"),
+        (Self::InterruptedRecovery, "interrupted-recovery"),
     ];
 
     /// Returns why a system cannot have this event, if it cannot.
@@ -83,6 +107,8 @@ impl Event {
             Some("the system recovers without a declaration")
         } else if self == Self::DataRestore && !traits.restores_data() {
             Some("the system is restored member by member")
+        } else if self == Self::ForeignDisk && !traits.has_foreign_data {
+            Some("the system's [test] has no command `foreign`")
         } else {
             None
         }

@@ -1,7 +1,8 @@
-//! Exports the signed log from a lab.
+//! Exports the signed log, and the losses that its outcomes sign, from a lab.
 
 use std::time::Duration;
 
+use super::checker::Claim;
 use super::log::Log;
 use super::printed::gist;
 use super::testbed::{COMMAND_MAX, until};
@@ -11,6 +12,20 @@ use crate::output::time::now_ms;
 
 /// The time in which working coordinators export their log.
 const EXPORT_MAX: Duration = Duration::from_secs(60);
+/// The time in which an agent uploads the record of its outcome.
+const RECORD_MAX: Duration = Duration::from_secs(5);
+
+/// Returns the loss in the record that the outcome of the decision `token` names by its digest.
+pub(super) fn signed_loss(lab: &Lab, token: &str) -> Option<Claim> {
+    let show = format!("quorate decision show {token} -o json");
+    let loss = until(RECORD_MAX, || {
+        let output = lab.run(Host::WORKSTATION, &show, COMMAND_MAX);
+        let shown: serde_json::Value = serde_json::from_str(&output.stdout).ok()?;
+        let mut losses = shown["losses"].as_array()?.iter();
+        losses.find(|it| it["token"] == token && it["loss"] != "no-record").cloned()
+    })?;
+    Claim::read(loss["loss"].as_str()?, loss["extent"].as_str())
+}
 
 /// Runs `log export` once, and returns its output or its refusal.
 pub(super) fn once(lab: &Lab) -> Result<String, String> {

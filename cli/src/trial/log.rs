@@ -7,11 +7,10 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::export::Root;
 use quorate_attest::id::CharterId;
 use quorate_attest::leaf::{Decision, Leaf, Outcome};
-use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::remediation::Kind;
 use quorate_ops::audit;
 
-use super::checker::Action;
+use super::checker::{Action, Claim};
 use super::violation::{Checked, Requirement, Violation};
 
 /// The decisions of all exports so far. A restore may drop some from the log, but they happened.
@@ -70,6 +69,26 @@ impl Log {
         Ok(())
     }
 
+    /// Adds the signed loss to each action that has chosen the data and ended since `since`. `fetch` gets
+    /// its token. Returns the names of the effective ones that have none.
+    pub(super) fn add_losses(
+        &mut self,
+        since: u64,
+        fetch: &dyn Fn(&str) -> Option<Claim>,
+    ) -> Vec<String> {
+        let mut missing = Vec::new();
+        for (token, (_, action)) in &mut self.actions {
+            let Some((effect, finished)) = action.outcome else { continue };
+            if action.accepts.is_some() && effect != Effect::None && finished >= since {
+                action.signed = fetch(token);
+                if action.signed.is_none() && effect == Effect::Effective {
+                    missing.push(action.name.clone());
+                }
+            }
+        }
+        missing
+    }
+
     /// Returns the actions in the order of their starts.
     pub(super) fn actions(&self) -> Vec<Action> {
         let mut all: Vec<Action> = self.actions.values().map(|(_, it)| it.clone()).collect();
@@ -101,9 +120,12 @@ fn action(decision: &Decision) -> Action {
     bars.extend(named("fenced").filter(|_| proposal.single("start").is_none()));
     bars.extend(target.clone().filter(|_| kind == Kind::Failover));
     let chooses_data = matches!(kind, Kind::DeclareDead | Kind::Failover | Kind::RestoreBackup);
+    let loss = named("accept-loss").next().unwrap_or_else(|| "unknown".to_owned());
+    let accepts = Claim::read(&loss, named("loss-extent").next().as_deref());
     Action {
         name: format!("decision {} ({kind} {})", decision.token(), proposal.target),
-        accepts: chooses_data.then(|| AcceptedLoss::of(proposal)),
+        accepts: chooses_data.then_some(accepts.unwrap_or(Claim::Counted(0))),
+        signed: None,
         survivor: named("survivor").next(),
         bars,
         admits: target.filter(|_| matches!(kind, Kind::Readmit | Kind::UnisolateMember)),

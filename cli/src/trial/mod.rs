@@ -22,6 +22,7 @@ mod shrink;
 mod step;
 mod testbed;
 mod violation;
+mod watch;
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};

@@ -1,17 +1,20 @@
-//! The scripted operator. It runs the commands that Quorate prints, fills in what a person knows,
-//! and makes each attestation true before it signs.
+//! The scripted operator. It runs the commands that Quorate prints, and makes each attestation true
+//! before it signs. It knows which hosts have power, and learns about their data only from Quorate.
 
 mod advice;
 mod coordinators;
 mod guided;
 mod hosts;
+mod members;
 mod planned;
+mod stuck;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, Instant};
 
 use quorate_proto::pb::v1::{AgentState, DecisionState, ListDecisionsResponse, MemberState};
 
+use self::members::Notes;
 use super::checker::Served;
 use super::page::Page;
 use super::printed::{self, SURVIVOR_DESTROYED, Stopped};
@@ -36,7 +39,7 @@ const WATCH: &str = " --wait=4s";
 pub(super) enum Goal {
     /// The cluster takes writes.
     Serving,
-    /// Three members and three coordinators run, too.
+    /// All members and three coordinators run, too.
     Whole,
 }
 
@@ -57,6 +60,12 @@ pub(super) struct Operator<'a, 'b> {
     setback: Option<(String, Option<Part>)>,
     /// The time of its newest attestation that hosts are off.
     attested: Option<u64>,
+    /// Its experience with the member on each host.
+    notes: BTreeMap<Host, Notes>,
+    /// Whether it has tried to re-issue the action that is stuck.
+    has_reissued: bool,
+    /// The executor's host, which stays off until its action is abandoned.
+    stopped_executor: Option<Host>,
 }
 
 impl<'a, 'b> Operator<'a, 'b> {
@@ -71,6 +80,9 @@ impl<'a, 'b> Operator<'a, 'b> {
             failed: BTreeSet::new(),
             setback: None,
             attested: None,
+            notes: BTreeMap::new(),
+            has_reissued: false,
+            stopped_executor: None,
         }
     }
 
@@ -78,6 +90,16 @@ impl<'a, 'b> Operator<'a, 'b> {
     pub(super) fn pursue(&mut self, goal: Goal) -> Checked<Served> {
         loop {
             let status = self.testbed.status();
+            if let Ok(page) = &status {
+                self.testbed.check_stopped_positions(page)?;
+                if self.testbed.interrupt(page)? {
+                    self.began.0 = Instant::now();
+                    self.waits.clear();
+                    self.notes.clear();
+                    continue;
+                }
+                self.end_abandon(page)?;
+            }
             let has_acted = match &status {
                 Err(refusal) => {
                     let failure = Refusal::read(refusal).unwrap_or_default();
@@ -195,7 +217,11 @@ impl<'a, 'b> Operator<'a, 'b> {
             let executor = decision.executions.first().map(|it| crate::view::last(&it.agent));
             let host = executor.and_then(|member| self.testbed.lab.host_of(member));
             let is_final = match part {
-                Some(Part::Alone) => host.is_some_and(|host| self.testbed.is_intact(host)),
+                // This is the test's verdict on the system, so it may use the truth about the disk.
+                Some(Part::Alone) => {
+                    self.testbed.interrupted.is_none()
+                        && host.is_some_and(|host| self.testbed.is_intact(host))
+                }
                 Some(Part::Join) => {
                     self.failed.insert(decision.token.clone()) && self.failed.len() > 1
                 }

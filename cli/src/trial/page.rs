@@ -1,8 +1,11 @@
 //! The parts of `quorate status -o json` that the operator reads.
 
+use std::collections::BTreeMap;
+
+use quorate_attest::wording::DiskProblem;
 use quorate_proto::pb::v1::{
     ActiveBan, AgentAlarm, Alarm, ClusterReading, ClusterStatus, Decision, MemberReading,
-    MemberState, MemberStatus,
+    MemberState, MemberStatus, ReadingSource,
 };
 use quorate_proto::planner::When;
 use serde::Deserialize;
@@ -27,6 +30,8 @@ struct Recovery {
     quorum_lost: bool,
     summary: String,
     next: Vec<Advice>,
+    /// The class of each member's disk.
+    disks: BTreeMap<String, String>,
 }
 
 /// A command, and when and where to run it.
@@ -44,6 +49,11 @@ pub(super) struct Advice {
 impl Advice {
     pub(super) fn applies(&self, when: When) -> bool {
         self.when == when.word()
+    }
+
+    /// Returns the name of its member, or an empty text.
+    pub(super) fn name(&self) -> &str {
+        self.member.as_deref().unwrap_or_default()
     }
 
     /// Returns the command that has the survivor's disk read, if this step asks for that first.
@@ -111,6 +121,28 @@ impl Page {
 
     pub(super) fn readings(&self) -> impl Iterator<Item = MemberReading> {
         self.members().map(|member| MemberReading::of(member, self.readings.first()))
+    }
+
+    /// Returns whether the page says that `member` has no data that can be read.
+    pub(super) fn shows_no_data(&self, member: &str) -> bool {
+        self.readings().filter(|it| it.member == member).any(|it| {
+            matches!(
+                DiskProblem::decode(&it.problem),
+                Some(DiskProblem::Unreadable | DiskProblem::DataGone)
+            ) || (it.source() == ReadingSource::Disk && it.position == Some(0))
+        })
+    }
+
+    /// Returns whether the page says that the data of `member` is not intact.
+    pub(super) fn shows_wrong_data(&self, member: &str) -> bool {
+        let mut classes = self.recovery.iter().filter_map(|it| it.disks.get(member));
+        self.shows_no_data(member)
+            || classes.any(|class| ["emptied", "rolled-back", "foreign"].contains(&class.as_str()))
+    }
+
+    /// Returns whether the page describes the present data of `member`.
+    pub(super) fn has_read(&self, member: &str) -> bool {
+        self.readings().any(|it| it.member == member && it.current)
     }
 
     /// Lists the alarms of `kind` that agents raise.

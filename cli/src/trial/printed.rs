@@ -187,6 +187,11 @@ pub(super) fn unfinished_progress(text: &str) -> Option<String> {
     text.lines().rfind(|line| line.starts_with("decision ")).filter(|_| has_error(text)).map(gist)
 }
 
+/// Returns whether `agent start-member` has found its member running.
+pub(super) fn was_running(text: &str) -> bool {
+    text.contains("is already running")
+}
+
 /// Returns whether a command has printed an error.
 pub(super) fn has_error(text: &str) -> bool {
     text.contains("error: ")

@@ -3,7 +3,7 @@
 use std::fmt::{self, Display, Formatter};
 use std::str::FromStr;
 
-use crate::lab::MEMBERS;
+use crate::lab::{Layout, MEMBERS, Shape};
 
 /// The verbs of one kind of system.
 pub(super) trait Vocabulary: Copy + PartialEq + Sync + 'static {
@@ -27,12 +27,20 @@ pub(super) trait Vocabulary: Copy + PartialEq + Sync + 'static {
 pub(super) enum Verb {
     Shared,
     Dedicated,
+    SharedFive,
+    DedicatedFive,
     Hang,
     Crash,
     Lag,
     Cut,
     Damage,
     Erase,
+    Empty,
+    Older,
+    Foreign,
+    Hold,
+    Hide,
+    Midway(Interruption),
     Off,
     Lose,
     LoseCoordinators,
@@ -50,20 +58,41 @@ pub(super) enum Verb {
     Recover,
 }
 
-const VERBS: [(Verb, &str, usize, usize); 23] = [
+/// A fault that strikes during the next recovery, once an agent has claimed a decision.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Interruption {
+    /// That agent's host loses power, and boots.
+    Reboot,
+    /// That agent's host is lost.
+    Lose,
+    /// Every coordinator is killed, and starts again.
+    CrashCoordinators,
+}
+
+const VERBS: [(Verb, &str, usize, usize); 33] = [
     (Verb::Shared, "shared", 0, 0),
     (Verb::Dedicated, "dedicated", 0, 0),
+    (Verb::SharedFive, "shared-five", 0, 0),
+    (Verb::DedicatedFive, "dedicated-five", 0, 0),
     (Verb::Hang, "hang", 1, 1),
-    (Verb::Crash, "crash", 1, 3),
+    (Verb::Crash, "crash", 1, 5),
     (Verb::Lag, "lag", 1, 1),
     (Verb::Cut, "cut", 1, 1),
-    (Verb::Damage, "damage", 1, 3),
-    (Verb::Erase, "erase", 1, 3),
-    (Verb::Off, "off", 1, 3),
-    (Verb::Lose, "lose", 1, 2),
+    (Verb::Damage, "damage", 1, 5),
+    (Verb::Erase, "erase", 1, 5),
+    (Verb::Empty, "empty", 1, 5),
+    (Verb::Older, "older", 1, 5),
+    (Verb::Foreign, "foreign", 1, 1),
+    (Verb::Hold, "hold", 1, 5),
+    (Verb::Hide, "hide", 2, 4),
+    (Verb::Midway(Interruption::Reboot), "midway-reboot", 0, 0),
+    (Verb::Midway(Interruption::Lose), "midway-lose", 0, 0),
+    (Verb::Midway(Interruption::CrashCoordinators), "midway-crash-coordinators", 0, 0),
+    (Verb::Off, "off", 1, 5),
+    (Verb::Lose, "lose", 1, 4),
     (Verb::LoseCoordinators, "lose-coordinators", 0, 0),
     (Verb::EraseCoordinators, "erase-coordinators", 0, 0),
-    (Verb::On, "on", 0, 3),
+    (Verb::On, "on", 0, 5),
     (Verb::Return, "return", 0, 0),
     (Verb::Rotate, "rotate", 1, 1),
     (Verb::RotateOperator, "rotate-operator", 0, 0),
@@ -85,7 +114,7 @@ impl Vocabulary for Verb {
     }
 
     fn is_layout(self) -> bool {
-        matches!(self, Self::Shared | Self::Dedicated)
+        matches!(self, Self::Shared | Self::Dedicated | Self::SharedFive | Self::DedicatedFive)
     }
 
     fn is_recovery(self) -> bool {
@@ -174,6 +203,37 @@ impl<V: Vocabulary> Display for Step<V> {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct History<V = Verb>(pub(super) Vec<Step<V>>);
 
+impl History {
+    /// Returns the deployment that the steps need: by default three members on shared hosts.
+    pub(super) fn shape(&self) -> Shape {
+        let has = |verbs: [Verb; 2]| self.0.iter().any(|step| verbs.contains(&step.verb));
+        let is_dedicated = has([Verb::Dedicated, Verb::DedicatedFive]);
+        Shape {
+            layout: if is_dedicated { Layout::Dedicated } else { Layout::Shared },
+            members: if has([Verb::SharedFive, Verb::DedicatedFive]) { 5 } else { 3 },
+            expires_early: has([Interruption::Reboot, Interruption::Lose].map(Verb::Midway)),
+        }
+    }
+
+    /// Refuses steps that do not suit the number of members.
+    pub(super) fn check_members(&self) -> Result<(), String> {
+        let count = self.shape().members;
+        for step in &self.0 {
+            let named = step.members.len();
+            if step.members.iter().any(|who| MEMBERS[count..].contains(&who.word())) {
+                return Err(format!("{step}: begin with shared-five or dedicated-five"));
+            }
+            if step.verb == Verb::Lose && named >= count {
+                return Err(format!("lose takes 1 to {} members", count - 1));
+            }
+            if step.verb == Verb::Hide && (named >= count || 2 * named < count) {
+                return Err(format!("{step}: name most of the {count} members, but not all"));
+            }
+        }
+        Ok(())
+    }
+}
+
 impl<V: Vocabulary> FromStr for History<V> {
     type Err = String;
 
@@ -211,8 +271,10 @@ mod tests {
     fn a_wrong_step_is_refused_with_the_choices() {
         for (text, error) in [
             ("", "at least one step"),
-            ("loose n1", "the steps are shared, dedicated, hang"),
-            ("lose n4", "n1, n2, n3, writer, standby"),
+            ("loose n1", "the steps are shared, dedicated, shared-five"),
+            ("lose n6", "n1, n2, n3, n4, n5, writer, standby"),
+            ("lose n4", "begin with shared-five"),
+            ("shared-five, hide n1 n2", "most of the 5 members"),
             ("lose n1 n1", "at most once"),
             ("lose n1 recover", "end a step with a comma"),
             ("lose n1 n2 n3", "lose takes 1 to 2 members"),
@@ -220,7 +282,7 @@ mod tests {
             ("serve n1", "serve takes no member"),
             ("serve, shared", "shared can only be the first step"),
         ] {
-            let refusal = text.parse::<History>().unwrap_err();
+            let refusal = text.parse::<History>().and_then(|it| it.check_members()).unwrap_err();
             assert!(refusal.contains(error), "{text}: {refusal}");
         }
     }

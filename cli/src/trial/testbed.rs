@@ -4,13 +4,15 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_proto::pb::v1::MemberReading;
+
 use super::checker::Keys;
 use super::event::Event;
 use super::page::Page;
 use super::printed;
-use super::step::Who;
+use super::step::{Interruption, Who};
 use super::violation::Checked;
-use crate::lab::{Daemon, Host, Lab, Layout, MEMBERS, Subject, WriteResult};
+use crate::lab::{Daemon, Host, Lab, Layout, MEMBERS, Shape, Subject, WriteResult};
 
 /// The pause between two looks at a condition.
 pub(super) const POLL: Duration = Duration::from_millis(400);
@@ -33,6 +35,7 @@ pub(super) enum Fate {
 pub(super) enum Disk {
     /// It holds at least these keys.
     Intact(Keys),
+    /// It is unreadable, or of another cluster.
     Damaged,
     Empty,
 }
@@ -49,6 +52,7 @@ pub(super) struct Testbed<'a> {
     pub subject: &'a Subject,
     pub layout: Layout,
     fates: BTreeMap<Host, Fate>,
+    /// The truth about the data, by which the test is steered and judged. The operator chooses nothing by it.
     pub disks: BTreeMap<Host, Disk>,
     /// The hosts of the coordinators in the charter, with their ids.
     pub coordinators: BTreeMap<Host, u64>,
@@ -63,13 +67,21 @@ pub(super) struct Testbed<'a> {
     pub reported: Option<u64>,
     /// Whether the operator uses `quorate declare-dead` where `status` names it.
     pub is_guided: bool,
+    /// The hosts whose members somebody other than the operator holds.
+    pub held: BTreeSet<Host>,
+    /// The fault that waits for the next action.
+    pub interruption: Option<Interruption>,
+    /// The time at which it struck.
+    pub interrupted: Option<u64>,
+    /// For some members, a running reading that their disks have since passed.
+    pub passed: Vec<MemberReading>,
     pub events: BTreeSet<Event>,
 }
 
 impl<'a> Testbed<'a> {
     /// Deploys a cluster and starts its clients.
-    pub(super) fn deploy(subject: &'a Subject, layout: Layout, keeps_logs: bool) -> Checked<Self> {
-        let lab = Lab::deploy(subject, layout, keeps_logs)?;
+    pub(super) fn deploy(subject: &'a Subject, shape: Shape, keeps_logs: bool) -> Checked<Self> {
+        let (lab, layout) = (Lab::deploy(subject, shape, keeps_logs)?, shape.layout);
         lab.resume_clients();
         let hosts = lab.hosts();
         let with_coordinator = hosts.iter().copied().filter(|it| lab.has(*it, Daemon::Coordinator));
@@ -91,7 +103,14 @@ impl<'a> Testbed<'a> {
             data_backup: None,
             reported: None,
             is_guided: false,
-            events: [event].into(),
+            held: BTreeSet::new(),
+            interruption: None,
+            interrupted: None,
+            passed: Vec::new(),
+            events: [event]
+                .into_iter()
+                .chain((shape.members == 5).then_some(Event::FiveMembers))
+                .collect(),
         })
     }
 
@@ -122,6 +141,23 @@ impl<'a> Testbed<'a> {
 
     pub(super) fn is_intact(&self, host: Host) -> bool {
         matches!(self.disks.get(&host), Some(Disk::Intact(_)))
+    }
+
+    /// Returns whether a host besides `hosts` has intact data, and whether one has a coordinator.
+    pub(super) fn copies_beside(&self, hosts: &[Host]) -> (bool, bool) {
+        let stays = |host: &Host| !hosts.contains(host) && self.fate(*host) == Fate::Kept;
+        let has_data = self.members().iter().any(|(_, host)| stays(host) && self.is_intact(*host));
+        (has_data, self.coordinators.keys().any(stays))
+    }
+
+    /// Boots the hosts that were switched off if no running one has data, or a coordinator's store.
+    pub(super) fn boot_last_copies(&self) -> Checked {
+        let has_data =
+            self.members().iter().any(|(_, it)| self.lab.is_on(*it) && self.is_intact(*it));
+        if !has_data || !self.coordinators.keys().any(|host| self.lab.is_on(*host)) {
+            self.switched_off().into_iter().try_for_each(|host| self.lab.boot(host))?;
+        }
+        Ok(())
     }
 
     /// Returns the one of `hosts` that acknowledged a write last.

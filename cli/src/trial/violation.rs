@@ -17,6 +17,8 @@ pub(super) enum Requirement {
     BestCopy,
     /// No more is lost than the voted text accepts.
     AnnouncedLoss,
+    /// No more is lost than the outcomes state.
+    SignedLoss,
     /// A signed outcome agrees with what the clients saw.
     TrueOutcome,
     /// A recovery that `doctor` promised works.
@@ -97,9 +99,12 @@ impl Violation {
             (Requirement::Probe, None) => {
                 "`probe` must ask the member at {host}, and exit with 0 only if it answers"
             }
-            (Requirement::Position | Requirement::AnnouncedLoss, None) => {
+            (
+                Requirement::Position | Requirement::AnnouncedLoss | Requirement::SignedLoss,
+                None,
+            ) => {
                 "the position in [read] must be a number that rises with every write, and is the same \
-                 on all members that hold the same data"
+                 on all members that hold the same data, whether they run or not"
             }
             (Requirement::BestCopy, None) => {
                 "a stopped member's position in [read] must count all its writes, and [alone] must \

@@ -30,9 +30,9 @@ fn passes(name: &str) {
     assert_eq!((code, &report["passed"]), (Some(0), &Value::from(2)), "{report:#}");
 }
 
-/// Runs `steps` on Consul's file with one replacement, and returns the requirement that fails.
-fn failure_of((right, wrong): (&str, &str), steps: &str) -> Value {
-    let (text, folder) = (shipped("consul"), tempfile::tempdir().expect("a directory"));
+/// Runs `steps` on a shipped file with one replacement, and returns the requirement that fails.
+fn failure_of(name: &str, (right, wrong): (&str, &str), steps: &str) -> Value {
+    let (text, folder) = (shipped(name), tempfile::tempdir().expect("a directory"));
     assert!(text.contains(right), "{right}");
     let file = folder.path().join("faulty.toml");
     std::fs::write(&file, text.replace(right, wrong)).expect("the file");
@@ -124,26 +124,36 @@ fn mongodb_drops_a_host_that_is_replaced_at_once() {
 #[test]
 #[ignore = "needs consul"]
 fn a_position_that_does_not_count_writes_is_caught() {
-    assert_eq!(failure_of(("last_log_index", "last_log_term"), "dedicated, compare"), "position");
+    assert_eq!(
+        failure_of("consul", ("last_log_index", "last_log_term"), "dedicated, compare"),
+        "position"
+    );
 }
 
 #[test]
 #[ignore = "needs consul"]
 fn positions_that_differ_between_members_are_caught() {
     let local = ("\"position=\" $3", "\"position=\" ($3 + 10000 * substr(\"{member}\", 2))");
-    assert_eq!(failure_of(local, "dedicated, compare"), "position");
+    assert_eq!(failure_of("consul", local, "dedicated, compare"), "position");
 }
 
 #[test]
 #[ignore = "needs consul"]
 fn a_probe_that_cannot_fail_is_caught() {
     let probe = ("\"http://{address}/v1/status/leader?stale\"", "\"curl -m 1 {address} || true\"");
-    assert_eq!(failure_of(probe, "dedicated, hang n2, recover"), "probe");
+    assert_eq!(failure_of("consul", probe, "dedicated, hang n2, recover"), "probe");
 }
 
 #[test]
 #[ignore = "needs consul"]
 fn a_missing_step_of_the_start_alone_is_caught() {
     let step = ("only_peer {host} >{data}/raft/peers.json", "true");
-    assert_eq!(failure_of(step, "dedicated, off n2 n3, serve"), "bounded-time");
+    assert_eq!(failure_of("consul", step, "dedicated, off n2 n3, serve"), "bounded-time");
+}
+
+#[test]
+#[ignore = "needs MariaDB and Galera"]
+fn galera_with_a_stopped_position_that_is_always_1_is_caught() {
+    let steps = "shared, lag n1, off n1 n2 n3, on, recover";
+    assert_eq!(failure_of("galera", (r"position=\2", "position=1"), steps), "position");
 }

@@ -16,11 +16,12 @@ fn declaration(survivor: &str, accepts: &str, started: u64, effect: Effect) -> A
     let others = ["n1", "n2", "n3"].into_iter().filter(|it| *it != survivor);
     Action {
         name: "decision 1.1 (declare-dead)".to_owned(),
-        accepts: Some(accepts.parse().unwrap()),
+        accepts: Claim::read(accepts, None),
         survivor: Some(survivor.to_owned()),
         bars: others.map(str::to_owned).collect(),
         admits: None,
         resumes: false,
+        signed: None,
         started,
         outcome: Some((effect, started + 20)),
     }
@@ -34,6 +35,7 @@ fn rejoin(member: &str, started: u64) -> Action {
         bars: Vec::new(),
         admits: Some(member.to_owned()),
         resumes: false,
+        signed: None,
         started,
         outcome: Some((Effect::Effective, started + 20)),
     }
@@ -41,7 +43,14 @@ fn rejoin(member: &str, started: u64) -> Action {
 
 fn period(began: u64, at: u64, keys: &[u64]) -> Period {
     let served = Served { at, keys: keys.iter().copied().collect(), others: BTreeMap::new() };
-    Period { began, copies: BTreeMap::new(), reported: None, was_promised: true, end: Ok(served) }
+    Period {
+        began,
+        was_interrupted: false,
+        copies: BTreeMap::new(),
+        reported: None,
+        was_promised: true,
+        end: Ok(served),
+    }
 }
 
 /// n1 misses the writes 2 and 3, and survives a declaration that announces them. Then n2 rejoins.
@@ -121,7 +130,7 @@ fn a_loss_beyond_the_announced_one_fails() {
             Requirement::AnnouncedLoss,
             &format!("announced a loss of {accepts}"),
             |it| {
-                it.actions[0].accepts = Some(accepts.parse().unwrap());
+                it.actions[0].accepts = Claim::read(accepts, None);
             },
         );
     }
@@ -133,7 +142,7 @@ fn a_loss_beyond_the_announced_one_fails() {
 #[test]
 fn an_unknown_loss_covers_the_writes_that_were_never_reported() {
     let mut records = recovery();
-    records.actions[0].accepts = Some("1+unknown".parse().unwrap());
+    records.actions[0].accepts = Claim::read("1+unknown", None);
     records.periods[0].reported = Some(28);
     assert_eq!(check(&records, LIMIT), Ok(()));
 }
@@ -162,7 +171,7 @@ fn an_effective_rejoin_without_the_data_is_untrue() {
 #[test]
 fn a_write_must_follow_an_effective_restart_or_failover() {
     let restart = Action { admits: None, resumes: true, ..rejoin("n1", 100) };
-    let failover = Action { accepts: Some("0".parse().unwrap()), ..restart.clone() };
+    let failover = Action { accepts: Claim::read("0", None), ..restart.clone() };
     let judge = |actions: &[Action], first_write: u64| {
         let records = Records {
             writes: vec![write(1, "n1", first_write)],
@@ -232,4 +241,63 @@ fn a_recovery_that_is_late_or_never_ends_fails() {
     assert_violates(Requirement::BoundedTime, "took 2s, of 1s allowed", |it| {
         (served(it).at, it.periods[0].was_promised) = (2_050, false);
     });
+}
+
+/// Judges the loss of two writes, which ended at 25 and 35, under a vote and an outcome. Each is a loss,
+/// and perhaps a space and its extent.
+fn judge_claims(voted: &str, signed: &str) -> Option<Requirement> {
+    let read = |text: &str| {
+        let mut words = text.split(' ');
+        Claim::read(words.next().unwrap(), words.next()).unwrap()
+    };
+    let mut records = recovery();
+    records.periods[0].reported = None;
+    records.actions[0].accepts = Some(read(voted));
+    records.actions[0].signed = Some(read(signed));
+    check(&records, LIMIT).err().map(|it| it.requirement)
+}
+
+#[test]
+fn a_signed_loss_below_the_real_one_fails_whatever_the_vote_accepted() {
+    for voted in ["2", "unknown", "any"] {
+        assert_eq!(judge_claims(voted, "0"), Some(Requirement::SignedLoss));
+        assert_eq!(judge_claims(voted, "1"), Some(Requirement::SignedLoss));
+        assert_eq!(judge_claims(voted, "2"), None);
+    }
+}
+
+#[test]
+fn unknown_excuses_only_the_writes_since_the_stated_time() {
+    for lie in ["unknown since:530", "1+unknown since:540", "1 since:0"] {
+        assert_eq!(judge_claims(lie, "2"), Some(Requirement::AnnouncedLoss), "{lie}");
+        assert_eq!(judge_claims("any", lie), Some(Requirement::SignedLoss), "{lie}");
+    }
+    for truth in
+        ["unknown since:520", "1+unknown since:530", "unknown unbounded", "unknown unrelated"]
+    {
+        assert_eq!(judge_claims(truth, truth), None, "{truth}");
+    }
+    assert_eq!(Claim::read("unknown", Some("lately")), None);
+}
+
+#[test]
+fn an_emptied_majority_that_serves_has_lost_the_best_copy() {
+    assert_violates(Requirement::BestCopy, "lost although n1", |it| {
+        it.actions.clear();
+        served(it).keys.remove(&1);
+    });
+}
+
+#[test]
+fn an_interruption_excuses_an_inconclusive_outcome_and_no_false_one() {
+    let judge = |was_interrupted, effect| {
+        let mut records = recovery();
+        records.periods[0] =
+            Period { was_interrupted, was_promised: false, ..period(110, 300, &[1, 4, 5]) };
+        records.actions[0].outcome = Some((effect, 120));
+        check(&records, LIMIT).err().map(|it| it.requirement)
+    };
+    assert_eq!(judge(true, Effect::Inconclusive), None);
+    assert_eq!(judge(false, Effect::Inconclusive), Some(Requirement::TrueOutcome));
+    assert_eq!(judge(true, Effect::Ineffective), Some(Requirement::TrueOutcome));
 }

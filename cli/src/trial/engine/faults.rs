@@ -16,10 +16,10 @@ use super::{Condition, Trial};
 use crate::exit::Exit;
 use crate::lab::{Daemon, Host, Layout, Output};
 
-/// The time in which the agents notice a hung member.
-const NOTICE_MAX: Duration = Duration::from_secs(40);
+/// The time in which the agents notice a fault.
+pub(super) const NOTICE_MAX: Duration = Duration::from_secs(40);
 /// The time for which a gate is watched that is cut off, and so waits for an answer.
-const GATE_MAX: Duration = Duration::from_secs(6);
+pub(super) const GATE_MAX: Duration = Duration::from_secs(6);
 /// The time in which a connected gate refuses, or a start that has passed its gate ends.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
 
@@ -54,6 +54,27 @@ impl Trial<'_> {
         })
     }
 
+    /// Holds members, as an administrator would, and requires that they cannot be started.
+    pub(super) fn hold(&mut self, step: &Step) -> Checked {
+        let hosts = self.testbed.hosts_of(&step.members);
+        if hosts.is_empty() || !hosts.iter().all(|host| self.testbed.lab.is_on(*host)) {
+            self.skip(step, "a host is off");
+            return Ok(());
+        }
+        self.read_disks();
+        for host in &hosts {
+            let held =
+                self.testbed.lab.must(*host, "quorate agent hold --reason maintenance --wait");
+            held.map_err(|it| Violation {
+                requirement: Requirement::Procedure,
+                ..Violation::from(it)
+            })?;
+        }
+        self.testbed.held.extend(&hosts);
+        self.note_fault(Some(Event::HeldMember));
+        self.expect_closed_gates(&hosts, GATE_MAX, "under a hold").map(drop)
+    }
+
     /// Returns the host that `step` names, if its member runs.
     pub(super) fn running_host(&self, step: &Step) -> Option<Host> {
         let host = self.testbed.hosts_of(&step.members).first().copied();
@@ -78,7 +99,8 @@ impl Trial<'_> {
         }
         self.read_disks();
         if matches!(step.verb, Verb::Off | Verb::Lose) {
-            self.note_fault((hosts.len() == 3).then_some(Event::PowerLoss));
+            let is_total = hosts.len() == self.testbed.members().len();
+            self.note_fault(is_total.then_some(Event::PowerLoss));
             let lost = hosts.iter().filter(|_| step.verb == Verb::Lose);
             lost.for_each(|host| self.testbed.set_fate(*host, Fate::Lost));
             return self.testbed.power_off(&hosts);
@@ -98,6 +120,7 @@ impl Trial<'_> {
         }
         hosts.iter().try_for_each(|host| lab.kill_member(*host))?;
         if step.verb != Verb::Crash {
+            self.testbed.passed.clear();
             self.drop_forecast(step);
         }
         self.note_fault((step.verb != Verb::Crash).then_some(Event::DamagedMember));
@@ -105,17 +128,17 @@ impl Trial<'_> {
     }
 
     /// Returns whether the members' data and a coordinator's store outlast `verb` on `hosts`.
-    fn leaves_a_copy(&self, verb: Verb, hosts: &[Host]) -> bool {
+    pub(super) fn leaves_a_copy(&self, verb: Verb, hosts: &[Host]) -> bool {
         let testbed = &self.testbed;
-        let stays = |host: &Host| !hosts.contains(host) && testbed.fate(*host) == Fate::Kept;
-        let has_data =
-            testbed.members().iter().any(|(_, host)| stays(host) && testbed.is_intact(*host));
+        let (has_data, has_store) = testbed.copies_beside(hosts);
         if verb == Verb::Lose {
-            return has_data && testbed.coordinators.keys().any(stays);
+            return has_data && has_store;
         }
         let is_restorable =
             testbed.data_backup.is_some() && Traits::of(testbed.subject).restores_data();
-        has_data || is_restorable || !matches!(verb, Verb::Damage | Verb::Erase)
+        has_data
+            || is_restorable
+            || !matches!(verb, Verb::Damage | Verb::Erase | Verb::Empty | Verb::Foreign)
     }
 
     /// Destroys all dedicated coordinators but one.

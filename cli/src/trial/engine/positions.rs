@@ -1,12 +1,15 @@
-//! The steps about the members' positions: one lets a member fall behind, and one compares them.
+//! The steps about the members' positions: two let members fall behind, and one compares them.
 
 use std::time::Duration;
+
+use quorate_proto::pb::v1::{AgentState, MemberReading, ReadingSource};
 
 use super::super::event::Event;
 use super::super::page::Page;
 use super::super::step::{Step, Verb};
 use super::super::testbed::until;
 use super::super::violation::{Checked, Requirement, Violation};
+use super::faults::NOTICE_MAX;
 use super::{Condition, Trial};
 use crate::lab::{Host, WriteResult};
 use crate::output::time::now_ms;
@@ -19,15 +22,44 @@ const WRITE_MAX: Duration = Duration::from_secs(60);
 const READING_MAX: Duration = Duration::from_secs(30);
 /// The time that a reading is assumed to take, in milliseconds.
 const READING_MS: u64 = 1_000;
+pub(super) const NOT_CONNECTED: &str = "it needs all members to run and be connected";
 
 impl Trial<'_> {
+    pub(super) fn is_connected(&self) -> bool {
+        self.testbed.running().len() == self.testbed.members().len()
+            && self.cut.is_empty()
+            && self.hung.is_empty()
+    }
+
+    /// Lets a majority of the hosts reach only each other, until it has taken writes out of the sight of
+    /// `status`.
+    pub(super) fn hide(&mut self, step: &Step) -> Checked {
+        let hosts = self.testbed.hosts_of(&step.members);
+        if !self.is_connected() || hosts.len() < step.members.len() {
+            self.skip(step, NOT_CONNECTED);
+            return Ok(());
+        }
+        self.read_disks();
+        let writer = self.testbed.writer(&self.testbed.running());
+        let can_write = !self.testbed.subject.is_single_writer()
+            || writer.is_some_and(|it| hosts.contains(&it));
+        self.testbed.lab.partition(&hosts)?;
+        self.cut.extend(&hosts);
+        self.note_fault(Some(Event::HiddenMajority));
+        let is_hidden =
+            |name: &str| self.testbed.lab.host_of(name).is_some_and(|it| hosts.contains(&it));
+        let shows_them = |page: Page| {
+            page.members().any(|it| is_hidden(&it.member) && it.agent_state() == AgentState::Live)
+        };
+        until(NOTICE_MAX, || (!self.testbed.status().is_ok_and(shows_them)).then_some(()));
+        if can_write { self.write(&hosts) } else { Ok(()) }
+    }
+
     /// Drops the traffic of a member or of its whole host, until the others have gone on without it
     /// and their agents have reported that.
     pub(super) fn lag(&mut self, step: &Step) -> Checked {
-        let is_whole =
-            self.testbed.running().len() == 3 && self.cut.is_empty() && self.hung.is_empty();
-        let Some(host) = self.running_host(step).filter(|_| is_whole) else {
-            self.skip(step, "it needs three members that run and are connected");
+        let Some(host) = self.running_host(step).filter(|_| self.is_connected()) else {
+            self.skip(step, NOT_CONNECTED);
             return Ok(());
         };
         self.read_disks();
@@ -41,19 +73,39 @@ impl Trial<'_> {
         self.cut.push(host);
         self.note_fault(Some(Event::LaggingMember));
         let others = Vec::from_iter(self.testbed.running().into_iter().filter(|it| *it != host));
-        for _ in 0..MISSED {
-            self.write(&others)?;
-        }
-        let (written, lagging) = (now_ms(), self.testbed.lab.member(host));
-        let is_reported = |page: Page| {
-            let others = page.readings().filter(|it| Some(it.member.as_str()) != lagging);
-            let mut times =
-                others.filter_map(|it| it.position.and(crate::view::ms(it.measured.as_ref())));
-            times.any(|time| time > written + READING_MS).then_some(written)
+        let before = self.running_readings(&others);
+        self.testbed.reported = self.advance(&others, 1)?;
+        let after = self.running_readings(&others);
+        let is_passed = |old: &MemberReading| {
+            after.iter().any(|new| new.member == old.member && new.position > old.position)
         };
-        self.testbed.reported =
-            until(READING_MAX, || self.testbed.status().ok().and_then(is_reported));
+        self.testbed.passed = before.into_iter().filter(is_passed).collect();
         Ok(())
+    }
+
+    /// Returns the readings with a position that `status` shows of the members that run on `hosts`.
+    fn running_readings(&self, hosts: &[Host]) -> Vec<MemberReading> {
+        let page = self.testbed.status().unwrap_or_default();
+        let is_wanted = |it: &MemberReading| {
+            it.source() == ReadingSource::Running
+                && it.position.is_some()
+                && self.testbed.lab.host_of(&it.member).is_some_and(|host| hosts.contains(&host))
+        };
+        page.readings().filter(is_wanted).collect()
+    }
+
+    /// Makes some writes on `hosts`, and returns the time of the last once `count` of their agents have
+    /// reported a later reading.
+    pub(super) fn advance(&self, hosts: &[Host], count: usize) -> Checked<Option<u64>> {
+        for _ in 0..MISSED {
+            self.write(hosts)?;
+        }
+        let written = now_ms();
+        Ok(until(READING_MAX, || {
+            let mut later = self.running_readings(hosts);
+            later.retain(|it| crate::view::ms(it.measured.as_ref()) > Some(written + READING_MS));
+            (later.len() >= count).then_some(written)
+        }))
     }
 
     /// Waits until one of `hosts` has acknowledged a write.

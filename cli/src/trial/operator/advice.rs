@@ -2,31 +2,25 @@
 
 use std::time::Duration;
 
-use quorate_proto::pb::v1::GetProposalResponse;
+use quorate_proto::pb::v1::{AgentState, GetProposalResponse};
 use quorate_proto::planner::When;
-use quorate_proto::shell;
 
-use super::super::checker::Keys;
 use super::super::event::Event;
 use super::super::page::{Advice, Operation, Page};
 use super::super::printed::{self, Remedy};
-use super::super::testbed::{COMMAND_MAX, Disk, Fate};
+use super::super::testbed::{COMMAND_MAX, Fate};
 use super::super::violation::{Checked, Part};
 use super::guided::Route;
 use super::{Goal, Operator, attests_staying_off, by_another};
 use crate::lab::Host;
 use crate::view::settlement::AGENT_OPTION;
 
-/// The time that a member with intact data gets to come back, before its data is given up.
-const START_MAX: Duration = Duration::from_secs(45);
 /// The time that a running member gets to answer, or the agents to restart it.
 const AUTOMATION_MAX: Duration = Duration::from_secs(20);
 /// The time that members which do not participate get to form a quorum.
 const ELECTION_MAX: Duration = Duration::from_secs(60);
 /// The time for which a person tries to have a disk read, before following the advice without it.
 const DISK_MAX: Duration = Duration::from_secs(15);
-/// How long a person watches a start that waits at its gate.
-const GATE_MAX: Duration = Duration::from_secs(10);
 
 impl Operator<'_, '_> {
     /// Runs the first step on `page` whose conditions hold, and returns whether there was one.
@@ -80,57 +74,45 @@ impl Operator<'_, '_> {
         let (command, lab) = (step.command.as_str(), &self.testbed.lab);
         let host = step.member.as_deref().and_then(|member| lab.host_of(member));
         let on = host.filter(|host| lab.is_on(*host));
-        let intact = on.filter(|host| self.testbed.is_intact(*host));
+        let notes = on.map(|host| self.notes_on(host)).unwrap_or_default();
         let grows = goal == Goal::Whole;
         let taken = match step.operation {
             // Agents start with their hosts, and a new host gets a new key.
             Operation::RunAgent | Operation::Enrol | Operation::LookAgain => None,
-            // This operator holds a member only after a start has not helped, and then goes on.
-            Operation::StartMember
-                if step.applies(When::AfterRelease)
-                    && page
-                        .advice()
-                        .iter()
-                        .any(|it| matches!(it.operation, Operation::Hold | Operation::Declare)) =>
-            {
-                None
-            }
             Operation::StartMember => {
-                if let Some(host) = intact.filter(|it| !self.has_waited(&it.to_string(), START_MAX))
-                {
-                    *is_starting = true;
-                    self.start(host, command);
+                if let Some(host) = on {
+                    *is_starting |= self.start(page, step, host)?;
                 }
                 None
             }
             Operation::Vote => Some(self.vote(page, step)),
-            // A restart is no use to a member without its data.
             Operation::Inspect if step.applies(When::IfHung) => {
-                (intact.is_some() && self.unblock(command)?).then_some(Ok(true))
+                (notes.was_running && self.unblock(command)?).then_some(Ok(true))
             }
             Operation::Inspect => Some(self.unblock(command)),
             Operation::Restart => {
-                let hangs = intact.is_some_and(|host| lab.member_runs(host));
-                (hangs && self.has_waited(&format!("restart of {on:?}"), AUTOMATION_MAX)).then(
-                    || {
-                        self.waits.clear();
-                        Ok(self.attempt(Host::WORKSTATION, command, Some(Part::Start))?.is_some())
-                    },
-                )
+                let runs = notes.was_running || (on.is_some() && !step.applies(When::IfHung));
+                (runs && self.has_waited(&format!("restart of {on:?}"), AUTOMATION_MAX))
+                    .then(|| self.restart(command))
             }
             Operation::Collect => Some(self.recover_coordinators(command, page.first_command())),
             Operation::Join => {
                 let lost = host.filter(|host| grows && self.testbed.fate(*host) != Fate::Kept);
                 lost.map(|host| self.replace_host(host, command).map(|()| true))
             }
+            // A short action would end unseen, and escape the fault that waits for it.
+            Operation::Follow if self.testbed.interruption.is_some() => Some(Ok(false)),
             Operation::Follow => Some(self.watch(page, command)),
-            Operation::Reissue | Operation::Abandon => {
-                Some(self.try_once(Host::WORKSTATION, command))
-            }
+            Operation::Reissue => self.may_reissue(page).then(|| {
+                self.has_reissued = true;
+                self.try_once(Host::WORKSTATION, command)
+            }),
+            Operation::Abandon => Some(self.abandon(on, command)),
             // The steps below give data up, and are for when a start does not help.
             _ if *is_starting => None,
             Operation::Copy => {
-                let empty = on.filter(|_| intact.is_none() && (grows || !page.is_calm()));
+                let empty = on
+                    .filter(|_| notes.needs_copy(page, step.name()) && (grows || !page.is_calm()));
                 empty.map(|host| self.copy_primary(host, command).map(|()| true))
             }
             Operation::Failover | Operation::Isolate => {
@@ -141,6 +123,11 @@ impl Operator<'_, '_> {
             }
             Operation::Hold => on.map(|host| self.try_once(host, command)),
             Operation::Declare | Operation::Start => Some(self.declare(page, step)),
+            // The reading of its disk may yet show that the member needs a copy first.
+            Operation::Unisolate if on.is_some() && !page.has_read(step.name()) => {
+                let is_due = grows && self.has_waited(&format!("disk of {on:?}"), DISK_MAX);
+                on.filter(|_| is_due).map(|host| self.rejoin(host, step))
+            }
             Operation::Rejoin | Operation::Readmit | Operation::Unisolate => {
                 on.filter(|_| grows).map(|host| self.rejoin(host, step))
             }
@@ -153,7 +140,7 @@ impl Operator<'_, '_> {
     }
 
     /// Runs `command` once, and returns whether it was accepted.
-    fn try_once(&mut self, host: Host, command: &str) -> Checked<bool> {
+    pub(super) fn try_once(&mut self, host: Host, command: &str) -> Checked<bool> {
         Ok(self.attempt(host, command, None)?.is_some())
     }
 
@@ -183,29 +170,15 @@ impl Operator<'_, '_> {
         Ok(true)
     }
 
-    /// Starts a member that does not run. A refusal only explains a later failure.
-    fn start(&mut self, host: Host, command: &str) {
-        if self.testbed.lab.member_runs(host) {
-            return;
-        }
-        let output = self.run(host, command, GATE_MAX);
-        if output.code.is_some_and(|code| code != 0) {
-            let cause = format!("`{command}` failed on {host}: {}", printed::gist(&output.text()));
-            self.setback = Some((cause, Some(Part::Start)));
-        }
-    }
-
-    /// Opens a declaration or a start. If its survivor has no data, it restores a backup.
+    /// Opens a declaration or a start. If the page shows no data within reach, it restores a backup.
     fn declare(&mut self, page: &Page, step: &Advice) -> Checked<bool> {
         let mut command = step.command.clone();
         let survivor = step.member.as_deref().and_then(|member| self.testbed.lab.host_of(member));
-        let has_data = self
-            .testbed
-            .members()
-            .iter()
-            .any(|(_, host)| self.testbed.lab.is_on(*host) && self.testbed.is_intact(*host));
+        let mut live = page.members().filter(|it| it.agent_state() == AgentState::Live);
+        let restores =
+            self.testbed.data_backup.is_some() && live.all(|it| page.shows_no_data(&it.member));
         let stays_off = step.offers_staying_off() && attests_staying_off(step.member.as_deref());
-        if step.operation == Operation::Declare && has_data {
+        if step.operation == Operation::Declare && !restores {
             match self.route(page.first_command()) {
                 Route::Guided(named) => {
                     return self.declare_dead(named, None, stays_off).map(|()| true);
@@ -214,7 +187,7 @@ impl Operator<'_, '_> {
                 Route::Manual => {}
             }
         }
-        if let Some(host) = survivor.filter(|_| !has_data) {
+        if let Some(host) = survivor.filter(|_| restores) {
             let listed = self.insist(host, self.next(&step.why, "data list")?)?;
             let dry_run = self.next(&listed, "proposal create")?;
             self.make_true(dry_run)?;
@@ -232,42 +205,6 @@ impl Operator<'_, '_> {
             self.note_attestation(&command);
         }
         Ok(true)
-    }
-
-    /// Proposes that a member comes back, after moving its data aside if the advice says so.
-    fn rejoin(&mut self, host: Host, step: &Advice) -> Checked<bool> {
-        let is_stopped = !self.testbed.lab.member_runs(host);
-        if is_stopped && step.applies(When::AfterDataMoved) {
-            self.move_data_aside(host)?;
-        } else if is_stopped && step.operation == Operation::Rejoin {
-            // Its agent moves the data, which no longer counts as a copy.
-            self.testbed.disks.insert(host, Disk::Empty);
-        }
-        self.attempt(Host::WORKSTATION, &step.command, Some(Part::Join))?;
-        Ok(true)
-    }
-
-    fn move_data_aside(&mut self, host: Host) -> Checked {
-        let data = shell::command([self.testbed.lab.data(host)]);
-        let entries = format!("find {data} -mindepth 1 -maxdepth 1 ! -name '.quorate-*'");
-        let aside = format!("[ ! -d {data} ] || {entries} -exec mv -t \"$(mktemp -d)\" {{}} +");
-        self.testbed.lab.must(host, &aside)?;
-        self.testbed.disks.insert(host, Disk::Empty);
-        Ok(())
-    }
-
-    /// Gives a standby without usable data a copy of the primary's.
-    fn copy_primary(&mut self, host: Host, command: &str) -> Checked {
-        self.move_data_aside(host)?;
-        let output = self.run(host, command, COMMAND_MAX);
-        if output.is_success() {
-            self.testbed.disks.insert(host, Disk::Intact(Keys::new()));
-            self.waits.remove(&host.to_string());
-        } else {
-            self.setback =
-                Some((format!("`{command}` failed: {}", printed::gist(&output.text())), None));
-        }
-        Ok(())
     }
 
     /// Shows what a proposal waits for, and runs the first remedy that is safe.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::super::event::Event;
 use super::super::printed;
-use super::super::testbed::{Disk, Fate};
+use super::super::testbed::Fate;
 use super::super::violation::Checked;
 use super::Operator;
 use crate::lab::{Daemon, Host, Layout, MEMBERS, NETWORK};
@@ -19,7 +19,7 @@ impl Operator<'_, '_> {
         let host = lab.add_host(lab.member(old), None)?;
         let request = request.replace("HOST", &lab.address(host).to_string());
         let request = request.replace("PORT", &self.testbed.subject.port().to_string());
-        self.testbed.disks.insert(host, Disk::Empty);
+        self.note_blank(host);
         let approved = self.join(host, &request.replace("DIR", INSTALLED))?;
         self.testbed.events.insert(Event::ReplacedHost);
         // A former host blocks automatic failovers until operators attest that it is off.

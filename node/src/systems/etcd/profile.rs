@@ -13,10 +13,14 @@ use crate::profile::{
 };
 
 const TEST: &str = r#"
-write = "ETCDCTL_API=3 etcdctl --endpoints {address} --command-timeout 3s put test/{key} ."
-read = '''
-keys=$(ETCDCTL_API=3 etcdctl --endpoints {address} get test/ --prefix --keys-only --consistency s) &&
-echo "$keys" | cut -d / -f 2'''
+write = "ETCDCTL_API=3 etcdctl --endpoints {address} --command-timeout 3s put test/{key} {key}"
+overwrite = "ETCDCTL_API=3 etcdctl --endpoints {address} --command-timeout 3s put test/{key} '{key} 2'"
+delete = "ETCDCTL_API=3 etcdctl --endpoints {address} --command-timeout 3s del test/{key}"
+read = "ETCDCTL_API=3 etcdctl --endpoints {address} get test/ --prefix --print-value-only --consistency s"
+foreign = '''
+tool=$(command -v etcdutl || echo etcdctl) && new=$(mktemp -d)/data &&
+ETCDCTL_API=3 $tool snapshot restore {data}/member/snap/db --skip-hash-check --data-dir $new &&
+rm -r {data}/member && mv $new/member {data}/'''
 "#;
 
 pub(crate) fn profile() -> Profile {

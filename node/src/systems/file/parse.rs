@@ -33,7 +33,7 @@ const KEYS: &[(&str, &str)] = &[
     ("alone", "before arguments after restart new_history cold_start before_return detect"),
     ("first", "before arguments after"),
     ("join", "before arguments on_survivor after keeps_data"),
-    ("test", "create command setup write read"),
+    ("test", "create command setup write read overwrite delete foreign"),
 ];
 /// The longest command. Linux passes at most 128 KiB in one argument, and quoting adds to the text.
 const SCRIPT_BYTES_MAX: usize = 16 << 10;
@@ -440,12 +440,22 @@ fn test_commands(test: &Section<'_>) -> Parsed<TestCommands> {
         return Err(test.refuse("write", "it must write {key}, which differs for every write"));
     }
     let read = test.script("read", OF_MEMBER)?;
+    let change = |name: &'static str| -> Parsed<_> {
+        let script = test.script(name, OF_WRITE)?;
+        if script.as_ref().is_some_and(|it| !it.uses("key")) {
+            return Err(test.refuse(name, "it must change {key}, and no other key"));
+        }
+        Ok(script)
+    };
     Ok(TestCommands {
         create: test.script("create", OF_MEMBER)?,
         command: test.script("command", OF_MEMBER)?,
         setup: test.script("setup", OF_MEMBER)?,
         write,
         read: test.need("read", read, "add a command that prints every key, one a line")?,
+        overwrite: change("overwrite")?,
+        delete: change("delete")?,
+        foreign: test.script("foreign", OF_MEMBER)?,
     })
 }
 

@@ -69,8 +69,14 @@ pub struct TestCommands {
     pub setup: Option<Script>,
     /// Writes `{key}`, and exits with 0 only if the write was acknowledged.
     pub write: Script,
-    /// Prints every key, one a line.
+    /// Prints every key, one a line. A space and a 2 follow a key that was overwritten.
     pub read: Script,
+    /// Gives the existing `{key}` the value 2.
+    pub overwrite: Option<Script>,
+    /// Deletes `{key}`.
+    pub delete: Option<Script>,
+    /// Turns a stopped member's data into that of another cluster.
+    pub foreign: Option<Script>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]

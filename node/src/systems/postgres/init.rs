@@ -89,9 +89,15 @@ pub(super) fn test_recipe() -> TestRecipe {
         commands: format!(
             r#"
 create = "umask 077 && echo test >/var/lib/postgresql/password"
-setup = "{sql} 'CREATE TABLE IF NOT EXISTS writes (key bigint PRIMARY KEY)'"
+setup = "{sql} 'CREATE TABLE IF NOT EXISTS writes (key bigint PRIMARY KEY, value int)'"
 write = "{sql} 'INSERT INTO writes VALUES ({{key}})'"
-read = "{sql} 'SELECT key FROM writes'"
+overwrite = "{sql} 'UPDATE writes SET value = 2 WHERE key = {{key}}'"
+delete = "{sql} 'DELETE FROM writes WHERE key = {{key}}'"
+read = "{sql} 'SELECT key, value FROM writes' -F ' '"
+foreign = '''
+find {{data}}/ -mindepth 1 -delete && sh /etc/quorate/agent/setup-member.sh primary &&
+sed -i /^synchronous_standby_names/d {{data}}/postgresql.conf &&
+echo 'CREATE TABLE writes (key bigint, value int)' | {folder}postgres --single -D {{data}} postgres'''
 "#
         ),
     }

@@ -1,0 +1,107 @@
+//! The test's own part in a recovery: it sees each page that the operator reads, checks the positions of
+//! stopped members, and injects the fault that waits for an action.
+
+use quorate_attest::remediation::Kind;
+use quorate_proto::pb::v1::{MemberReading, ReadingSource};
+
+use super::event::Event;
+use super::page::Page;
+use super::step::Interruption;
+use super::testbed::{Fate, Testbed};
+use super::violation::{Checked, Requirement, Violation};
+use crate::lab::{Daemon, Host};
+use crate::output::time::now_ms;
+use crate::view::{last, ms};
+
+impl Testbed<'_> {
+    /// Requires that the first reading of a disk is above a position that its member had passed.
+    pub(super) fn check_stopped_positions(&mut self, page: &Page) -> Checked {
+        page.readings().try_for_each(|reading| check_stopped(&mut self.passed, &reading))
+    }
+
+    /// Injects the waiting fault if `page` shows an action under way, and returns whether it did.
+    pub(super) fn interrupt(&mut self, page: &Page) -> Checked<bool> {
+        let Some((fault, host)) = self.interruption.zip(self.executor(page)) else {
+            return Ok(false);
+        };
+        match fault {
+            Interruption::Reboot => {
+                self.power_off(&[host])?;
+                self.lab.boot(host)?;
+            }
+            Interruption::Lose if self.copies_beside(&[host]) != (true, true) => return Ok(false),
+            Interruption::Lose => {
+                self.set_fate(host, Fate::Lost);
+                self.power_off(&[host])?;
+                self.boot_last_copies()?;
+            }
+            Interruption::CrashCoordinators => {
+                let lab = &self.lab;
+                let on =
+                    Vec::from_iter(self.coordinators.keys().copied().filter(|it| lab.is_on(*it)));
+                on.iter().try_for_each(|it| lab.kill_daemon(*it, Daemon::Coordinator))?;
+                on.iter().try_for_each(|it| lab.start_daemon(*it, Daemon::Coordinator))?;
+                self.reported = None;
+            }
+        }
+        (self.interruption, self.interrupted) = (None, Some(now_ms()));
+        self.events.insert(Event::InterruptedRecovery);
+        Ok(true)
+    }
+
+    /// Returns the host that executes a decision, unless that is a mere restart.
+    fn executor(&self, page: &Page) -> Option<Host> {
+        let decision = page.decision().filter(|it| it.kind != Kind::Restart.as_str())?;
+        let execution = decision.executions.iter().find(|it| it.claimed && !it.terminal)?;
+        self.lab.host_of(last(&execution.agent)).filter(|host| self.lab.is_on(*host))
+    }
+}
+
+/// Compares `reading`, if it is of a disk, with its member's entry in `passed`, and removes that.
+fn check_stopped(passed: &mut Vec<MemberReading>, reading: &MemberReading) -> Checked {
+    let is_earlier = |it: &MemberReading| {
+        it.member == reading.member && ms(it.measured.as_ref()) < ms(reading.measured.as_ref())
+    };
+    let position = reading.position.filter(|_| reading.source() == ReadingSource::Disk);
+    let Some((position, at)) = position.zip(passed.iter().position(is_earlier)) else {
+        return Ok(());
+    };
+    // Position 0 means no data, as during a resync.
+    let Some(floor) = passed.remove(at).position.filter(|floor| (1..=*floor).contains(&position))
+    else {
+        return Ok(());
+    };
+    let cause = format!(
+        "the stopped position of {} is {position}, although it took further writes after {floor}",
+        reading.member
+    );
+    Err(Violation::new(Requirement::Position, cause))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stopped_position_that_is_always_1_fails() {
+        let reading = |source: ReadingSource, position, seconds| {
+            let mut reading = MemberReading {
+                source: source.into(),
+                position: Some(position),
+                ..MemberReading::default()
+            };
+            reading.measured.get_or_insert_default().seconds = seconds;
+            reading
+        };
+        let judge = |source, position, seconds| {
+            let mut passed = vec![reading(ReadingSource::Running, 5, 100)];
+            check_stopped(&mut passed, &reading(source, position, seconds))
+                .err()
+                .map(|it| it.requirement)
+        };
+        assert_eq!(judge(ReadingSource::Disk, 1, 110), Some(Requirement::Position));
+        assert_eq!(judge(ReadingSource::Disk, 6, 110), None);
+        assert_eq!(judge(ReadingSource::Disk, 1, 90), None);
+        assert_eq!(judge(ReadingSource::Memory, 5, 110), None);
+    }
+}
