@@ -72,6 +72,17 @@ impl Deployment {
         wait_until("an agent probes", TIMEOUT, || self.agent_log(member).contains("seen"));
     }
 
+    /// Waits until each of the running `agents` has seen `member` up, because only then does its probe count.
+    /// Older releases confirm no probe.
+    pub fn await_seen_up(&self, agents: &[&str], member: &str) {
+        for agent in agents {
+            let folder = self.path(&format!("agent-{agent}"));
+            wait_until("an agent confirms its probe", TIMEOUT, || {
+                !folder.join("data/checks.state").exists() || is_probe_confirmed(&folder, member)
+            });
+        }
+    }
+
     /// Returns the path of a member's `agent.toml`.
     #[must_use]
     pub fn agent_config(&self, member: &str) -> PathBuf {

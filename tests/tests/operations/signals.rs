@@ -76,6 +76,8 @@ fn the_alert_rules_of_the_guarded_system_pass_their_tests() {
 fn a_restarted_validator_closes_by_its_process_height_and_peers() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut guarded = Guarded::start(&binary::quorate(), dir.path(), neo::Options::default());
+    let names = [0, 1, 2, 3].map(|at| guarded.network.validator(at).name.as_str());
+    guarded.deployment.await_seen_up(&names, names[3]);
     guarded.network.kill(3);
     let close = ["incident", "close", "s35-n4-1", "--reason", "restarted"];
     let open = || {

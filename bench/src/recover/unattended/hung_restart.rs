@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, Result};
 use quorate_harness::poll;
-use quorate_harness::redis::Guarded;
+use quorate_harness::redis::{Guarded, MEMBERS};
 
 use super::Scenario;
 
@@ -18,6 +18,7 @@ fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
 
 /// Freezes `n2`, and returns the time until its replacement answers. Blocks the thread.
 pub(in crate::recover) fn recover(guarded: &Guarded) -> Result<Duration> {
+    guarded.deployment.await_seen_up(&MEMBERS, "n2");
     let frozen = guarded.deployment.pid("n2");
     guarded.freeze("n2");
     let begin = Instant::now();
