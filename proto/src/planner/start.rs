@@ -5,7 +5,7 @@ use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
-use quorate_attest::reading::{ReadingNote, Source};
+use quorate_attest::reading::{ReadingNote, Source, weigh};
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::wording::DiskProblem;
@@ -371,11 +371,20 @@ impl<'a> Start<'a> {
                 && self.can_start(member)
                 && self.exclusion(survivor, member).is_none()
         });
+        // A member's last running reading may be a moment older than its mark.
+        let are_read = state.members.iter().all(Member::has_disk);
+        let loss = if !keeps_all {
+            state.loss(survivor, log)
+        } else if self.kind == StartKind::Cold && are_read {
+            weigh::by_marks(&state.answers.readings, &survivor.id)
+        } else {
+            Loss::NONE
+        };
         Ok(StartPlan {
             survivor: survivor.id.clone(),
             runner_up: state.best_survivor(joiners, log).map(|member| member.id.clone()),
             parts,
-            loss: if keeps_all { Loss::NONE } else { state.loss(survivor, log) },
+            loss,
         })
     }
 }

@@ -45,6 +45,7 @@ mod lagging;
 mod late_undo;
 mod late_vote;
 mod lone_signer;
+mod losses;
 mod missed_bans;
 mod offline;
 mod old_majority;
@@ -182,6 +183,7 @@ pub const ALL: &[Scene] = &[
     scene("same-survivor", "a survivor loses the member that rejoined it", second_choice::same_survivor),
     scene("first-start", "a cluster is founded at the second attempt, and once more", starts::first),
     scene("cold-start", "one power cut follows another, a survivor fails, and then hosts are lost", starts::cold),
+    scene("losses", "a declaration is weighed and voted on older, emptied or exchanged disks", losses::play),
     scene("unsafe-start", "a start is ordered in a system without one, or beside a better disk", whole_cluster::starts),
     scene("interrupted", "the coordinators are recovered while a declaration waits", interrupted::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),

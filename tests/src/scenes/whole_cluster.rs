@@ -402,6 +402,24 @@ fn histories(chance: &mut Seed) -> Vec<String> {
         }
     }
 
+    for (accepted, is_adopted) in [("accept-loss unknown", false), ("accept-loss any", true)] {
+        let (mut restored, _) = Case::harmless(Kind::DeclareDead);
+        restored.params.push(accepted.to_owned());
+        for members in [&mut restored.before, &mut restored.after] {
+            name(members, "a");
+            members[0].1.history = "b".parse().ok();
+        }
+        restored.kept = Some(restored.before[0].1.clone());
+        let outcome = restored.run(chance);
+        let after = outcome.told.after.as_deref().unwrap_or_default();
+        if outcome.started.is_some() != is_adopted
+            || after.contains("cluster.loss-extent value unrelated") != is_adopted
+        {
+            let effect = outcome.effect;
+            violations.push(format!("last-copy: unrelated data is {effect} with {accepted}"));
+        }
+    }
+
     let (mut just_lost, _) = Case::harmless(Kind::DeclareDead);
     for members in [&mut just_lost.before, &mut just_lost.after] {
         members[1..].fill(stopped(Source::Running, Role::Follower, FULL));
@@ -426,6 +444,7 @@ fn rejoins(chance: &mut Seed) -> Vec<String> {
                 reading.history = "a".parse().ok();
             }
             case.before[0].1.history = history.parse().ok();
+            case.params.extend((history == "b").then(|| "accept-loss any".to_owned()));
             let outcome = Case { joined, ..case }.run(chance);
             let loss = stated_loss(&outcome);
             if loss != Some(expected) {

@@ -1,8 +1,9 @@
 //! Turns the planner's start into one that can be shown and proposed.
 
 use quorate_attest::id::{Digest, MemberId};
-use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, Loss};
+use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, Extent, Loss};
 use quorate_attest::proposal::Param;
+use quorate_attest::reading::weigh;
 use quorate_attest::start::{START_PARAM, StartKind};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::planner::{
@@ -36,6 +37,8 @@ pub struct Plan {
     pub members: Vec<Part>,
     /// The data that is lost.
     pub loss: Loss,
+    /// The extent of the loss's unknown part.
+    pub extent: Option<Extent>,
     /// The members that have yet to be stopped and read. Until then the plan may change.
     pub pending: Vec<String>,
     /// The best of the members that join, in case the survivor fails its preflight.
@@ -103,12 +106,20 @@ impl Plan {
             });
         }
         let declare = declare.looked_up(&state.answers.facts)?;
-        Ok(Self { kind, survivor, members, loss, pending, runner_up, declare })
+        let is_left_behind = log.history.is_left_behind(&state.id, &survivor);
+        let weighed = weigh::surviving(&state.answers.readings, &survivor, is_left_behind);
+        let extent = weighed.extent.filter(|_| loss.has_unknown);
+        Ok(Self { kind, survivor, members, loss, extent, pending, runner_up, declare })
     }
 
     /// Returns whether it gives up no member and no data.
     pub fn is_lossless(&self) -> bool {
         self.declare.dead.is_empty() && self.loss == Loss::NONE
+    }
+
+    /// Describes its loss with the extent.
+    pub(crate) fn describe_loss(&self) -> String {
+        self.extent.unwrap_or(Extent::Unbounded).describe(self.loss)
     }
 
     /// Returns the parameters of its proposal.

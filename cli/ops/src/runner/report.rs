@@ -133,6 +133,8 @@ pub struct StartView {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub accept_loss: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
+    pub loss_extent: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
     pub proposal: Option<String>,
     /// The commands of the operators who may still approve, if more approvals are needed.
     pub votes: Vec<String>,
@@ -150,7 +152,7 @@ impl StartView {
         let lost = if *loss == Loss::NONE {
             "No data is lost".to_owned()
         } else {
-            format!("DATA MAY BE LOST: {loss}")
+            format!("DATA MAY BE LOST: {}", plan.describe_loss())
         };
         let summary = if *kind == StartKind::First {
             format!(
@@ -166,6 +168,7 @@ impl StartView {
             member: Some(survivor.to_string()),
             members: plan.members.clone(),
             accept_loss: Some(loss.to_string()),
+            loss_extent: plan.extent.map(|extent| extent.to_string()),
             ..Self::default()
         }
     }

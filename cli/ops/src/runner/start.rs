@@ -7,7 +7,7 @@ use quorate_attest::charter::{Charter, WORK_MAX, WORK_PARAM};
 use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::Span;
-use quorate_attest::preflight::Preflight;
+use quorate_attest::preflight::{ACCEPTED_EXTENT_CHECK, AcceptedLoss, Extent, Preflight};
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
@@ -259,7 +259,10 @@ impl Start<'_> {
             }
             let is_ready = plan.pending.is_empty();
             ready = is_ready.then(|| ready.unwrap_or_else(Instant::now));
-            let is_planned = |text: &Proposal| params.iter().all(|it| text.param.contains(it));
+            let is_planned = |text: &Proposal| {
+                params.iter().all(|it| text.param.contains(it))
+                    && plan.extent.is_none_or(|it| Extent::accepted(&text.param).covers(it))
+            };
             let open = state.open_starts();
             let awaited = match open.iter().find(|(text, _)| is_planned(text)) {
                 None if is_ready || open.is_empty() => {
@@ -306,6 +309,13 @@ impl Start<'_> {
         if let Some(loss) = measured.and_then(|it| it.loss).filter(|_| !plan.is_lossless()) {
             plan.loss.known = plan.loss.known.max(loss.known);
         }
+        let is_wider =
+            |it: &&Preflight| it.unmet().any(|check| check.name == ACCEPTED_EXTENT_CHECK);
+        let wider = measured.filter(is_wider).and_then(Preflight::extent);
+        plan.extent = plan.extent.map(|own| wider.map_or(own, |wider| own.or(wider)));
+        if plan.extent == Some(Extent::Unrelated) {
+            return Err(self.unrelated(plan));
+        }
         let mut params = plan.params()?;
         for typed in &self.args.params {
             params.push(parse_param(typed)?);
@@ -329,6 +339,8 @@ impl Start<'_> {
         let reason = sentence("--reason", &reason, charter)?;
         let mut draft = Draft::new(Kind::DeclareDead, target, cluster.clone(), reason);
         draft.params = params;
+        let accepted = AcceptedLoss::UpTo(plan.loss);
+        draft.params.extend(plan.extent.and_then(|extent| extent.param(charter, accepted)));
         add_default_method(&mut draft, charter);
         loop {
             let proposal = open_draft(draft.clone(), charter, proposer(session)?)?;
@@ -383,7 +395,11 @@ impl Start<'_> {
             return Ok(());
         }
         warn_of_attestations(proposal, self.console);
-        let act = format!("a cold start from {} with a data loss of {}", plan.survivor, plan.loss);
+        let act = format!(
+            "a cold start from {} with a data loss of {}",
+            plan.survivor,
+            plan.describe_loss()
+        );
         let (danger, cluster) = (Danger::Irreversible, self.cluster.to_string());
         let question = Question { danger, cluster, act, impact, answering: None };
         // The plan takes over the evidence of an open start, which this operator may not have read.
@@ -447,6 +463,23 @@ impl Start<'_> {
         .with("rule", "preflight")
         .with("proposal", &shown.id)
         .help(format!("correct that and run this command again{}", second.unwrap_or_default()))
+    }
+
+    /// Refuses a start on unrelated data, which only a declaration adopts.
+    fn unrelated(&self, plan: &Plan) -> Failure {
+        let survivor = &plan.survivor;
+        let mut adopt = shell::quorate("proposal create declare-dead")
+            .option("--cluster", &self.cluster)
+            .option("--survivor", survivor);
+        for other in plan.members.iter().filter(|it| it.member != survivor.as_str()) {
+            adopt = adopt.option("--dead", format!("{}=stop", other.member));
+        }
+        let adopt = adopt.option("--accept-loss", Extent::Unrelated).option("--reason", "WHY");
+        let message = format!("the data of {survivor} is unrelated to the cluster's");
+        Failure::known(ErrorCode::RuleRefused, message).with("rule", "preflight").help(format!(
+            "mount the right volume, or choose another --member. To adopt this data, hold the other \
+             members with `quorate agent hold`, and run `{adopt} --approve`"
+        ))
     }
 
     /// Reports on a cluster in which no member has to start alone.

@@ -120,7 +120,12 @@ pub fn by_marks(all: &ClusterReadings, survivor: &MemberId) -> Loss {
 /// stop below its mark, in the middle of a record that it never acknowledged.
 pub fn by_damage(all: &ClusterReadings, kept: &Reading) -> Loss {
     let mut damaged = all.clone();
-    damaged.retain(|member| is_damaged(all, member));
+    // Older data is not classed as rolled back while it follows, but a promotion would make it lead.
+    let is_older = |member: &MemberId| {
+        let position = all.of(member).and_then(|note| note.reading.position);
+        position.is_some() && all.mark(member).is_some_and(|mark| mark.flushed > position)
+    };
+    damaged.retain(|member| is_damaged(all, member) || is_older(member));
     // A writer that waits for copies has acknowledged nothing that fewer members held.
     let notes = all.iter().filter_map(|(_, note)| note);
     let writers = notes.filter(|note| note.reading.role == Some(Role::Writer));

@@ -24,3 +24,9 @@ fn cold_starts_keep_the_newest_data_and_go_on_without_a_failed_or_absent_member(
 fn a_restart_that_was_decided_before_the_hold_does_not_block_a_cold_start() {
     run("restart_in_slot");
 }
+
+#[test]
+#[ignore = "two minutes; needs python3 and jq"]
+fn a_cold_start_on_older_disks_states_its_loss_and_needs_a_second_operator() {
+    run("older");
+}

@@ -16,15 +16,16 @@ eventually says 'disk of n3 has not been read.*rejoin member:n3 .*--dry-run' quo
 quorate proposal create rejoin member:n3 --reason test --dry-run || true
 eventually says 'n3 holds the data of another cluster, so do not start it' quorate status
 holds 'all(.recovery[].next[]; .action != "start-member")' status
-rejoin 3
+eventually refused 'give --accept-loss unrelated' quorate proposal create rejoin member:n3 --reason test
+eventually opens rejoin member:n3 --accept-loss unrelated
 # A voter sees the loss before the confirmation.
 shows_loss() {
     exits 6 quorate vote approve "$ID" --context chen &&
-        has 'n3 was last read at position 2, in a history .*data loss unknown: n3 may hold data'
+        has 'n3 was last read at position 2, in a history .*data loss unrelated: n3 holds data'
 }
 eventually shows_loss
 decide
-eventually recorded 3 'data loss unknown'
+eventually recorded 3 'data loss unrelated'
 [ "$(log_of 3)" = 'founded one' ]
 
 hold 2

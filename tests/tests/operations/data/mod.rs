@@ -65,6 +65,13 @@ fn the_loss_of_a_backup_from_before_a_declaration_counts_from_the_fork() {
 }
 
 #[test]
+#[ignore = "four minutes; needs etcd and etcdctl"]
+fn a_snapshot_that_was_restored_by_hand_on_one_or_all_members_is_adopted_by_a_declaration() {
+    run("etcd_adopt", "RESTORED=1");
+    run("etcd_adopt", "RESTORED='1 2 3'");
+}
+
+#[test]
 #[ignore = "two minutes; needs etcd and etcdctl"]
 fn an_etcd_member_with_corrupt_data_is_wiped_and_rebuilt() {
     run("etcd_rebuild", "");
