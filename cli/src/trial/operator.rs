@@ -359,9 +359,10 @@ impl<'a, 'b> Operator<'a, 'b> {
     fn make_true(&mut self, command: &str) -> Checked {
         for (member, stopped) in printed::attestations(command) {
             let Some(host) = self.testbed.lab.host_of(member) else { continue };
-            if self.testbed.lab.is_on(host)
-                && (stopped == Stopped::Host || self.testbed.lab.member_runs(host))
-            {
+            if stopped == Stopped::Member {
+                // Its only process may be a start that waits at the gate, so its host stays on.
+                self.testbed.lab.kill_member(host)?;
+            } else if self.testbed.lab.is_on(host) {
                 self.testbed.power_off(&[host])?;
             }
         }

@@ -51,6 +51,11 @@ impl Advice {
         self.when == when.word()
     }
 
+    /// Returns whether it adopts data that somebody has restored on purpose.
+    pub(super) fn adopts(&self) -> bool {
+        self.when == "if-data-restored"
+    }
+
     /// Returns the name of its member, or an empty text.
     pub(super) fn name(&self) -> &str {
         self.member.as_deref().unwrap_or_default()
@@ -75,6 +80,8 @@ impl Advice {
 pub(super) enum Operation {
     StartMember,
     Hold,
+    Release,
+    PermitHosts,
     Restart,
     RunAgent,
     Enrol,

@@ -77,6 +77,12 @@ impl Operator<'_, '_> {
         let notes = on.map(|host| self.notes_on(host)).unwrap_or_default();
         let grows = goal == Goal::Whole;
         let taken = match step.operation {
+            // Foreign data in a history is always a mistake.
+            _ if step.adopts() => None,
+            Operation::LookAgain if step.applies(When::IfDataLost) && self.must_restore(page) => {
+                Some(self.restore_data(page, step))
+            }
+            Operation::PermitHosts => self.permit_hosts(command)?.then_some(Ok(true)),
             // Agents start with their hosts, and a new host gets a new key.
             Operation::RunAgent | Operation::Enrol | Operation::LookAgain => None,
             Operation::StartMember => {
@@ -121,7 +127,14 @@ impl Operator<'_, '_> {
                     self.try_once(Host::WORKSTATION, command)
                 })
             }
-            Operation::Hold => on.map(|host| self.try_once(host, command)),
+            Operation::Hold | Operation::Release => on.map(|host| {
+                self.testbed.held.remove(&host);
+                self.notes.entry(host).or_default().is_held = step.operation == Operation::Hold;
+                self.try_once(host, command)
+            }),
+            Operation::Declare | Operation::Start if self.must_restore(page) => {
+                Some(self.restore_data(page, step))
+            }
             Operation::Declare | Operation::Start => Some(self.declare(page, step)),
             // The reading of its disk may yet show that the member needs a copy first.
             Operation::Unisolate if on.is_some() && !page.has_read(step.name()) => {
@@ -170,15 +183,32 @@ impl Operator<'_, '_> {
         Ok(true)
     }
 
-    /// Opens a declaration or a start. If the page shows no data within reach, it restores a backup.
-    fn declare(&mut self, page: &Page, step: &Advice) -> Checked<bool> {
-        let mut command = step.command.clone();
-        let survivor = step.member.as_deref().and_then(|member| self.testbed.lab.host_of(member));
+    /// Returns whether there is a backup, and the page shows no data within reach.
+    fn must_restore(&self, page: &Page) -> bool {
         let mut live = page.members().filter(|it| it.agent_state() == AgentState::Live);
-        let restores =
-            self.testbed.data_backup.is_some() && live.all(|it| page.shows_no_data(&it.member));
+        self.testbed.data_backup.is_some() && live.all(|it| page.shows_no_data(&it.member))
+    }
+
+    /// Restores the backup on the member of `step`, or else on the first that is not held.
+    fn restore_data(&mut self, page: &Page, step: &Advice) -> Checked<bool> {
+        let lab = &self.testbed.lab;
+        let free = page
+            .members()
+            .filter_map(|it| lab.host_of(&it.member))
+            .find(|host| lab.is_on(*host) && !self.notes_on(*host).is_held);
+        let Some(host) = lab.host_of(step.name()).or(free) else { return Ok(false) };
+        let listed = self.insist(host, self.next(&step.why, "data list")?)?;
+        let dry_run = self.next(&listed, "proposal create")?;
+        self.make_true(dry_run)?;
+        let Some(shown) = self.attempt(Host::WORKSTATION, dry_run, None)? else { return Ok(true) };
+        self.testbed.events.insert(Event::DataRestore);
+        self.propose(self.next(&shown, "proposal create")?)
+    }
+
+    /// Opens a declaration or a start.
+    fn declare(&mut self, page: &Page, step: &Advice) -> Checked<bool> {
         let stays_off = step.offers_staying_off() && attests_staying_off(step.member.as_deref());
-        if step.operation == Operation::Declare && !restores {
+        if step.operation == Operation::Declare {
             match self.route(page.first_command()) {
                 Route::Guided(named) => {
                     return self.declare_dead(named, None, stays_off).map(|()| true);
@@ -187,22 +217,16 @@ impl Operator<'_, '_> {
                 Route::Manual => {}
             }
         }
-        if let Some(host) = survivor.filter(|_| restores) {
-            let listed = self.insist(host, self.next(&step.why, "data list")?)?;
-            let dry_run = self.next(&listed, "proposal create")?;
-            self.make_true(dry_run)?;
-            let Some(shown) = self.attempt(Host::WORKSTATION, dry_run, None)? else {
-                return Ok(true);
-            };
-            self.next(&shown, "proposal create")?.clone_into(&mut command);
-            self.testbed.events.insert(Event::DataRestore);
-        }
-        if stays_off {
-            command = printed::staying_off(&command);
-        }
-        self.make_true(&command)?;
-        if self.attempt(Host::WORKSTATION, &command, Some(Part::Alone))?.is_some() {
-            self.note_attestation(&command);
+        let command =
+            if stays_off { printed::staying_off(&step.command) } else { step.command.clone() };
+        self.propose(&command)
+    }
+
+    /// Makes the attestations of a declaration true, and opens it.
+    fn propose(&mut self, command: &str) -> Checked<bool> {
+        self.make_true(command)?;
+        if self.attempt(Host::WORKSTATION, command, Some(Part::Alone))?.is_some() {
+            self.note_attestation(command);
         }
         Ok(true)
     }

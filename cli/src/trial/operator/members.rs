@@ -28,6 +28,8 @@ pub(super) struct Notes {
     has_data: Option<bool>,
     /// Whether the last start found it running.
     pub was_running: bool,
+    /// Whether the operator has held it.
+    pub is_held: bool,
     first_start: Option<Instant>,
     failing_since: Option<Instant>,
 }
@@ -76,7 +78,7 @@ impl Operator<'_, '_> {
         if step.applies(When::AfterRelease) {
             let goes_on =
                 |it: &Advice| matches!(it.operation, Operation::Hold | Operation::Declare);
-            if self.testbed.held.remove(&host) {
+            if self.testbed.held.remove(&host) || notes.has_data == Some(true) {
                 self.insist(host, self.next(&step.why, "agent release")?)?;
                 // Until the page shows the release, it still advises going on without this member.
                 self.await_release(step);
