@@ -169,8 +169,7 @@ impl HeldReadings {
             if held.is_some_and(|it| is_newer(it) || !new.known.covers(&it.known)) {
                 return;
             }
-            let data = |it: &DataNote| it.known.mark.as_ref().map(|mark| mark.data.clone());
-            if held.is_none_or(|it| !it.known.is_like(&new.known) || data(it) != data(new)) {
+            if held.is_none_or(|it| it.known != new.known) {
                 memory.mark_changes.0 += 1;
             }
             memory.marks.insert(new.agent.clone(), signed);

@@ -6,7 +6,10 @@ use quorate_attest::{
     charter::Charter,
     log_time::{LogTime, Span},
     position::Position,
-    reading::{Reading, ReadingNote, Role as MemberRole},
+    reading::{
+        Reading, ReadingNote, Role as MemberRole,
+        data::{DataNote, Era, KnownData},
+    },
     signed::Signed,
 };
 use quorate_coordinator::storage::readings;
@@ -161,6 +164,38 @@ async fn a_lost_members_reading_outlives_a_crash_and_a_forged_file_is_ignored() 
     assert!(readings::read(&data).unwrap_err().to_string().contains("quorate-readings/v1"));
     let running = site.start_all().await;
     assert_eq!(positions(&site).await, [None; 3]);
+    stop_all(running).await;
+}
+
+/// Sends a mark of n1 as the agent of `caller`, and returns the position that coordinator 1 then holds.
+async fn exchange(site: &Deployment, caller: &str, position: u64, era: Era) -> Option<u64> {
+    let ReadingNote { origin, cluster, agent, observed, reading, .. } =
+        note(site, "n1", MemberRole::Writer, position);
+    let mut known = KnownData::default();
+    known.record_running((&cluster, &reading), (era, false), observed);
+    let note = DataNote { origin, cluster, agent, observed, known, later: Vec::new() };
+    let (own, client) =
+        (site.agents[caller].signed(note).to_bytes(), site.client(Role::Agent, caller));
+    let held = client.data_notes(Route::Only(1), CLUSTER, own).await.ok()?.pop()?;
+    held.statement.known.mark?.data.position
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_mark_outlives_a_crash_and_falls_only_after_a_decision() {
+    let site = Deployment::new(3, 0);
+    let (running, data) = (site.start_all().await, site.folder(1).join("data"));
+    shown(&site).await;
+    assert_eq!(exchange(&site, "n1", 120, Era::default()).await, Some(120));
+    until("it is saved", || async { readings::read_data(&data).unwrap().pop() }).await;
+    for coordinator in running.into_values() {
+        coordinator.abort().await;
+    }
+
+    let running = site.start_all().await;
+    shown(&site).await;
+    assert_eq!(exchange(&site, "n2", 999, Era::default()).await, None, "another agent's word");
+    assert_eq!(exchange(&site, "n1", 20, Era::default()).await, Some(120));
+    assert_eq!(exchange(&site, "n1", 20, Era(1, 1)).await, Some(20));
     stop_all(running).await;
 }
 

@@ -273,11 +273,8 @@ impl Memory {
         let survived =
             state.standing.survivor.as_ref().filter(|it| it.runs && Some(&it.member) == member);
         let readmitted = member.and_then(|member| state.standing.readmitted.get(member));
-        let acting = state.slot().filter(|slot| {
-            discards_data(slot.kind)
-                && !matches!(slot.kind, Kind::AddMember | Kind::RemoveMember)
-                && slot.executors.contains(agent)
-        });
+        let acting =
+            state.slot().filter(|slot| discards_data(slot.kind) && slot.executors.contains(agent));
         // The log keeps no other effect than a declaration's. A decision that starts nothing accepts nothing.
         let runs =
             matches!(attempt, Attempt::Running(_) | Attempt::Failed { is_stopped: false, .. });

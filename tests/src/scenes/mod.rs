@@ -46,6 +46,7 @@ mod late_undo;
 mod late_vote;
 mod lone_signer;
 mod losses;
+mod marks;
 mod missed_bans;
 mod offline;
 mod old_majority;
@@ -100,6 +101,7 @@ pub const ALL: &[Scene] = &[
     scene("silent-executor",
         "executors fall silent, and the leader tries to cancel every decision", silent_executor::play),
     scene("lagging", "a survivor lags, and its preflight is missing, over the loss limit or forged", lagging::play),
+    scene("marks", "members return on emptied and older disks, and an agent lies about the history", marks::play),
     scene("truncated-facts", "a member missing from a truncated observation is listed as dead", truncated_facts::play),
     scene("view-changes", "view changes try one validator after another, and one is harmful", view_changes::play),
     scene("open-checks", "operators close incidents whatever their checks say", open_checks::play),

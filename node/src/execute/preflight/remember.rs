@@ -4,10 +4,11 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::history::History;
+use quorate_attest::id::CharterId;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::ClusterReadings;
-use quorate_attest::reading::data::DataNote;
+use quorate_attest::reading::data::{DataNote, Replication};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -15,10 +16,8 @@ use crate::reading::{Memory, Readings};
 
 /// A position that only moves is saved after this time.
 const SAVE_AFTER: Span = Span::from_secs(5);
-/// A mark that only moves is sent after this time.
+/// A mark that only moves, or that a coordinator lacks, is sent after this time.
 const SEND_AFTER: Duration = Duration::from_secs(5);
-/// An unchanged memory is sent again after this time, for a coordinator that has missed it.
-const RENEW_AFTER: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Saves `memory` whenever it has changed. Runs for ever.
@@ -58,17 +57,15 @@ pub(super) async fn share(
     readings: &Readings,
     signer: &NoteSigner,
 ) {
-    let mut sent: Option<(Memory, Instant)> = None;
+    let mut sent: Option<Sent> = None;
     loop {
         let (view, own) = (readings.view.borrow().clone(), memory.borrow().clone());
         if let Some(history) = view.history() {
-            let is_due = sent.as_ref().is_none_or(|(last, at)| {
-                let is_moving = own.marked() != last.marked() || own.known().finding.is_some();
-                !own.is_like(last)
-                    || at.elapsed() >= if is_moving { SEND_AFTER } else { RENEW_AFTER }
-            });
-            if is_due && exchange(memory, (readings, history), signer).await.is_some() {
-                sent = Some((own, Instant::now()));
+            let charter = history.charter_id();
+            if sent.as_ref().is_none_or(|last| last.charter != charter || last.is_outdated_by(&own))
+                && let Some(is_kept) = exchange(memory, (readings, history), signer).await
+            {
+                sent = Some(Sent { memory: own, charter, at: Instant::now(), is_kept });
             }
             clear(memory, readings, history).await;
         }
@@ -76,12 +73,32 @@ pub(super) async fn share(
     }
 }
 
-/// Sends this agent's memory and takes in the coordinators'. Returns `None` if none has answered.
+/// The last exchange. An idle agent makes no further one.
+struct Sent {
+    memory: Memory,
+    charter: CharterId,
+    at: Instant,
+    /// Whether every coordinator has kept the note.
+    is_kept: bool,
+}
+
+impl Sent {
+    fn is_outdated_by(&self, own: &Memory) -> bool {
+        let known = own.known();
+        let needs_others = known.finding.is_some()
+            || known.mark.is_none() && known.replication != Replication::Unguarded;
+        let is_open = !self.is_kept || needs_others || own.marked() != self.memory.marked();
+        !own.is_like(&self.memory) || is_open && self.at.elapsed() >= SEND_AFTER
+    }
+}
+
+/// Sends this agent's memory and takes in the coordinators'. Returns whether all of them have kept it,
+/// or `None` if none has answered.
 async fn exchange(
     memory: &watch::Sender<Memory>,
     (readings, history): (&Readings, &History),
     signer: &NoteSigner,
-) -> Option<()> {
+) -> Option<bool> {
     let Readings { name, cluster, quorum, clock, .. } = readings;
     let charter = history.charter();
     let line = charter.agent(name)?;
@@ -104,7 +121,8 @@ async fn exchange(
     let size = all.iter().count();
     all.retain(|it| *it == line.member || !history.is_given_up(cluster, it));
     memory.send_modify(|it| it.hear(&all, &line.member, size));
-    Some(())
+    let kept = notes.iter().filter(|note| Some(*note) == own.as_ref()).count();
+    Some(kept >= charter.coordinator.len())
 }
 
 /// Clears the finding if the cluster has served without the member since it.

@@ -128,8 +128,6 @@ pub struct Reading {
     /// A position that a running member has committed and flushed, so that no crash takes it below that.
     /// Without one, its data never counts as rolled back.
     pub flushed: Option<u64>,
-    /// The highest position that a start may recover from a disk, if that can exceed `position`.
-    pub reach: Option<u64>,
     /// For a writer that acknowledges a write only once several members' positions cover it: their
     /// number, itself included. Without it, every position counts as acknowledged.
     pub copies: Option<u32>,

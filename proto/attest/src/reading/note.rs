@@ -113,7 +113,7 @@ impl ReadingNote {
     /// Returns it in the form that its text reads back as: forks, problem and alarms within their limits.
     #[must_use]
     pub fn bounded(mut self) -> Self {
-        (self.reading.flushed, self.reading.reach) = (None, None);
+        self.reading.flushed = None;
         let Reading { forks, problem, alarms, .. } = &mut self.reading;
         alarm::bound(alarms);
         forks.drain(..forks.len().saturating_sub(FORKS_MAX));
@@ -194,7 +194,6 @@ impl Statement for ReadingNote {
                 forks: reader.values("fork", Repeat::up_to(FORKS_MAX))?,
                 position: reader.value_with("position", |word| unless(UNKNOWN, word))?,
                 flushed: None,
-                reach: None,
                 copies: reader.optional_with("copies", |word| word.parse().ok())?,
                 gap: reader.optional_with("gap", Gap::parse)?,
                 problem: reader

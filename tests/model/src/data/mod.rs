@@ -1,6 +1,8 @@
 //! Starts on disks that come back emptied, rolled back, foreign or unreadable.
 //!
-//! **The product does not classify disks yet.** This model specifies the rules for doing so.
+//! `quorate_attest::reading::data` implements these rules, with three differences. Only a member's
+//! own flushed position makes it rolled back, not a fork. A finding outlasts a start that rule 6 has
+//! not allowed. The evidence of rule 6 is that half of all members participate on intact data.
 //!
 //! Any majority of the running members elects the one with the highest position, copies its data
 //! and acknowledges writes. A member may lose power at any step, and its disk may change while it

@@ -50,20 +50,15 @@ impl ClusterReadings {
     pub fn class(&self, member: &MemberId) -> DiskClass {
         let nothing = KnownData::default();
         let known = self.known_data(member).unwrap_or(&nothing);
-        let found = known.finding.map(|finding| finding.class);
         let Some(ReadingNote { cluster, source, reading, .. }) = self.of(member) else {
-            return found.unwrap_or(DiskClass::Unread);
+            return known.finding.map_or(DiskClass::Unread, |finding| finding.class);
         };
         if reading.disk_problem() == Some(DiskProblem::DataGone) {
             return DiskClass::Emptied;
         }
         match source {
             Source::Running => known.classify_running(cluster, reading),
-            // A disk with a problem may reach beyond its position, and only its agent knows how far.
-            Source::Disk => found.unwrap_or_else(|| {
-                let reach = reading.problem.as_ref().map(|_| u64::MAX);
-                known.classify(cluster, Some(&Reading { reach, ..reading.clone() }))
-            }),
+            Source::Disk => known.classify(cluster, Some(reading)),
             Source::Memory => known.classify(cluster, None),
         }
     }

@@ -114,7 +114,7 @@ impl KnownData {
         let is_over = |finding: &Finding| {
             let is_safe = finding.is_cleared || self.replication != Replication::Quorum;
             let is_back = finding.strayed.is_none() && data.position >= self.position();
-            takes_part && is_safe || is_back
+            takes_part && (is_safe || is_back)
         };
         match (self.compare(cluster, data), self.finding) {
             (DiskClass::Foreign, _) => DiskClass::Foreign,

@@ -91,7 +91,7 @@ impl Mark {
     /// Returns whether `data` lacks something that the member had committed and flushed.
     pub(super) fn is_flushed_beyond(&self, data: &Reading) -> bool {
         self.data.is_related_to(data)
-            && data.reach.max(data.position) < self.data.flushed
+            && data.position < self.data.flushed
             && !mutant::is("flushed-mark-ignored")
     }
 

@@ -1,0 +1,93 @@
+//! Members come back on wrong data, and only the memory of the cluster's data can tell (*known-data*).
+
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::data::{DiskClass, Era, KnownData, Replication, Start};
+use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote};
+
+use crate::seed::Seed;
+
+/// The position of the last acknowledged write.
+const FULL: u64 = 120;
+
+fn cluster() -> ClusterId {
+    "kv".parse().expect("a cluster")
+}
+
+fn at(seconds: u64) -> LogTime {
+    LogTime::MIN.saturating_add(Span::from_secs(seconds))
+}
+
+fn data(history: &str, position: u64) -> Reading {
+    let mut data = Reading::at(Some(position));
+    (data.history, data.flushed) = (history.parse().ok(), Some(position));
+    (data.participating, data.serving) = (Some(true), Some(true));
+    data
+}
+
+fn runs(mut known: KnownData, data: &Reading) -> KnownData {
+    known.record_running((&cluster(), data), (Era::default(), false), at(1));
+    known
+}
+
+fn stops(mut known: KnownData, disk: &Reading) -> KnownData {
+    known.record_class(known.classify(&cluster(), Some(disk)), at(1));
+    known
+}
+
+/// Returns whether n1 may join after a finding at `since`. The others serve at second 5.
+fn may_join(others: [&KnownData; 2], since: LogTime) -> bool {
+    let members: [MemberId; 3] = ["n1", "n2", "n3"].map(|it| it.parse().expect("a member"));
+    let mut all = ClusterReadings::new(members.clone(), at(10));
+    for (member, known) in members[1..].iter().zip(others) {
+        let origin = "q.org/kv/1-0f0e0d0c0b0a09080706050403020100".parse().expect("an origin");
+        let agent = format!("q.org/agent/{member}").parse().expect("a name");
+        all.insert(
+            member,
+            ReadingNote::new((origin, cluster(), agent), at(5), data("a", FULL + 1)),
+        );
+        all.insert_data(member, known.clone());
+    }
+    all.serves_without(&members[0], since, Replication::Quorum)
+}
+
+pub(super) fn play(_: Seed) -> Vec<String> {
+    let full = runs(KnownData::default(), &data("a", FULL));
+    let emptied = stops(full.clone(), &Reading::at(Some(0)));
+    // Two emptied members found a cluster under the old id, which passes their marks.
+    let stray = runs(runs(emptied.clone(), &data("a", 1)), &data("a", FULL + 1));
+    let fallen = runs(runs(KnownData::default(), &Reading::at(Some(FULL))), &Reading::at(Some(20)));
+    let mut forgetful = KnownData::default();
+    forgetful.recall(&full);
+
+    // One agent claims that a decision has given the cluster another history.
+    let mut lie = runs(KnownData::default(), &data("b", FULL)).mark.expect("a mark");
+    lie.era = Era(1, 1);
+    let mut misled = KnownData::default();
+    misled.hear(&[&lie], 3);
+
+    let starts = |known: &KnownData, position| {
+        stops(known.clone(), &data("a", position)).start() == Start::Allowed
+    };
+    let checks = [
+        (starts(&full, 20), "a disk starts without writes that it had flushed"),
+        (starts(&forgetful, 20), "an older disk starts once its agent has lost its directory"),
+        (
+            starts(&stray, FULL + 1),
+            "a history that emptied members have founded passes for the true one",
+        ),
+        (!starts(&misled, FULL), "one agent's word makes the true history foreign"),
+        (
+            emptied.classify(&cluster(), None) != DiskClass::Emptied,
+            "a failed reading hides an emptied disk",
+        ),
+        (fallen.mark.and_then(|it| it.data.position) != Some(FULL), "lost writes are forgotten"),
+        (
+            may_join([&full, &stray], at(2)),
+            "an emptied member joins another, and they outvote the last copy",
+        ),
+        (may_join([&full, &full], at(8)), "an emptied member joins a majority that may have ended"),
+        (!may_join([&full, &full], at(2)), "an emptied member cannot join a serving majority"),
+    ];
+    checks.iter().filter(|it| it.0).map(|it| format!("known-data: {}", it.1)).collect()
+}
