@@ -200,6 +200,16 @@ async fn a_mark_outlives_a_crash_and_falls_only_after_a_decision() {
 }
 
 #[test]
+fn the_frozen_marks_are_read_and_verify() {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/marks-1");
+    let charter = std::fs::read(folder.join("charter.leaf")).unwrap();
+    let charter = Signed::<Charter>::parse(&charter).unwrap().statement;
+    let saved = readings::read_data(&folder).unwrap().pop().unwrap();
+    assert!(saved.verified_member(&charter).is_some());
+    assert_eq!(saved.statement.known.mark.unwrap().data.position, Some(120));
+}
+
+#[test]
 fn the_frozen_file_of_version_1_is_read_and_verifies() {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fixtures/readings-1");
     let charter = std::fs::read(folder.join("charter.leaf")).unwrap();
