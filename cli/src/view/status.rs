@@ -45,8 +45,8 @@ fn shortfall(
     read: Option<&ClusterReading>,
 ) -> Option<String> {
     let verdict = read?.verdict.as_ref()?;
-    let is_down =
-        verdict.state() == ServiceState::NotServing && verdict.cause != Cause::TwoWriters.as_str();
+    let is_down = verdict.state() == ServiceState::NotServing
+        && !matches!(verdict.cause.parse(), Ok(Cause::TwoWriters | Cause::WrongData));
     if is_down {
         return Some(paper.tone(Tone::Bad, "(not serving)"));
     }
@@ -221,10 +221,7 @@ impl View for StatusPage {
         for recovery in &self.recovery {
             let mut own = self.readings.iter().filter(|it| it.cluster == recovery.cluster);
             let step = own.find_map(|it| it.verdict.as_ref()?.first_step());
-            // The advice does not know that the members only wait for a host.
-            if step != Some(FirstStep::PermitHosts) {
-                draw_recovery(recovery, step == Some(FirstStep::DeclareDead), paper);
-            }
+            draw_recovery(recovery, step == Some(FirstStep::DeclareDead), paper);
         }
         self.unheard.iter().for_each(|unheard| unheard.draw(paper));
         self.settlement.iter().for_each(|open| open.draw(paper));
@@ -238,8 +235,11 @@ fn draw_recovery(recovery: &Recovery, has_guide: bool, paper: &mut Paper) {
     let summary = paper.tone(tone, format!("{sign} {}", recovery.summary));
     paper.heading(summary);
     if !recovery.survivors.is_empty() {
-        let rows =
-            recovery.survivors.iter().map(|survivor| survivor_row(survivor, paper)).collect();
+        let rows = recovery
+            .survivors
+            .iter()
+            .map(|survivor| survivor_row(survivor, recovery, paper))
+            .collect();
         paper.table(&["survivor", "state", "agent", "last revision", "as of", ""], rows);
     }
     if !recovery.next.is_empty() {
@@ -260,13 +260,21 @@ fn draw_recovery(recovery: &Recovery, has_guide: bool, paper: &mut Paper) {
     }
 }
 
-fn survivor_row(survivor: &Survivor, paper: &Paper) -> Vec<String> {
+fn survivor_row(survivor: &Survivor, recovery: &Recovery, paper: &Paper) -> Vec<String> {
+    let disk = recovery.disks.get(&survivor.member).copied().unwrap_or_default();
     vec![
         survivor.member.clone(),
         survivor.health.to_owned(),
         if survivor.agent_live { "live" } else { "silent" }.to_owned(),
         survivor.position.clone().unwrap_or_else(|| "unknown".to_owned()),
         super::at(paper, survivor.position_observed.as_ref()),
-        if survivor.recommended { "recommended" } else { "" }.to_owned(),
+        if survivor.recommended {
+            "recommended"
+        } else if survivor.agent_live {
+            disk
+        } else {
+            ""
+        }
+        .to_owned(),
     ]
 }

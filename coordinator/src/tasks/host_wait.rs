@@ -22,7 +22,10 @@ pub(crate) fn needs_permits(report: &HostReport) -> bool {
 pub(super) fn explain(mut verdict: Verdict, report: &HostReport) -> Verdict {
     if report.status() != HostStatus::Waiting
         || matches!(verdict.state, ServiceState::Serving | ServiceState::Degraded)
-        || matches!(verdict.cause, Some(Cause::TwoWriters | Cause::Halted | Cause::NotStarted))
+        || matches!(
+            verdict.cause,
+            Some(Cause::TwoWriters | Cause::WrongData | Cause::Halted | Cause::NotStarted)
+        )
     {
         return verdict;
     }

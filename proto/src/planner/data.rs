@@ -1,10 +1,13 @@
 //! Compares the members' data by their readings, within related histories.
 
-use quorate_attest::reading::declared::is_foreign;
+use quorate_attest::reading::damage::Damage;
+use quorate_attest::reading::data::DiskClass;
+use quorate_attest::reading::declared::{beyond, is_foreign};
 use quorate_attest::reading::{Reading, Role, Source};
 
 use super::member::Member;
-use super::state::ClusterState;
+use super::reason::Caution;
+use super::state::{ClusterState, Strategy};
 
 /// Returns whether the history of `later` has left that of `earlier`.
 fn has_left(later: &Reading, earlier: &Reading) -> bool {
@@ -21,7 +24,7 @@ impl Member {
 impl ClusterState {
     fn data_beside(&self, member: &Member) -> impl Iterator<Item = &Reading> {
         let others = self.select(|other| other.id != member.id && !other.status.removed);
-        others.into_iter().map(|other| &other.data)
+        others.into_iter().filter(|other| !other.is_unrelated()).map(|other| &other.data)
     }
 
     /// Returns whether `member` has data now, and `holds` is true of it and each member that takes writes.
@@ -52,39 +55,59 @@ impl ClusterState {
         })
     }
 
-    /// Returns whether `member` holds the data of another cluster than the members that take writes.
-    /// Started, it would take writes by itself, or have that data overwritten.
-    pub(super) fn is_foreign(&self, member: &Member) -> bool {
-        self.beside_each_writer(member, |own, other| is_foreign(own, other, self.id.as_str()))
+    /// Returns whether the agent of `member` keeps a memory of its data, as older agents do not.
+    pub(super) fn is_remembered(&self, member: &Member) -> bool {
+        self.answers.readings.known_data(&member.id).is_some()
     }
 
-    /// A declaration may have ended either history, so both directions count.
-    fn are_of_two_clusters(&self, own: &Reading, other: &Reading) -> bool {
-        is_foreign(own, other, self.id.as_str()) && is_foreign(other, own, self.id.as_str())
+    /// Finds foreign data behind older agents, whose gates would let it start.
+    pub(super) fn compare_unremembered(&mut self) {
+        // Where a standby simply copies its primary, another history need not be another cluster.
+        if self.strategy() != Some(Strategy::Declaration) {
+            return;
+        }
+        let found = Vec::from_iter(self.members.iter().map(|it| self.seems_foreign(it)));
+        for (member, _) in self.members.iter_mut().zip(found).filter(|(_, is_found)| *is_found) {
+            (member.class, member.damage) = (DiskClass::Foreign, Some(Damage::FOREIGN));
+        }
     }
 
-    /// Counts the members that hold the data of another cluster than `member` does.
-    pub(super) fn foreign_members(&self, member: &Member) -> usize {
-        let holders = self.data_beside(member).filter(|other| other.position > Some(0));
-        holders.filter(|other| self.are_of_two_clusters(&member.data, other)).count()
-    }
-
-    /// Returns whether `member` is stopped on foreign data while no member takes writes. At least two
-    /// other voters must agree on the cluster's history.
-    pub(super) fn is_outsider(&self, member: &Member) -> bool {
+    /// Compares a stopped member with those that take writes, or else with all other voters. Lost hosts
+    /// alone prove nothing, because they may have been emptied and have founded their history.
+    fn seems_foreign(&self, member: &Member) -> bool {
+        if self.is_remembered(member) || member.is_up() || !member.has_readable_data() {
+            return false;
+        }
+        let is_apart = |own: &Reading, other: &Reading| is_foreign(own, other, self.id.as_str());
         let others = self.select(|it| it.is_voter() && it.id != member.id && it.has_data());
-        let [first, _, ..] = others.as_slice() else { return false };
-        let is_apart = |other: &Reading| self.are_of_two_clusters(&member.data, other);
-        !member.is_up()
-            && member.has_readable_data()
-            && others.iter().all(|it| it.data.is_related_to(&first.data) && is_apart(&it.data))
+        let agrees = |other: &&Member| {
+            let (own, theirs) = (&member.data, &other.data);
+            theirs.is_related_to(&others[0].data) && is_apart(own, theirs) && is_apart(theirs, own)
+        };
+        let has_witnesses = others.len() > 1 && others.iter().any(|other| other.has_agent());
+        member.is_voter()
+            && !others.iter().any(|other| other.is_unrelated())
+            && (self.beside_each_writer(member, is_apart)
+                || has_witnesses && others.iter().all(agrees))
+    }
+
+    /// Returns the writes that a declaration has given up, once the disk of a dead member shows them.
+    pub(super) fn given_up(&self, member: &Member) -> Option<Caution> {
+        let is_old_disk = member.is_dead() && member.has_data() && !member.is_damaged();
+        let note = member.fresh_note().filter(|it| is_old_disk && it.source == Source::Disk)?;
+        let (_, kept) = self.answers.readings.leading().filter(|_| self.takes_writes())?;
+        // Without a fork, the cluster's newer writes would hide the lost ones.
+        let by = beyond(note, &kept.reading).filter(|_| !kept.reading.forks.is_empty())?;
+        let is_exact = note.reading.problem.is_none();
+        (is_exact || by > 0).then_some(Caution::GivenUp { by, is_exact })
     }
 
     /// Returns how far `member` is known to be behind. An unrelated history does not count, nor
     /// does one that it has left.
     pub(super) fn behind(&self, member: &Member) -> u64 {
         let own = &member.data;
-        let others = self.data_beside(member).filter(|other| !has_left(own, other));
+        let marks = self.voters().into_iter().filter_map(|voter| voter.mark.as_ref());
+        let others = self.data_beside(member).chain(marks).filter(|other| !has_left(own, other));
         let compared = others.map(|other| other.ahead_of(own)).filter(|loss| !loss.has_unknown);
         compared.map(|loss| loss.known).max().unwrap_or(0)
     }

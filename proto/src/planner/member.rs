@@ -1,6 +1,8 @@
 //! One member, classified once from the coordinators' answers.
 
 use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::reading::damage::Damage;
+use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::{
     ClusterReadings, IDLE_FACT, MemberReport, Reading, ReadingNote, Role, Seat, Source,
 };
@@ -35,10 +37,15 @@ pub struct Member {
     pub(super) note: Option<ReadingNote>,
     /// Whether the agent has renewed that reading lately.
     pub(super) is_fresh: bool,
-    /// The last known data: that of the reading, or else the bare position in the status.
+    /// The last known data: that of the reading, or else the mark, or else the bare position in the status.
     pub(super) data: Reading,
     /// The reason why a stopped member has only a remembered position.
     pub(super) disk_problem: Option<DiskProblem>,
+    /// The class of the member's data, by its last reading.
+    pub class: DiskClass,
+    pub(super) damage: Option<Damage>,
+    /// The history and the highest position at which the member has participated.
+    pub(super) mark: Option<Reading>,
 }
 
 /// Returns what a verdict needs to know of a voter.
@@ -94,6 +101,7 @@ impl Member {
         // The survivor of a reseat is never read from its disk.
         let needs_disk = status.health() != MemberState::Up && !answers.system.reseats;
         let unread = fresh.filter(|note| needs_disk && note.source == Source::Memory);
+        let mark = answers.readings.mark(&id);
         Self {
             status: status.clone(),
             is_held: stop.is_some_and(|fact| fact.fresh),
@@ -108,8 +116,11 @@ impl Member {
                 && (says(IDLE_FACT).is_some() || counts_unreported_idleness(answers)),
             note: note.cloned(),
             is_fresh: fresh.is_some(),
-            data: data.cloned().unwrap_or_else(|| Reading::at(status.position)),
+            data: data.or(mark.as_ref()).cloned().unwrap_or_else(|| Reading::at(status.position)),
             disk_problem: unread.and_then(|it| DiskProblem::decode(it.reading.problem.as_ref()?)),
+            class: answers.readings.class(&id),
+            damage: Damage::of(&answers.readings, &id),
+            mark,
             id,
         }
     }
@@ -117,6 +128,7 @@ impl Member {
     /// Returns the member's part of a verdict's input.
     pub(super) fn report(&self, readings: &ClusterReadings) -> MemberReport {
         let mut report = report(self.id.clone(), &self.status, readings);
+        report.damage = self.damage;
         // Idleness that is not known to last may have begun just now, with an election.
         let is_new = is_idle(&self.status, readings) && !self.stays_idle;
         report.failing_since = is_new.then(|| readings.now());
@@ -197,7 +209,26 @@ impl Member {
 
     /// Returns whether the member is stopped on data that cannot be read, which fails its preflight.
     pub(super) fn is_unreadable(&self) -> bool {
-        matches!(self.disk_problem, Some(DiskProblem::Unreadable | DiskProblem::DataGone))
+        self.disk_problem == Some(DiskProblem::Unreadable)
+    }
+
+    /// Returns whether the member's data is known to be emptied, rolled back or foreign.
+    pub const fn is_damaged(&self) -> bool {
+        self.damage.is_some()
+    }
+
+    /// Returns whether the member has lost its data, and has taken no writes since.
+    pub(super) fn is_emptied(&self) -> bool {
+        self.damage.is_some_and(|it| it.class == DiskClass::Emptied && !it.is_unrelated)
+    }
+
+    pub(super) fn is_foreign(&self) -> bool {
+        self.damage == Some(Damage::FOREIGN)
+    }
+
+    /// Returns whether the cluster could go on from the member's data only by adopting it.
+    pub(super) fn is_unrelated(&self) -> bool {
+        self.damage.is_some_and(|damage| damage.is_unrelated)
     }
 
     pub(super) fn is_being_read(&self) -> bool {
@@ -205,7 +236,7 @@ impl Member {
     }
 
     pub(super) fn has_data(&self) -> bool {
-        self.data.position > Some(0)
+        self.data.position > Some(0) && !self.is_emptied()
     }
 
     pub(super) fn has_readable_data(&self) -> bool {

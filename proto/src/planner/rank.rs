@@ -2,6 +2,7 @@
 
 use std::cmp::Reverse;
 
+use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
 use quorate_attest::reading::declared::{is_superseded, loss_of_surviving};
 
@@ -14,6 +15,8 @@ use super::state::ClusterState;
 struct Rank {
     /// The survivor of a reseat must be running. Any other is read from its disk.
     can_reseat: bool,
+    /// Any copy of the cluster's data is better than another history, however many members share that.
+    is_related: bool,
     /// A member that has failed to start alone is likely to fail again.
     has_not_failed: bool,
     /// A vote has given up the data of a member that a declaration left behind.
@@ -24,7 +27,7 @@ struct Rank {
     has_data: bool,
     /// A member that has missed the newest start may hold abandoned writes.
     is_not_superseded: bool,
-    /// Positions of unrelated histories say nothing, so the history that most members share comes first.
+    /// Of two branches of the cluster's history, the later one comes first, and else the more common one.
     unrelated_members: Reverse<usize>,
     /// The acknowledged writes that are known to be lost.
     loss: Reverse<u64>,
@@ -33,6 +36,7 @@ struct Rank {
     /// A former choice may have taken writes alone, and would have to stay out.
     was_chosen: bool,
     position: u64,
+    is_undamaged: bool,
     /// A member that runs has shown that its data opens.
     is_up: bool,
 }
@@ -56,13 +60,13 @@ impl ClusterState {
         let are_read = self.members.iter().all(|other| other.position() == other.data.position);
         let loss = if are_read { self.loss(member, log).known } else { self.behind(member) };
         // The log tells which branch of the cluster's own history goes on. Without it, the forks must.
-        let unrelated = match log {
-            Some(_) => self.foreign_members(member),
-            None => self.unrelated_members(member),
-        };
-        let ahead = self.select(|other| other.data.ahead_of(&member.data) != Loss::NONE);
+        let unrelated = if log.is_some() { 0 } else { self.unrelated_members(member) };
+        let ahead = self.select(|other| {
+            !other.is_unrelated() && other.data.ahead_of(&member.data) != Loss::NONE
+        });
         Rank {
             can_reseat: self.answers.system.reseats && member.is_up(),
+            is_related: !member.is_unrelated() || mutant::is("ranking-ignores-history"),
             has_not_failed: log.is_none() || !self.has_failed(member),
             is_not_left_behind: !is_left_behind,
             has_readable_data: member.has_readable_data(),
@@ -73,6 +77,7 @@ impl ClusterState {
             members_ahead: Reverse(ahead.len()),
             was_chosen: log.is_some_and(|log| self.was_chosen(member, log)),
             position: member.data.position.unwrap_or(0),
+            is_undamaged: !member.is_damaged(),
             // A start stops every member, and its choice must not change as they go down.
             is_up: log.is_none() && member.is_up(),
         }

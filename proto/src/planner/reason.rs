@@ -2,6 +2,7 @@
 #![allow(missing_docs, reason = "each variant is described by its sentence in `render`")]
 
 use quorate_attest::id::MemberId;
+use quorate_attest::reading::data::DiskClass;
 
 /// The trouble that a plan answers.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,6 +21,9 @@ pub enum Situation {
     Incomplete { members: usize, missing: Vec<MemberId>, idle: Vec<MemberId> },
     ChainLacks(Vec<MemberId>),
     Unread(Vec<MemberId>),
+    Strays(Vec<MemberId>),
+    WrongData(Vec<MemberId>),
+    HostsWait,
 }
 
 /// The reason for a step. It speaks of the step's member. `act` is the kind and target of a proposal.
@@ -41,6 +45,13 @@ pub enum Reason {
     StartNeedsAgent,
     FirstStart,
     ColdStart { absent: Vec<MemberId> },
+    HostStaysMissing,
+
+    // Emptied, rolled-back or foreign data.
+    RunsOnWrongData(DiskClass),
+    WrongDisk { class: DiskClass, starts: bool, is_held: bool },
+    BestCopyHeld,
+    NoCopy,
 
     // A lost quorum.
     NeedsRepair { problem: String, ahead_of: Option<MemberId> },
@@ -109,6 +120,8 @@ pub enum Caution {
     Behind { member: MemberId, by: u64 },
     UnrelatedData,
     ForeignData(MemberId),
+    Adopts(MemberId),
+    GivenUp { by: u64, is_exact: bool },
     DiskBeingRead { member: MemberId, needs_request: bool },
     KeepFenced(Vec<MemberId>),
     KeepPoweredOff(Vec<MemberId>),

@@ -14,7 +14,7 @@ pub enum Service {
     Electing,
     /// The cluster does not serve for lack of members.
     Outage,
-    /// The cluster is halted or split, which more members would not cure.
+    /// The cluster is halted, split or on wrong data, which more members would not cure.
     Obstructed,
     /// The agents report too little to tell.
     Unknown,
@@ -26,7 +26,7 @@ impl Service {
             (ServiceState::Unknown | ServiceState::Unspecified, _) => Self::Unknown,
             (_, Some(Cause::Electing)) => Self::Electing,
             (ServiceState::Serving | ServiceState::Degraded, _) => Self::Serves,
-            (_, Some(Cause::Halted | Cause::TwoWriters)) => Self::Obstructed,
+            (_, Some(Cause::Halted | Cause::TwoWriters | Cause::WrongData)) => Self::Obstructed,
             (ServiceState::NotServing, _) => Self::Outage,
         }
     }

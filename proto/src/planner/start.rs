@@ -5,6 +5,7 @@ use quorate_attest::id::{Digest, KeyName, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::preflight::Loss;
 use quorate_attest::proposal::Proposal;
+use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::{ReadingNote, Source, weigh};
 use quorate_attest::start::StartKind;
 use quorate_attest::text::Statement as _;
@@ -133,14 +134,15 @@ impl Member {
     }
 
     /// Returns whether the member is stopped, and its disk is known to hold no data.
-    fn is_emptied(&self) -> bool {
-        let is_gone = self.problem().and_then(DiskProblem::decode) == Some(DiskProblem::DataGone);
-        self.is_read() && (is_gone || self.has_disk() && self.position() <= Some(0))
+    fn has_empty_disk(&self) -> bool {
+        // The note of an emptied disk still has the position that the member held.
+        let is_gone = self.position() > Some(0) && !self.is_unreadable();
+        self.is_read() && self.class == DiskClass::Emptied && (is_gone || self.has_disk())
     }
 
     /// Returns whether the member is stopped, and its agent has failed to tell what its disk holds.
     pub fn has_failed_reading(&self) -> bool {
-        self.is_read() && !self.has_disk() && !self.is_emptied()
+        self.is_read() && !self.has_disk() && !self.has_empty_disk()
     }
 
     /// Returns whether the member is stopped, and its disk has yet to be read.
@@ -212,7 +214,7 @@ impl ClusterState {
             StartNeed::Nothing
         } else if let Some(kind) = self.start_kind(Some(log)) {
             StartNeed::Alone(kind)
-        } else if needs_first && self.members.iter().all(Member::is_emptied) {
+        } else if needs_first && self.members.iter().all(Member::has_empty_disk) {
             // The plan refuses this start, and says why.
             StartNeed::Alone(StartKind::First)
         } else if needs_first && !self.has_run(Some(log)) {
@@ -287,7 +289,8 @@ impl<'a> Start<'a> {
     fn can_start(&self, member: &Member) -> bool {
         self.listed(member).is_none()
             && !member.has_failed_reading()
-            && (self.kind == StartKind::First || !member.is_emptied())
+            && !member.is_unrelated()
+            && (self.kind == StartKind::First || !member.has_empty_disk())
     }
 
     fn choose(&self, named: Option<&'a Member>) -> Result<&'a Member, StartRefusal> {
@@ -328,9 +331,9 @@ impl<'a> Start<'a> {
         let ahead = theirs.ahead_of(own);
         if !other.has_disk() {
             Some(Exclusion::Unreadable(theirs.problem.clone()))
-        } else if ahead == Loss::NONE {
+        } else if ahead == Loss::NONE && !other.is_unrelated() {
             None
-        } else if theirs.is_related_to(own) {
+        } else if theirs.is_related_to(own) && !other.is_unrelated() {
             Some(Exclusion::Ahead(ahead))
         } else {
             Some(Exclusion::Unrelated)

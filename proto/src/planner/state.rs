@@ -76,6 +76,7 @@ impl ClusterState {
         answers.readings.set_enforcers(enforcers);
         let verdict = answers.verdict.clone().unwrap_or_default();
         let mut state = Self { id, members, verdict, answers };
+        state.compare_unremembered();
         // An older coordinator gives no verdict. One that has just started knows less than the one
         // that sent the status, and must not hide an outage.
         if state.service() == Service::Unknown {
@@ -135,6 +136,7 @@ impl ClusterState {
         !(self.members.iter().any(Member::is_missing)
             || self.answers.readings.serves() == Some(false)
             || self.has_idle_reading()
+            || self.voters().into_iter().any(Member::is_damaged)
             || is_unread)
     }
 

@@ -1,6 +1,7 @@
 //! One step of a recovery: what is done, where, and under which condition.
 
 use quorate_attest::id::MemberId;
+use quorate_attest::preflight::Loss;
 use quorate_attest::start::StartKind;
 
 use super::reason::{Caution, Reason};
@@ -39,6 +40,8 @@ pub enum Operation {
     StartMember(MemberId),
     /// Stop a member, and have its agent sign that.
     Hold(MemberId, Symptom),
+    /// End the hold of a member, so that it can be the survivor.
+    Release(MemberId),
     /// Propose to restart a member.
     Restart(MemberId, Symptom),
     /// Start the agent of a member, or of one that the operator chooses.
@@ -53,6 +56,8 @@ pub enum Operation {
     Start { kind: StartKind, absent: Vec<MemberId> },
     /// Propose that a member joins again with a new copy of the data.
     Rejoin(MemberId),
+    /// Propose a rejoin that gives up unrelated data.
+    SetAside(MemberId),
     /// Propose only to open the gate of a member whose agent cannot rejoin it.
     Readmit(MemberId),
     /// Propose that a standby replaces this primary.
@@ -77,6 +82,8 @@ pub enum Operation {
     Upgrade,
     /// Begin the recovery of the coordinators.
     Collect,
+    /// Let shared hosts go on without a missing one.
+    PermitHosts,
 }
 
 impl Operation {
@@ -94,6 +101,8 @@ impl Operation {
             | Self::Join { member, .. }
             | Self::Declare(Declare { survivor: member, .. })
             | Self::Rejoin(member)
+            | Self::SetAside(member)
+            | Self::Release(member)
             | Self::Readmit(member)
             | Self::Failover(member)
             | Self::Isolate(member)
@@ -104,14 +113,21 @@ impl Operation {
             | Self::Follow { about, .. }
             | Self::LookAgain { about }
             | Self::Abandon { about, .. } => about.as_ref(),
-            Self::Start { .. } | Self::Reissue { .. } | Self::Upgrade | Self::Collect => None,
+            Self::Start { .. }
+            | Self::Reissue { .. }
+            | Self::Upgrade
+            | Self::Collect
+            | Self::PermitHosts => None,
         }
     }
 
     /// Returns the machine on which the operation runs.
     pub const fn place(&self) -> Place {
-        use Operation::{Collect, Copy, Enrol, Hold, Join, RunAgent, StartMember};
-        if matches!(self, StartMember(_) | Hold(..) | RunAgent(_) | Enrol { .. } | Copy { .. }) {
+        use Operation::{Collect, Copy, Enrol, Hold, Join, Release, RunAgent, StartMember};
+        if matches!(
+            self,
+            StartMember(_) | Hold(..) | Release(_) | RunAgent(_) | Enrol { .. } | Copy { .. }
+        ) {
             Place::MemberHost
         } else if matches!(self, Join { .. }) {
             Place::NewHost
@@ -147,6 +163,8 @@ pub enum When {
     IfDataIntact,
     /// The member's data is lost or damaged.
     IfDataLost,
+    /// The survivor's data was restored on purpose, and is to replace the cluster's.
+    IfDataRestored,
     /// The member runs, but does not answer.
     IfHung,
     /// The host can come back.
@@ -155,7 +173,7 @@ pub enum When {
     IfHostLost,
     /// An operator has ended the member's hold.
     AfterRelease,
-    /// An operator has repaired the data that cannot be read.
+    /// An operator has repaired the data, or mounted the right volume.
     AfterRepair,
     /// An operator has moved the member's old data aside.
     AfterDataMoved,
@@ -175,6 +193,8 @@ pub enum Symptom {
     NoAnswer,
     /// The member answers, but does not participate.
     Idle,
+    /// The member runs on emptied, rolled-back or foreign data.
+    WrongData,
 }
 
 /// A declaration that can be proposed.
@@ -185,6 +205,10 @@ pub struct Declare {
     pub survivor: MemberId,
     /// Every other member, in the charter's order.
     pub others: Vec<LeftOut>,
+    /// Whether the survivor's data is unrelated to the cluster's.
+    pub is_adoption: bool,
+    /// The loss that the proposer has to accept by its number, because the survivor's data has fallen.
+    pub loss: Option<Loss>,
 }
 
 impl Declare {

@@ -1,5 +1,6 @@
 //! The checks of the members' readings: who participates, who writes, and whether data fell.
 
+use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 use quorate_proto::pb::v1::{ClusterStatus, MemberStatus};
 use quorate_proto::planner::is_idle;
@@ -31,7 +32,19 @@ pub(super) fn check(survey: &Survey, cluster: &ClusterStatus, findings: &mut Fin
         let message = format!("there is no reading of {}, {UNCHECKED}", unread.join(", "));
         findings.note("reading", &cluster.name, message);
     }
-    histories(readings, &cluster.name, findings);
+    let damaged = Vec::from_iter(readings.iter().filter_map(|(member, _)| {
+        let damage = readings.renewed(member).and(Damage::of(readings, member))?;
+        Some((format!("{member} holds {} data", damage.class), damage.catches_up))
+    }));
+    // Beside wrong data, a comparison with the writer could blame the true copy.
+    if damaged.iter().all(|(_, catches_up)| *catches_up) {
+        histories(readings, &cluster.name, findings);
+    }
+    for (message, catches_up) in damaged {
+        let result = if catches_up { Outcome::Warning } else { Outcome::Failed };
+        let fix = "keep every data directory, and check that the member's own volume is mounted";
+        findings.add(result, "history", &cluster.name, message, fix);
+    }
 }
 
 fn note_of<'a>(readings: &'a ClusterReadings, member: &MemberStatus) -> Option<&'a ReadingNote> {

@@ -1,5 +1,7 @@
 //! A plan as `status` shows it, in sentences and in JSON.
 
+use std::collections::BTreeMap;
+
 use quorate_proto::pb::v1::MemberState;
 use quorate_proto::planner::{
     Candidate, Caution, ClusterState, Operation, PlannedStep, RecoveryPlan, Renderer,
@@ -23,6 +25,8 @@ pub struct Recovery {
     pub survivors: Vec<Survivor>,
     /// The steps that are due now, in order.
     pub next: Vec<Step>,
+    /// The class of each member's data: `intact`, `rolled-back`, `emptied`, `foreign` or `unread`.
+    pub disks: BTreeMap<String, &'static str>,
 }
 
 /// A member, compared with the others as the possible survivor.
@@ -87,6 +91,10 @@ pub enum Action {
     Isolate,
     /// Give a standby a new copy of the primary's data.
     Copy,
+    /// End a member's hold.
+    Release,
+    /// Let shared hosts go on without a missing one.
+    PermitHosts,
 }
 
 /// One command, and when to run it.
@@ -122,6 +130,7 @@ impl Recovery {
             quorum_lost: plan.is_outage,
             summary: renderer.summary(state, Some(plan)),
             survivors: plan.candidates.iter().map(Survivor::of).collect(),
+            disks: state.members.iter().map(|it| (it.id.to_string(), it.class.as_str())).collect(),
             next: plan.steps.iter().map(|step| Step::of(step, renderer)).collect(),
         }
     }
@@ -157,7 +166,7 @@ impl Action {
             Operation::Join { .. } => Self::Join,
             Operation::Declare(_) => Self::Declare,
             Operation::Start { .. } => Self::Start,
-            Operation::Rejoin(_) | Operation::Readmit(_) => Self::Rejoin,
+            Operation::Rejoin(_) | Operation::SetAside(_) | Operation::Readmit(_) => Self::Rejoin,
             Operation::Failover(_) => Self::Failover,
             Operation::Isolate(_) => Self::Isolate,
             Operation::Copy { .. } => Self::Copy,
@@ -166,6 +175,8 @@ impl Action {
             Operation::Abandon { .. } => Self::Abandon,
             Operation::Upgrade => Self::Upgrade,
             Operation::Collect => Self::Collect,
+            Operation::Release(_) => Self::Release,
+            Operation::PermitHosts => Self::PermitHosts,
             Operation::Inspect { .. }
             | Operation::Follow { .. }
             | Operation::LookAgain { .. }

@@ -132,7 +132,9 @@ impl Start<'_> {
             && state.declaration_in_slot().is_none()
         {
             // The operator may have corrected the cause of a failure.
-            let is_due = |member: &Member| member.awaits_reading() || member.has_failed_reading();
+            let is_due = |member: &Member| {
+                member.awaits_reading() || member.has_failed_reading() || member.is_damaged()
+            };
             let Self { session, charter, cluster, console, .. } = &self;
             if Box::pin(read_disks(session, charter, cluster, is_due, *console)).await? {
                 state = self.read().await?;

@@ -4,6 +4,8 @@
 mod alarm;
 mod cluster;
 #[doc(hidden)]
+pub mod damage;
+#[doc(hidden)]
 pub mod data;
 #[doc(hidden)]
 pub mod declared;

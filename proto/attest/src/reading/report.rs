@@ -1,9 +1,12 @@
 //! The input of a verdict: what a coordinator knows of one cluster at one moment.
 
-use super::{ReadingNote, Role, Source};
+use super::damage::Damage;
+use super::data::{DiskClass, KnownData};
+use super::{ClusterReadings, ReadingNote, Role, Source};
 use crate::charter::QuorumKind;
 use crate::id::{ClusterId, MemberId};
 use crate::log_time::LogTime;
+use crate::mutant;
 use crate::start::StartKind;
 
 /// A member's place in its cluster, by the charter and the log.
@@ -47,6 +50,9 @@ pub struct MemberReport {
     pub failing_since: Option<LogTime>,
     /// The time since which its role, history and serving have not changed.
     pub role_since: Option<LogTime>,
+    /// The fault of its data, by its last reading.
+    #[doc(hidden)]
+    pub damage: Option<Damage>,
 }
 
 /// Whether a member does its part.
@@ -76,7 +82,24 @@ impl MemberReport {
             position: None,
             failing_since: None,
             role_since: None,
+            damage: None,
         }
+    }
+
+    /// Compares its reading with the memory of its data. An older agent sends no memory.
+    #[doc(hidden)]
+    pub fn classify(&mut self, known: Option<KnownData>) {
+        let Some(note) = &self.note else { return };
+        let mut readings = ClusterReadings::new([self.name.clone()], note.observed);
+        readings.insert(&self.name, note.clone());
+        readings.insert_data(&self.name, known.unwrap_or_default());
+        self.damage = Damage::of(&readings, &self.name);
+    }
+
+    /// Returns the fault of a voter's data, if its agent still reports it.
+    pub(super) fn live_damage(&self, now: LogTime) -> Option<Damage> {
+        let counts = self.seat == Seat::Voter && !mutant::is("verdict-ignores-data");
+        self.damage.filter(|_| counts && self.live_note(now).is_some())
     }
 
     /// Returns its reading if that describes the present. That of a lost host is still fresh for
@@ -219,6 +242,20 @@ impl ClusterReport {
         self.voters().any(|one| one.serving_note(self.now).is_some())
     }
 
+    /// Lists the voters that run on wrong data, and get no good copy from a cluster that serves without them.
+    #[doc(hidden)]
+    pub fn strays(&self) -> Vec<&MemberReport> {
+        let mut sound = self.voters_that(Condition::Works).filter(|one| one.damage.is_none());
+        let has_source = if self.needs_quorum() && !self.needs_cold_start {
+            sound.count() >= self.needed()
+        } else {
+            sound.any(|one| one.serving_note(self.now).is_some())
+        };
+        let strays = |it: Damage| it.class == DiskClass::Foreign || !(it.catches_up || has_source);
+        let running = self.voters().filter(|one| one.running_note(self.now).is_some());
+        running.filter(|one| one.live_damage(self.now).is_some_and(strays)).collect()
+    }
+
     /// Returns whether `note` is of a chain's node, whose agent raises an alarm if blocks stop.
     fn is_of_chain(&self, note: &ReadingNote) -> bool {
         self.quorum == QuorumKind::Bft
@@ -263,6 +300,9 @@ impl ClusterReport {
     /// before they have a quorum.
     pub(super) fn has_started(&self) -> bool {
         let holds = |least| self.members.iter().any(|one| one.position >= Some(least));
+        if self.members.iter().any(|one| one.damage.is_some() && !one.is_unstarted) {
+            return true;
+        }
         if self.needs_first_start {
             return self.has_run || holds(1);
         }

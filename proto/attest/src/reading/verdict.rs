@@ -2,6 +2,7 @@
 //!
 //! It authorises nothing. `status`, `doctor`, the board, the metrics and notifications all show it.
 
+use super::data::DiskClass;
 use super::report::{ClusterReport, Condition, HaltReport, MemberReport, Seat};
 use super::{AlarmKind, ClusterReadings, FRESH, ReadingNote, Role};
 use crate::charter::QuorumKind;
@@ -67,6 +68,8 @@ pub enum Cause {
     AgentsSilent,
     /// The agents have not been heard yet, or cannot tell.
     NoReports,
+    /// A member serves emptied, rolled-back or foreign data.
+    WrongData,
 }
 
 words!(Cause {
@@ -82,6 +85,7 @@ words!(Cause {
     Electing => "electing",
     AgentsSilent => "agents-silent",
     NoReports => "no-reports",
+    WrongData => "wrong-data",
 });
 
 /// The state of one cluster.
@@ -151,6 +155,7 @@ impl ClusterReport {
     /// Judges the cluster.
     pub fn verdict(&self) -> Verdict {
         let decided = self.unheard().or_else(|| self.split()).or_else(|| self.under_declaration());
+        let decided = decided.or_else(|| self.wrong_data());
         decided.unwrap_or_else(|| match self.stall().or_else(|| self.outage()) {
             Some(outage) => self.explain(outage),
             None => self.in_service(),
@@ -183,6 +188,7 @@ impl ClusterReport {
         self.members.iter().filter(|one| {
             matches!(one.condition(self.now), Condition::Gone | Condition::Idle)
                 || one.is_unheard(self.now)
+                || one.live_damage(self.now).is_some()
         })
     }
 
@@ -191,10 +197,20 @@ impl ClusterReport {
         let mut groups: Vec<([&str; 2], Vec<&MemberReport>)> = Vec::new();
         for one in members {
             let is_stopped = one.live_note(self.now).is_some_and(ReadingNote::is_stopped);
+            let class = one.live_damage(self.now).map(|damage| damage.class);
             let verbs = match one.condition(self.now) {
                 _ if one.seat == Seat::Dead => ["is declared dead", "are declared dead"],
                 _ if one.seat == Seat::Joining => ["is joining", "are joining"],
                 Condition::Gone if one.is_unstarted => ["has yet to start", "have yet to start"],
+                _ if class == Some(DiskClass::Emptied) => {
+                    ["has lost its data", "have lost their data"]
+                }
+                _ if class == Some(DiskClass::RolledBack) => {
+                    ["holds rolled-back data", "hold rolled-back data"]
+                }
+                _ if class == Some(DiskClass::Foreign) => {
+                    ["holds foreign data", "hold foreign data"]
+                }
                 Condition::Gone if is_stopped => ["is stopped", "are stopped"],
                 Condition::Gone if self.may_sign(one) => {
                     ["does not answer, but may still sign", "do not answer, but may still sign"]
@@ -229,6 +245,33 @@ impl ClusterReport {
     /// Returns the command that leads through a declaration and the regrowth, or else shows the plan.
     const fn recover(&self) -> FirstStep {
         if self.declares { FirstStep::DeclareDead } else { FirstStep::Status }
+    }
+
+    fn has_damage(&self) -> bool {
+        self.members.iter().any(|one| one.live_damage(self.now).is_some())
+    }
+
+    /// Returns the command for a lost quorum. Wherever a start or a mounted volume may lose less than a
+    /// declaration, the choice is left to the plan (*least-harm*).
+    fn regain_quorum(&self) -> FirstStep {
+        let is_gone = |one: &MemberReport| one.condition(self.now) == Condition::Gone;
+        let is_left = |one: &&MemberReport| {
+            let participates = one.live_note(self.now).and_then(|it| it.reading.participating);
+            one.seat == Seat::Voter && (!is_gone(one) || participates == Some(false))
+        };
+        let left = Vec::from_iter(self.members.iter().filter(is_left));
+        let may_start = left.len() >= self.needed().min(2) && left.into_iter().any(is_gone);
+        if may_start || self.has_damage() { FirstStep::Status } else { self.recover() }
+    }
+
+    fn wrong_data(&self) -> Option<Verdict> {
+        let strays = self.strays();
+        let serving = strays.iter().filter(|one| one.serving_note(self.now).is_some());
+        let since = serving.map(|one| one.role_since).min()?;
+        let details = self.describe(strays.into_iter());
+        let summary = because("it serves wrong data, so keep clients away", &details);
+        let cause = (ServiceState::NotServing, Cause::WrongData);
+        Some(self.conclude(cause, since, summary, FirstStep::Status))
     }
 
     fn unheard(&self) -> Option<Verdict> {
@@ -347,7 +390,7 @@ impl ClusterReport {
             cause: Cause::QuorumLost,
             since,
             summary: because("it has lost quorum", details),
-            step: self.recover(),
+            step: self.regain_quorum(),
             is_young,
         };
         let since = exceeded(&gone, spare);
@@ -431,7 +474,8 @@ impl ClusterReport {
             let summary = because("it needs a cold start", &details);
             // The start needs an attestation for each member whose agent is silent.
             let has_all = self.members.iter().all(|one| one.has_agent == Some(true));
-            let step = if has_all { FirstStep::Start } else { FirstStep::Status };
+            let step =
+                if has_all && !self.has_damage() { FirstStep::Start } else { FirstStep::Status };
             self.conclude((down, Cause::ColdStart), since, summary, step)
         } else {
             self.conclude((down, cause), since, summary, step)
@@ -455,7 +499,7 @@ impl ClusterReport {
             );
         }
         let working = self.members.iter().filter(|one| one.condition(now) == Condition::Works);
-        let count = working.clone().count();
+        let count = working.clone().filter(|one| one.live_damage(now).is_none()).count();
         if self.missing().next().is_some() {
             let statement = if self.quorum == QuorumKind::Bft && !self.serves() && able < needed {
                 format!(

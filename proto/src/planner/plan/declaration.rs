@@ -1,6 +1,7 @@
 //! The steps towards a declaration, with the best evidence that each other member has stopped.
 
 use quorate_attest::mutant;
+use quorate_attest::preflight::Loss;
 
 use crate::planner::member::Member;
 use crate::planner::reason::{Caution, Reason};
@@ -10,6 +11,9 @@ use crate::planner::step::{Declare, LeftOut, Operation, PlannedStep, StopEvidenc
 impl ClusterState {
     /// Returns the known loss if `survivor` goes on alone.
     pub(super) fn known_loss(&self, survivor: &Member) -> Option<Caution> {
+        if survivor.is_unrelated() {
+            return Some(Caution::Adopts(survivor.id.clone()));
+        }
         let by = self.behind(survivor);
         (by > 0).then(|| Caution::Behind { member: survivor.id.clone(), by })
     }
@@ -28,6 +32,7 @@ impl ClusterState {
             other.id != best.id && other.has_agent() && may_run && !is_seat
         });
         let when = match (best.is_unreadable(), is_alternative) {
+            _ if best.is_unrelated() => When::IfDataRestored,
             (true, _) => When::AfterRepair,
             (false, true) => When::Otherwise,
             (false, false) => When::Now,
@@ -37,6 +42,10 @@ impl ClusterState {
             Operation::Hold(other.id.clone(), Symptom::QuorumLost).because(reason).when(when)
         };
         let mut holds: Vec<PlannedStep> = running.into_iter().map(hold).collect();
+        if best.is_held && best.is_voter() {
+            holds
+                .push(Operation::Release(best.id.clone()).because(Reason::BestCopyHeld).when(when));
+        }
         let Some(first) = holds.first_mut() else { return vec![self.declare(best).when(when)] };
         first.cautions.extend(self.being_read(best).into_iter().chain(self.known_loss(best)));
         holds
@@ -58,7 +67,10 @@ impl ClusterState {
         let others =
             others.filter(|other| other.has_agent() || !mutant::is("advice-omits-silent-members"));
         let others = others.map(leave_out).collect();
-        let declare = Declare { survivor: survivor.id.clone(), others };
+        let is_adoption = survivor.is_unrelated();
+        let has_fallen = survivor.is_damaged() && !is_adoption;
+        let loss = has_fallen.then(|| self.loss(survivor, None).or(Loss::UNKNOWN));
+        let declare = Declare { survivor: survivor.id.clone(), others, is_adoption, loss };
         let proven = declare.stopped_by(StopEvidence::Proof);
         let attested = declare.stopped_by(StopEvidence::Attested);
         let reseats = self.answers.system.reseats;
@@ -67,13 +79,15 @@ impl ClusterState {
             && !reseats
             && !self.members.iter().any(|it| attested.contains(&it.id) && it.has_agent());
         let charter = self.answers.charter.as_ref().filter(|it| it.is_v3() && may_stay_off);
+        let has_two_histories =
+            self.unrelated_members(survivor) > 0 || self.members.iter().any(Member::is_unrelated);
         let cautions = [
             (!proven.is_empty()).then_some(Caution::KeepFenced(proven)),
             (!attested.is_empty()).then_some(Caution::KeepPoweredOff(attested)),
             charter.map(|charter| Caution::MayAttestStaysOff {
                 saves_seconds: charter.survivor_wait_seconds(&self.id),
             }),
-            (self.unrelated_members(survivor) > 0).then_some(Caution::UnrelatedData),
+            (has_two_histories && !is_adoption).then_some(Caution::UnrelatedData),
             self.known_loss(survivor),
             self.being_read(survivor),
             (!reseats && !survivor.is_up()).then_some(Caution::MayNeedBackup),

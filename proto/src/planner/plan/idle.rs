@@ -5,6 +5,7 @@ use quorate_attest::wording;
 
 use super::decisions::{follow, votes};
 use super::look_again;
+use super::regrow::keep_data;
 use crate::planner::member::Member;
 use crate::planner::reason::Reason;
 use crate::planner::state::ClusterState;
@@ -28,7 +29,7 @@ impl ClusterState {
         }
         let can_rejoin = self.answers.system.rejoins;
         if can_rejoin && self.holds_more(member) {
-            return vec![self.keep_data(member)];
+            return vec![keep_data(member)];
         }
         let open = self.proposed_for(Kind::Readmit, member);
         if let Some(problem) = member.problem().filter(|problem| wording::is_not_added(problem))

@@ -9,6 +9,9 @@ mod quorum;
 mod regrow;
 mod second_choice;
 mod start;
+mod wrong_data;
+
+use quorate_attest::wording::FirstStep;
 
 use super::member::Member;
 use super::reason::{Reason, Situation};
@@ -35,7 +38,7 @@ pub struct RecoveryPlan {
 pub struct Candidate {
     /// The member's state.
     pub member: Member,
-    /// Whether it is the best choice, and can be read.
+    /// Whether it is the best choice, and is known to hold the cluster's data.
     pub is_recommended: bool,
 }
 
@@ -45,14 +48,20 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     if state.is_untroubled() || state.is_unsettled() {
         return None;
     }
-    let mut plan = match state.strategy()? {
-        Strategy::Failover => state.failover(),
+    let strategy = state.strategy()?;
+    if let Some(plan) = waiting_hosts(state) {
+        return Some(plan);
+    }
+    let mut plan = match strategy {
+        Strategy::Failover => state.stray_members().or_else(|| state.failover()),
         Strategy::Chain => state.chain(),
         Strategy::Declaration => state
-            .start_due()
+            .stray_members()
+            .or_else(|| state.start_due())
             .or_else(|| state.declaration_under_way())
             .or_else(|| state.second_choice())
             .or_else(|| state.not_started())
+            .or_else(|| state.wrong_data())
             .or_else(|| state.lost_quorum())
             .or_else(|| state.stalled())
             .or_else(|| state.unread_members())
@@ -74,10 +83,14 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     if !state.answers.has_leader {
         plan.steps.retain(|step| {
             matches!(step.operation, Operation::StartMember(_) | Operation::RunAgent(_))
+                || matches!(step.reason, Reason::RunsOnWrongData(_) | Reason::WrongDisk { .. })
         });
         plan.steps
             .push(Operation::Collect.because(Reason::NoCoordinatorQuorum).when(When::IfHostLost));
     } else if state.answers.system.reads_on_request {
+        for candidate in &mut plan.candidates {
+            candidate.is_recommended &= !candidate.member.is_being_read();
+        }
         for step in &mut plan.steps {
             if let Operation::StartMember(id) = &step.operation {
                 step.cautions.extend(state.member(id.as_str()).and_then(|it| state.being_read(it)));
@@ -87,15 +100,27 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     Some(plan)
 }
 
+/// Returns the plan while the gates only wait for a missing shared host, which no declaration cures.
+fn waiting_hosts(state: &ClusterState) -> Option<RecoveryPlan> {
+    (state.answers.verdict.as_ref()?.first_step()? == FirstStep::PermitHosts).then(|| {
+        let absent = state.select(|member| !member.has_agent() && !member.status.removed);
+        let mut steps =
+            Vec::from_iter(absent.iter().map(|it| run_agent(Some(it), Reason::HostMayReturn)));
+        steps.push(Operation::PermitHosts.because(Reason::HostStaysMissing).when(When::IfHostLost));
+        RecoveryPlan::new(Situation::HostsWait, true, steps)
+    })
+}
+
 impl RecoveryPlan {
     const fn new(situation: Situation, is_outage: bool, steps: Vec<PlannedStep>) -> Self {
         Self { situation, is_outage, candidates: Vec::new(), steps }
     }
 
     fn comparing(self, members: Vec<&Member>, best: Option<&Member>) -> Self {
+        let best = best.filter(|best| !best.is_unreadable() && !best.is_damaged());
         let candidate = |member: &Member| Candidate {
             member: member.clone(),
-            is_recommended: best.is_some_and(|best| best.id == member.id && !best.is_unreadable()),
+            is_recommended: best.is_some_and(|best| best.id == member.id),
         };
         Self { candidates: members.into_iter().map(candidate).collect(), ..self }
     }
@@ -104,7 +129,8 @@ impl RecoveryPlan {
 /// Returns the step that starts `member` on its own data.
 fn start(member: &Member, reason: Reason) -> PlannedStep {
     let when = if member.is_held { When::AfterRelease } else { When::IfDataIntact };
-    Operation::StartMember(member.id.clone()).because(reason).when(when)
+    wrong_data::remount(member, true)
+        .unwrap_or_else(|| Operation::StartMember(member.id.clone()).because(reason).when(when))
 }
 
 fn run_agent(member: Option<&Member>, reason: Reason) -> PlannedStep {

@@ -55,7 +55,7 @@ impl ClusterState {
     /// Returns the voters that could be the survivor.
     fn usable_voters(&self) -> Vec<&Member> {
         self.select(|member| {
-            let is_out = member.is_held || self.has_proof(member, None) || self.is_outsider(member);
+            let is_out = member.is_held || self.has_proof(member, None) || member.is_damaged();
             member.is_voter() && member.has_agent() && !is_out
         })
     }
@@ -99,7 +99,7 @@ impl ClusterState {
             Some(best) => steps.extend(self.towards_declaration(best, is_alternative)),
             None => steps.push(run_agent(None, Reason::NoSurvivor)),
         }
-        self.warn_of_outsiders(&mut steps);
+        self.warn_of_foreign_data(&mut steps);
         let situation = Situation::QuorumLost { answering, voters: voters.len() };
         Some(RecoveryPlan::new(self.unless_failed(situation), true, steps).comparing(voters, best))
     }
@@ -113,7 +113,7 @@ impl ClusterState {
     /// Returns the held members which have the cluster's data, and can be read.
     fn releasable(&self) -> Vec<&Member> {
         self.select(|member| {
-            let has_data = member.has_readable_data() && !self.is_outsider(member);
+            let has_data = member.has_readable_data() && !member.is_damaged();
             member.is_voter() && member.has_agent() && member.is_held && has_data
         })
     }
@@ -124,16 +124,9 @@ impl ClusterState {
         PlannedStep { cautions, ..start(member, Reason::HeldAndReadable) }
     }
 
-    pub(super) fn warn_of_outsiders(&self, steps: &mut [PlannedStep]) {
-        let Some(first) = steps.first_mut() else { return };
-        for member in self.select(|member| member.is_voter() && self.is_outsider(member)) {
-            first.warn(Caution::ForeignData(member.id.clone()));
-        }
-    }
-
     /// Returns the step that brings a missing member back to a stalled cluster, with its data.
     fn recall(&self, member: &Member, best: Option<&Member>) -> Option<PlannedStep> {
-        if self.is_outsider(member) {
+        if member.is_damaged() {
             None
         } else if !member.has_agent() {
             Some(run_agent(Some(member), Reason::Awaited))
@@ -163,7 +156,7 @@ impl ClusterState {
             steps.push(look_again(None, Reason::MayBeElecting).when(When::AfterElection));
             steps.extend(best.into_iter().flat_map(|best| self.towards_declaration(best, true)));
         }
-        self.warn_of_outsiders(&mut steps);
+        self.warn_of_foreign_data(&mut steps);
         let answering = voters.iter().filter(|member| member.is_up()).count();
         let situation =
             Situation::NoneParticipates { answering, voters: voters.len(), missing: ids(&missing) };

@@ -6,7 +6,7 @@ use quorate_attest::remediation::Kind;
 use super::decisions::{follow, inspect, votes};
 use super::{RecoveryPlan, look_again, run_agent, start};
 use crate::planner::member::{Member, ids};
-use crate::planner::reason::{Caution, Reason, Situation};
+use crate::planner::reason::{Reason, Situation};
 use crate::planner::service::Service;
 use crate::planner::state::ClusterState;
 use crate::planner::step::{Operation, PlannedStep, Symptom, When};
@@ -54,7 +54,7 @@ impl ClusterState {
 
     /// Returns the steps that start a member which does not answer, on its own data.
     pub(super) fn start_again(&self, member: &Member) -> Vec<PlannedStep> {
-        if member.is_held {
+        if member.is_held || member.is_damaged() {
             return vec![start(member, Reason::Held)];
         }
         vec![start(member, Reason::Stopped), self.restart(member)]
@@ -75,12 +75,7 @@ impl ClusterState {
         if let Some(step) = self.follow_start(member).or_else(|| self.first_start(member)) {
             return vec![step];
         }
-        let system = self.answers.system;
-        // While no member takes writes, the other voters' data tells what is foreign.
-        let is_outsider = member.is_voter() && !self.takes_writes() && self.is_outsider(member);
-        let needs_rejoin = member.is_tombstoned()
-            || system.reseats
-            || system.rejoins && (is_outsider || self.is_foreign(member));
+        let needs_rejoin = member.is_tombstoned() || self.answers.system.reseats;
         let mut steps = Vec::new();
         if !member.has_agent() {
             let agent = member.status.agent.clone();
@@ -95,8 +90,8 @@ impl ClusterState {
             Some(open) => steps.extend(votes(open, Some(member))),
             None => steps.extend(self.rejoin(member)),
         }
-        if let Some(first) = steps.first_mut().filter(|_| is_outsider && needs_rejoin) {
-            first.warn(Caution::ForeignData(member.id.clone()));
+        if let Some(first) = steps.first_mut() {
+            first.cautions.extend(self.given_up(member));
         }
         steps
     }
@@ -109,6 +104,8 @@ impl ClusterState {
         let is_back = member.fresh_note().is_some_and(|note| {
             note.source == Source::Running && note.reading.participating == Some(true)
         });
+        // Only the memory shows that the serving members, and not this one, hold the cluster's data.
+        let is_unrelated = has_own_data && member.is_unrelated() && self.is_remembered(member);
         Some(if has_own_data && is_back {
             look_again(None, Reason::ProbesLag(member.id.clone()))
         } else if !self.can_rely_on(Member::is_up) {
@@ -118,22 +115,25 @@ impl ClusterState {
         } else if !system.rejoins && !member.is_tombstoned() {
             // A readmission would only open the gate, which is open.
             return None;
-        } else if has_own_data && self.holds_more(member) {
-            self.keep_data(member)
+        } else if has_own_data && !is_unrelated && self.holds_more(member) {
+            keep_data(member)
         } else if !matches!(self.service(), Service::Serves | Service::Unknown) {
             look_again(None, Reason::NotServing)
         } else {
-            let operation = if system.rejoins { Operation::Rejoin } else { Operation::Readmit };
+            let operation = match (system.rejoins, is_unrelated) {
+                (true, true) => Operation::SetAside,
+                (true, false) => Operation::Rejoin,
+                (false, _) => Operation::Readmit,
+            };
             let when = if system.keeps_old_data { When::Otherwise } else { When::AfterDataMoved };
             operation(member.id.clone())
                 .because(Reason::ComesBack { joins: system.rejoins })
                 .when(when)
         })
     }
+}
 
-    /// Returns the step in place of a rejoin that would replace the best known copy.
-    pub(super) fn keep_data(&self, member: &Member) -> PlannedStep {
-        let is_foreign = !member.is_up() && self.is_foreign(member);
-        look_again(Some(member), Reason::HoldsMore { is_foreign })
-    }
+/// Returns the step in place of a rejoin that would replace the best known copy.
+pub(super) fn keep_data(member: &Member) -> PlannedStep {
+    look_again(Some(member), Reason::HoldsMore { is_foreign: member.is_foreign() })
 }

@@ -31,7 +31,9 @@ impl ClusterState {
         if !self.needs_second_choice() {
             return None;
         }
-        let candidates = self.select(|it| it.is_dead() && it.has_agent() && !self.is_ruled_out(it));
+        let candidates = self.select(|it| {
+            it.is_dead() && it.has_agent() && !it.is_emptied() && !self.is_ruled_out(it)
+        });
         let best = self.best_survivor(candidates, None);
         let never_started = self.failed_declaration().is_some_and(|decision| {
             matches!(decision.state(), DecisionState::Voided | DecisionState::None)
@@ -53,7 +55,9 @@ impl ClusterState {
             None => {
                 let dead = ids(&self.select(Member::is_dead));
                 steps.push(run_agent(None, Reason::SecondChoiceNeedsAgent(dead)));
-                for member in failed.iter().filter(|it| it.has_agent() && !it.is_held) {
+                for member in
+                    failed.iter().filter(|it| it.has_agent() && !it.is_held && !it.is_emptied())
+                {
                     let mut again = self.declare(member).when(When::AfterRepair);
                     again.warn(Caution::HasFailed);
                     steps.push(again);

@@ -6,13 +6,14 @@ use quorate_attest::reading::Cause;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{START_PARAM, StartKind, returning};
 
+use super::wrong_data::remount;
 use super::{RecoveryPlan, look_again, run_agent, start};
 use crate::pb::v1::{Decision, DecisionState};
 use crate::planner::member::{Member, ids};
 use crate::planner::proposals::awaits_votes;
 use crate::planner::reason::{Reason, Situation};
 use crate::planner::service::Service;
-use crate::planner::state::{ClusterState, Strategy};
+use crate::planner::state::ClusterState;
 use crate::planner::step::{Operation, PlannedStep, When};
 
 /// The time after a start in which a member that runs is taken to be joining.
@@ -26,19 +27,12 @@ impl ClusterState {
         let own_advice = self.answers.system.start_advice;
         let mut steps = Vec::new();
         let stopped = self.select(|it| !it.is_up() && !it.is_tombstoned() && !it.status.removed);
-        // Where a standby simply copies its primary, another history need not be another cluster.
-        let declares = self.strategy() == Some(Strategy::Declaration);
-        let is_outsider =
-            |member: &Member| declares && member.is_voter() && self.is_outsider(member);
-        for member in stopped.into_iter().filter(|member| !is_outsider(member)) {
+        for member in stopped {
             steps
                 .extend((!member.has_agent()).then(|| run_agent(Some(member), Reason::NotRunning)));
             steps.extend(own_advice.is_none().then(|| start(member, Reason::NotRunning)));
         }
         steps.extend(own_advice.map(|advice| look_again(None, Reason::OwnStart(advice))));
-        if declares {
-            self.warn_of_outsiders(&mut steps);
-        }
         steps
     }
 
@@ -70,15 +64,20 @@ impl ClusterState {
         }
         let kind = self.advised_start()?;
         let absent = self.select(|member| !member.has_agent());
-        let mut steps =
-            Vec::from_iter(absent.iter().map(|it| run_agent(Some(it), Reason::StartNeedsAgent)));
+        let live = self.select(|member| member.has_agent() && !member.is_enforcer);
+        if live.iter().all(|member| member.is_emptied() || member.is_unrelated()) {
+            return None;
+        }
+        let voters = live.into_iter().filter(|member| member.is_voter());
+        let mut steps = Vec::from_iter(voters.filter_map(|member| remount(member, false)));
+        steps.extend(absent.iter().map(|it| run_agent(Some(it), Reason::StartNeedsAgent)));
         let start = Operation::Start { kind, absent: ids(&absent) };
         if kind == StartKind::First {
             steps.extend(absent.is_empty().then(|| start.because(Reason::FirstStart)));
             return Some(RecoveryPlan::new(Situation::NotStarted, false, steps));
         }
         if absent.iter().all(|member| member.is_silent()) {
-            let when = if absent.is_empty() { When::Now } else { When::Otherwise };
+            let when = if steps.is_empty() { When::Now } else { When::Otherwise };
             steps.push(start.because(Reason::ColdStart { absent: ids(&absent) }).when(when));
         }
         Some(RecoveryPlan::new(self.unless_failed(Situation::NeedsColdStart), true, steps))

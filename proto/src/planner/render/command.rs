@@ -14,6 +14,8 @@ use crate::planner::step::{Declare, LeftOut, Operation, StopEvidence, Symptom};
 pub const AGENT_CONFIG: &str = "/etc/quorate/agent/agent.toml";
 /// The script beside that configuration that sets a member up.
 pub const SETUP_FILE: &str = "setup-member.sh";
+/// The value of `--accept-loss` for data that has no history in common with the kept one.
+const UNRELATED: &str = "unrelated";
 
 impl Display for StopEvidence {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
@@ -31,6 +33,7 @@ impl Display for Symptom {
             Self::QuorumLost => "quorum lost",
             Self::NoAnswer => "does not answer",
             Self::Idle => "does not participate",
+            Self::WrongData => "wrong data",
         })
     }
 }
@@ -83,6 +86,7 @@ impl Renderer {
             Operation::Restart(member, symptom) => {
                 self.proposing(quorate("restart").argument(member).option("--reason", symptom))
             }
+            Operation::Release(_) => on_host("agent release").flag("--wait"),
             Operation::RunAgent(_) => on_host("agent run"),
             Operation::Enrol { agent, .. } => {
                 let enrol = quorate("agent enrol").argument(last(agent));
@@ -98,6 +102,11 @@ impl Renderer {
                 for (flag, value) in declare.options() {
                     command = command.option(flag, value);
                 }
+                if declare.is_adoption {
+                    command = command.option("--accept-loss", UNRELATED);
+                } else if let Some(loss) = declare.loss {
+                    command = command.option("--accept-loss", loss);
+                }
                 approved(command, "quorum lost")
             }
             Operation::Start { absent, .. } => {
@@ -106,6 +115,10 @@ impl Renderer {
                 if self.is_guided { command.flag("--wait") } else { command }
             }
             Operation::Rejoin(member) => approved(create("rejoin", member), "back to full size"),
+            Operation::SetAside(member) => approved(
+                create("rejoin", member).option("--accept-loss", UNRELATED),
+                "back to full size",
+            ),
             Operation::Readmit(member) => approved(create("readmit", member), "back to full size"),
             Operation::Failover(member) => fence(create("failover", member)),
             Operation::Isolate(member) => fence(create("isolate-member", member)),
@@ -131,6 +144,7 @@ impl Renderer {
                     abandon.option("--stopped", "powered-off").option("--reason", "executor lost"),
                 )
             }
+            Operation::PermitHosts => self.calling(quorate("hosts permit")),
             Operation::Upgrade => quorate("charter next").flag("--upgrade"),
             Operation::Collect => quorate("recover collect").option("--out", "survivor.collection"),
         };

@@ -2,13 +2,14 @@
 
 use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::id::MemberId;
+use quorate_attest::reading::data::DiskClass;
 use quorate_attest::shell::quorate;
 
 use super::{Renderer, names};
 use crate::planner::plan::RecoveryPlan;
 use crate::planner::reason::{Caution, Reason, Situation};
 use crate::planner::state::ClusterState;
-use crate::planner::step::{PlannedStep, Symptom, When};
+use crate::planner::step::{Operation, PlannedStep, Symptom, When};
 
 const KEEP: &str = "Keep every data directory as it is.";
 const RELEASE: &str = "run `quorate agent release --wait` on its host, then:";
@@ -63,6 +64,11 @@ fn situation(plan: &RecoveryPlan) -> String {
             absences(missing, idle)
         ),
         Situation::ChainLacks(missing) => format!("lacks members{}", absences(missing, &[])),
+        Situation::Strays(members) => format!("runs on wrong data: {}", names(members)),
+        Situation::WrongData(members) => {
+            format!("has lost quorum; emptied, rolled back or foreign: {}", names(members))
+        }
+        Situation::HostsWait => "waits for a missing shared host".to_owned(),
         Situation::Unread(members) => {
             format!("is not known to serve; cannot be read: {}", names(members))
         }
@@ -83,6 +89,18 @@ fn caution(renderer: &Renderer, caution: &Caution, reason: &Reason, name: &str) 
         Caution::ForeignData(member) => {
             format!("{member} holds the data of another cluster, so do not start it.\n")
         }
+        Caution::Adopts(member) => format!(
+            "The data of {member} is unrelated to the cluster's. Go on only if it was restored on \
+             purpose: it then replaces all of the cluster's data.\n"
+        ),
+        Caution::GivenUp { by: 0, .. } => {
+            format!("The old disk of {name} holds no write that the declaration gave up.\n")
+        }
+        Caution::GivenUp { by, is_exact } => format!(
+            "The old disk of {name} holds {}{by} revisions that the declaration gave up. Keep a \
+             copy of it.\n",
+            if *is_exact { "" } else { "at least " }
+        ),
         Caution::DiskBeingRead { member, needs_request: false } => format!(
             "The disk of {member} is still being read, which may change this advice. Look again \
              first.\n"
@@ -189,6 +207,40 @@ impl Renderer {
                 "Otherwise, make sure that {} stay powered off until the cluster serves. Writes \
                  that only they hold are lost. Then:",
                 names(absent)
+            ),
+            Reason::HostStaysMissing => String::from(
+                "Members start once every host is back. To go on without a host that was not \
+                 recovered alone, each operator gives a permit:",
+            ),
+
+            Reason::RunsOnWrongData(class) => format!(
+                "{name} runs on {class} data, which may replace a better copy. {KEEP} Stop it on \
+                 its host:"
+            ),
+            Reason::WrongDisk { class, starts, is_held } => format!(
+                "The disk of {name} is {}. If its own volume still exists, nothing is lost: mount \
+                 it{}{}:",
+                class.as_str().replace('-', " "),
+                match (starts, is_held) {
+                    (false, _) => " on its host",
+                    (true, false) => " on its host, and start the member",
+                    (true, true) =>
+                        " on its host, run `quorate agent release`, and start the member",
+                },
+                if matches!(step.operation, Operation::LookAgain { .. }) {
+                    ". Then look again"
+                } else {
+                    ""
+                }
+            ),
+            Reason::BestCopyHeld => {
+                format!("Otherwise, to continue with {name} alone, end its hold on its host:")
+            }
+            Reason::NoCopy => String::from(
+                "No reachable member holds data. If a replaced host has a copy, move it into the \
+                 data directory of that member's new host. Otherwise restore a backup into one \
+                 member's data directory, or as `quorate data list` prints on its host. Then look \
+                 again:",
             ),
 
             Reason::NeedsRepair { problem, ahead_of } => format!(

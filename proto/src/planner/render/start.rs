@@ -109,6 +109,7 @@ impl Renderer {
                 let describe = |member: &Member| {
                     let is_dead = dead.iter().any(|(name, _)| *name == member.id);
                     let why = is_dead.then_some("listed as dead").or(member.problem());
+                    let why = why.or(member.is_unrelated().then_some("another history"));
                     format!("{}: {}", member.id, why.unwrap_or("empty"))
                 };
                 (
@@ -120,8 +121,8 @@ impl Renderer {
                     ),
                     format!(
                         "mount the members' volumes, or put a backup into one member's data \
-                         directory, then: {again}. A cluster without the old data needs a new \
-                         deployment: quorate init"
+                         directory, then: {again}. `quorate status` prints how to adopt another \
+                         history. A cluster without the old data needs a new deployment: quorate init"
                     ),
                 )
             }
@@ -141,7 +142,8 @@ impl Renderer {
             }
             StartRefusal::Unfit { named, best } => (
                 format!(
-                    "{named} cannot start alone: it is listed as dead, or holds no readable data"
+                    "{named} cannot start alone: it is listed as dead, or holds no readable data of \
+                     this cluster"
                 ),
                 again.option("--member", best).into(),
             ),

@@ -9,13 +9,14 @@ impl Operation {
         match self {
             Self::StartMember(..) => "start-member",
             Self::Hold(..) => "hold",
+            Self::Release(..) => "release",
             Self::Restart(..) => "restart",
             Self::RunAgent(..) => "run-agent",
             Self::Enrol { .. } => "enrol",
             Self::Join { .. } => "join",
             Self::Declare(..) => "declare",
             Self::Start { .. } => "start",
-            Self::Rejoin(..) => "rejoin",
+            Self::Rejoin(..) | Self::SetAside(..) => "rejoin",
             Self::Readmit(..) => "readmit",
             Self::Failover(..) => "failover",
             Self::Isolate(..) => "isolate",
@@ -28,6 +29,7 @@ impl Operation {
             Self::Abandon { .. } => "abandon",
             Self::Upgrade => "upgrade",
             Self::Collect => "collect",
+            Self::PermitHosts => "permit-hosts",
         }
     }
 }
@@ -39,6 +41,7 @@ impl When {
             Self::Now => "now",
             Self::IfDataIntact => "if-data-intact",
             Self::IfDataLost => "if-data-lost",
+            Self::IfDataRestored => "if-data-restored",
             Self::IfHung => "if-hung",
             Self::IfHostReturns => "if-host-returns",
             Self::IfHostLost => "if-host-lost",
@@ -58,6 +61,8 @@ impl Caution {
             Self::Behind { .. } => "behind",
             Self::UnrelatedData => "unrelated-data",
             Self::ForeignData(..) => "foreign-data",
+            Self::Adopts(..) => "adopts",
+            Self::GivenUp { .. } => "given-up",
             Self::DiskBeingRead { .. } => "disk-being-read",
             Self::KeepFenced(..) => "keep-fenced",
             Self::KeepPoweredOff(..) => "keep-powered-off",

@@ -5,6 +5,7 @@
 
 use fastrand::Rng;
 use quorate_attest::start::StartKind;
+use quorate_attest::wording::FirstStep;
 use quorate_proto::planner::{Operation, When, plan};
 
 use super::scene::Scene;
@@ -133,6 +134,7 @@ impl Cluster {
                 (_, Data::Intact | Data::Foreign) => "disk",
             });
             words.push(if host.data == Data::Foreign { "history=other" } else { "history=ours" });
+            words.push("mark=ours@5");
             words.extend(fails_over.then_some(if is_first {
                 "writer"
             } else {
@@ -207,13 +209,17 @@ fn no_step_starts_foreign_data_in_a_system_that_rejoins() {
     for cluster in clusters(|cluster| rejoins(cluster) && cluster.exposed().is_some()) {
         let (text, foreign) = (&cluster.text, cluster.exposed().unwrap());
         let state = Scene::parse(text).state();
+        let has_copy =
+            cluster.voters().any(|it| it.data == Data::Intact && it.process != Process::HostLost)
+                && cluster.hosts.iter().all(|host| !host.is_barred);
         let mut steps = plan(&state).map(|plan| plan.steps).unwrap_or_default();
         steps.extend(state.start_members());
         for operation in steps.iter().map(|step| &step.operation) {
             use Operation::{Declare, Restart, StartMember};
             let starts = matches!(operation, StartMember(_) | Restart(..) | Declare(_));
             let is_foreign = operation.member().is_some_and(|member| member.as_str() == foreign);
-            assert!(!(starts && is_foreign), "{operation:?}\n> {text}");
+            let adopts = matches!(operation, Declare(declare) if declare.is_adoption);
+            assert!(!(starts && is_foreign) || adopts && !has_copy, "{operation:?}\n> {text}");
         }
     }
 }
@@ -237,8 +243,9 @@ fn no_step_empties_a_disk_while_nothing_serves() {
     for cluster in clusters(|cluster| !cluster.serves()) {
         let plan = plan(&Scene::parse(&cluster.text).state());
         for step in plan.iter().flat_map(|plan| &plan.steps) {
-            use Operation::{Copy, Readmit, Rejoin};
-            let empties = matches!(step.operation, Rejoin(_) | Readmit(_) | Copy { .. });
+            use Operation::{Copy, Readmit, Rejoin, SetAside};
+            let empties =
+                matches!(step.operation, Rejoin(_) | SetAside(_) | Readmit(_) | Copy { .. });
             // A running primary may take no writes until a standby that has lost its data gets a copy.
             let is_cure = cluster.system == System::FailsOver
                 && cluster.has_enough_members()
@@ -246,4 +253,21 @@ fn no_step_empties_a_disk_while_nothing_serves() {
             assert!(!empties || is_cure, "{step:?}\n> {}", cluster.text);
         }
     }
+}
+
+/// Pages and the board show the verdict's command, and `status` the plan.
+#[test]
+fn no_verdict_names_a_declaration_while_the_plan_starts_a_member() {
+    let mut named = 0;
+    for Cluster { text, .. } in clusters(|it| it.has_readings && !it.has_enough_members()) {
+        let state = Scene::parse(&text).state();
+        if state.verdict.first_step() == Some(FirstStep::DeclareDead) {
+            named += 1;
+            for step in plan(&state).unwrap().steps {
+                let starts = matches!(step.operation, Operation::StartMember(_));
+                assert!(!starts || step.when == When::AfterRepair, "{step:?}\n> {text}");
+            }
+        }
+    }
+    assert!(named >= 10, "only {named} verdicts name a declaration");
 }

@@ -8,6 +8,7 @@
 //! | reading | `read` (only the position), `serves`, `refuses` (writes), `participates`, `out` (neither serves nor participates), `idle` (out, and reported as lasting), `writer`, `follower`, `not-added`, `no-answer`, `stale`, `bare` (an older agent's position) |
 //! | stopped disk | `disk`, `pending`, `unreadable`, `data-gone` |
 //! | lineage | `history=ID`, `fork=ID@POSITION`, `decided=N`, `joined=N` |
+//! | memory | `mark=ID@POSITION` (flushed), `found=CLASS`, then `strayed` or `cleared`; without these, an older agent |
 //! | facts | `held`, `held-anew` (with another digest), `gated` (stopped for its tombstone), `starting`, `proof`, `stale-proof` (of a fence, by n1) |
 //! | log and charter | `removed`, `enforcer`, `isolated`, `banned`, `replaced` (new key), `moved` (new address), `unstarted` |
 //!
@@ -15,7 +16,8 @@
 
 use quorate_attest::charter::MemberAddress;
 use quorate_attest::id::{Digest, MemberId};
-use quorate_attest::log_time::Span;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::data::{Finding, KnownData, Mark};
 use quorate_attest::reading::{IDLE_FACT, Reading, ReadingNote, Role, Source};
 use quorate_attest::start::{FENCED_FACT, STARTING_FACT, STOPPED_FACT};
 use quorate_attest::wording::{DiskProblem, NOT_ADDED};
@@ -43,7 +45,12 @@ pub(super) fn add(answers: &mut Answers, id: &MemberId, words: &str) {
     let names = (origin, CLUSTER.parse().unwrap(), status.agent.parse().unwrap());
     let mut note = ReadingNote::new(names, answers.readings.now(), Reading::default());
     let mut is_read = false;
+    let mut known = KnownData::default();
     for word in words.split_whitespace() {
+        if set_memory(&mut known, word).is_some() {
+            answers.readings.insert_data(id, known.clone());
+            continue;
+        }
         let is_of_reading = set_reading(&mut note, word).is_some();
         let other = set_status(&mut status, word).or_else(|| set_standing(answers, id, word));
         assert!(is_of_reading || other.is_some(), "unknown word {word} in: {words}");
@@ -77,6 +84,22 @@ fn set_status(status: &mut MemberStatus, word: &str) -> Option<()> {
         "unheard" => status.set_agent_state(AgentState::Unspecified),
         "removed" => status.removed = true,
         number => status.position = Some(number.parse().ok()?),
+    }
+    Some(())
+}
+
+fn set_memory(known: &mut KnownData, word: &str) -> Option<()> {
+    match word.split_once('=').unwrap_or((word, "")) {
+        ("mark", mark) => {
+            let (history, position) = mark.split_once('@')?;
+            let mut data = Reading::at(position.parse().ok());
+            (data.history, data.flushed) = (history.parse().ok(), data.position);
+            known.mark = Some(Mark { data, ..Mark::default() });
+        }
+        ("found", class) => known.finding = Some(Finding::new(class.parse().ok()?, LogTime::MIN)),
+        ("strayed", _) => known.finding.as_mut()?.strayed = Some(u64::MAX),
+        ("cleared", _) => known.finding.as_mut()?.is_cleared = true,
+        _ => return None,
     }
     Some(())
 }

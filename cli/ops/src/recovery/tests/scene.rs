@@ -12,7 +12,7 @@
 //! | `declared STATE [by=MEMBER] [rollback]` | a declaration as the coordinators list it, oldest first |
 //! | `log start`, `log declaration`, `log new-host MEMBER` | effective changes of the verified log, which has four members. The start is the one that is planned at that point |
 //! | `after SECONDS` | the time since those changes |
-//! | `incarnation N`, `no-leader`, `no-charter`, `unsettled`, `other-clusters` | the coordinators |
+//! | `incarnation N`, `no-leader`, `no-charter`, `unsettled`, `hosts-wait` (after a verdict), `other-clusters` | the coordinators |
 //! | `--context NAME`, `--member MEMBER`, `--dead MEMBER=HOW` | the operator's flags |
 
 use std::sync::LazyLock;
@@ -117,6 +117,9 @@ impl Scene {
             ["after", seconds] => self.elapsed_seconds = seconds.parse().unwrap(),
             ["incarnation", number] => {
                 answers.incarnation = Incarnation::new(number.parse().unwrap()).ok();
+            }
+            ["hosts-wait"] => {
+                "quorate hosts permit".clone_into(&mut answers.verdict.as_mut().unwrap().command)
             }
             ["no-leader"] => answers.has_leader = false,
             ["no-charter"] => self.has_charter = false,

@@ -95,7 +95,7 @@ impl Guide<'_> {
         let agenda = &outlook.agenda;
         // The choice of the survivor depends on what the stopped members hold.
         if !agenda.serves && agenda.proposals.is_empty() && !self.memory.has_read_disks {
-            let is_due = Member::awaits_reading;
+            let is_due = |member: &Member| member.awaits_reading() || member.is_damaged();
             let reading = read_disks(self.session, &charter, &self.cluster, is_due, self.console);
             if Box::pin(reading).await? {
                 self.memory.has_read_disks = true;
@@ -327,7 +327,8 @@ impl Guide<'_> {
         }
         let has_acted = !self.memory.targets.is_empty();
         let is_whole = agenda.serves && agenda.dead.is_empty();
-        let needs_hold = agenda.advises(|it| matches!(it, Operation::Hold(..)));
+        let needs_hold =
+            agenda.advises(|it| matches!(it, Operation::Hold(..) | Operation::Release(_)));
         let has_advice = agenda.other_steps().next().is_some();
         let is_plain = needs_hold && !has_acted && !agenda.is_unsure;
         // Just after a loss, the last readings still show a cluster that serves.
