@@ -232,6 +232,7 @@ impl Sources<'_> {
         one.has_agent = (state != AgentState::Unspecified).then_some(state == AgentState::Live);
         let (signed, role_since) = self.presence.readings.of(line).unzip();
         (one.note, one.role_since) = (signed.map(|signed| signed.statement), role_since);
+        one.classify(self.presence.readings.data_of(line).map(|signed| signed.statement.known));
         let sent = self.presence.last_position(self.machine, agent).map(|it| it.statement.position);
         one.position = one.note.as_ref().and_then(|note| note.reading.position).or(sent);
         let replicated = self.machine.state().observations().latest(agent);

@@ -1,6 +1,7 @@
 //! One member, classified once from the coordinators' answers.
 
 use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::mutant;
 use quorate_attest::reading::damage::Damage;
 use quorate_attest::reading::data::DiskClass;
 use quorate_attest::reading::{
@@ -229,6 +230,7 @@ impl Member {
     /// Returns whether the cluster could go on from the member's data only by adopting it.
     pub(super) fn is_unrelated(&self) -> bool {
         self.damage.is_some_and(|damage| damage.is_unrelated)
+            && !mutant::is("ranking-ignores-history")
     }
 
     pub(super) fn is_being_read(&self) -> bool {

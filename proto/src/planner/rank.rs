@@ -2,9 +2,9 @@
 
 use std::cmp::Reverse;
 
-use quorate_attest::mutant;
 use quorate_attest::preflight::Loss;
-use quorate_attest::reading::declared::{is_superseded, loss_of_surviving};
+use quorate_attest::reading::declared::is_superseded;
+use quorate_attest::reading::weigh;
 
 use super::answers::VerifiedLog;
 use super::member::Member;
@@ -66,7 +66,7 @@ impl ClusterState {
         });
         Rank {
             can_reseat: self.answers.system.reseats && member.is_up(),
-            is_related: !member.is_unrelated() || mutant::is("ranking-ignores-history"),
+            is_related: !member.is_unrelated(),
             has_not_failed: log.is_none() || !self.has_failed(member),
             is_not_left_behind: !is_left_behind,
             has_readable_data: member.has_readable_data(),
@@ -86,7 +86,7 @@ impl ClusterState {
     /// Returns the data that is lost if the cluster goes on from `survivor`, as its agent measures it.
     pub(super) fn loss(&self, survivor: &Member, log: Option<&VerifiedLog>) -> Loss {
         let is_left_behind = log.is_some_and(|log| self.is_left_behind(survivor, log));
-        loss_of_surviving(&self.answers.readings, &survivor.id, is_left_behind)
+        weigh::surviving(&self.answers.readings, &survivor.id, is_left_behind).loss
     }
 
     pub(super) fn is_left_behind(&self, member: &Member, log: &VerifiedLog) -> bool {

@@ -71,6 +71,7 @@ mod two_recoveries;
 mod vote_reversal;
 mod whole_cluster;
 mod wrong_clocks;
+mod wrong_data_advice;
 
 use crate::seed::Seed;
 
@@ -188,6 +189,7 @@ pub const ALL: &[Scene] = &[
     scene("losses", "a declaration is weighed and voted on older, emptied or exchanged disks", losses::play),
     scene("unsafe-start", "a start is ordered in a system without one, or beside a better disk", whole_cluster::starts),
     scene("interrupted", "the coordinators are recovered while a declaration waits", interrupted::play),
+    scene("wrong-data-advice", "operators ask about members with emptied or foreign data", wrong_data_advice::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("vote-reversal", "a validator changes its mind after a restart", vote_reversal::play),
 ];

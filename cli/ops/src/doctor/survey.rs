@@ -183,6 +183,8 @@ impl Survey {
             let positions: Vec<_> = positions.filter_map(|it| Signed::parse(it).ok()).collect();
             let now = LogTime::new(now_ms().saturating_add_signed(offset)).unwrap_or(LogTime::MAX);
             let mut readings = ClusterReadings::verified((charter, &name), &notes, &positions, now);
+            let data = client.data_notes(Route::Any, &cluster.name, Vec::new()).await;
+            readings.add_data((charter, &name), &data.unwrap_or_default());
             readings.retain(|member| {
                 cluster.members.iter().any(|it| it.member == member.as_str() && is_in_service(it))
             });

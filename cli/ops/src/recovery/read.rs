@@ -64,7 +64,7 @@ pub async fn state(
 }
 
 /// Reads the rest of the state of `cluster`, for a caller that shows `status` and the verdicts in
-/// `listed`. Returns `None` for a cluster that needs no plan, which costs only one call.
+/// `listed`. Returns `None` for a cluster that needs no plan, which costs only two calls.
 pub async fn state_if_troubled(
     session: &Session,
     status: &GetStatusResponse,
@@ -241,7 +241,12 @@ async fn readings(session: &Session, cluster: &ClusterStatus) -> ClusterReadings
     let now = live.filter_map(|one| Some(notes.get(&one.agent)?.observed)).max();
     let ids = cluster.members.iter().filter_map(|one| Some((one.member.parse().ok()?, &one.agent)));
     let mut all = ClusterReadings::new(ids.clone().map(|(id, _)| id), now.unwrap_or(LogTime::MAX));
+    let data = session.client.data_notes(Route::Any, &cluster.name, Vec::new()).await;
+    let data = data.unwrap_or_default();
     for (id, agent) in ids {
+        if let Some(note) = data.iter().find(|note| note.statement.agent.as_str() == agent) {
+            all.insert_data(&id, note.statement.known.clone());
+        }
         notes.remove(agent).into_iter().for_each(|note| all.insert(&id, note));
     }
     all

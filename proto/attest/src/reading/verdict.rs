@@ -260,7 +260,11 @@ impl ClusterReport {
             one.seat == Seat::Voter && (!is_gone(one) || participates == Some(false))
         };
         let left = Vec::from_iter(self.members.iter().filter(is_left));
-        let may_start = left.len() >= self.needed().min(2) && left.into_iter().any(is_gone);
+        // A member that has outlived a declaration holds newer data than a second choice would.
+        let has_newest =
+            !self.awaits_survivor && self.members.iter().any(|it| it.seat == Seat::Dead);
+        let may_start =
+            (has_newest || left.len() >= self.needed().min(2)) && left.into_iter().any(is_gone);
         if may_start || self.has_damage() { FirstStep::Status } else { self.recover() }
     }
 

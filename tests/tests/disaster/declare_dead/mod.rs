@@ -33,6 +33,18 @@ fn operators_who_begin_at_once_end_with_one_declaration() {
     manual::run_script(&["disaster/declare_dead/at_once"], "", "10m");
 }
 
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn an_emptied_majority_gets_its_volumes_back_or_else_rejoins_the_last_copy() {
+    manual::run_script(&["disaster/declare_dead/unmounted"], "", "10m");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn the_last_copy_comes_back_from_a_replaced_host_and_an_old_disk_shows_the_loss() {
+    manual::run_script(&["disaster/declare_dead/last_copy"], "", "10m");
+}
+
 /// Runs a script on etcd with a FAKE fence device.
 fn with_device(script: &str) {
     let script = format!("disaster/declare_dead/{script}");

@@ -1,0 +1,36 @@
+# shellcheck shell=bash
+# The host of n3 is replaced, and the other two are lost before the new one has a copy.
+
+init_etcd
+no_automation
+start_etcd
+write 1 before
+holds_all 3
+stop prod/agent-n3
+etcd_at 1 put late 'not on n3'
+eventually reported 4 2
+stop prod/agent-n1 prod/agent-n2
+
+quorate join request host3 --network "$NETWORK" --agent "n3=$(address 3)" --agent-port $((PORT + 14))
+quorate join approve host3/join.request --replace agent/n3 "${KEYS[@]}" > approve.out 2>&1
+quorate join accept host3 host3/join.grant
+sed -i '1i automation = "off"' host3/agent/agent.toml
+start host3/agent/agent.toml
+eventually says 'If a replaced host has a copy' quorate status
+holds 'all(.recovery[0].next[]; .operation != "declare")' status
+
+kill_daemon host3/agent
+cp -aT prod/agent-n3/member host3/agent/member
+start host3/agent/agent.toml
+quorate charter set "$(grep -oE -m 1 'kv/retired-[0-9a-f]{8}=attest:off' approve.out)" "${KEYS[@]}"
+eventually holds '[.recovery[0].survivors[] | select(.recommended).member] == ["n3"]' status
+DECLARE=(quorate declare-dead kv --no-wait --confirm=kv --stays-off 'n1,n2')
+for who in ana ben chen; do DECLARE+=(--key "prod/operators/$who/key.pem"); done
+says 'Cluster kv serves' "${DECLARE[@]}"
+write 3 after
+holds_all 3
+
+# An old disk returns, and shows the write that was given up.
+start_agents 1
+eventually says 'The old disk of n1 holds (at least )?1 revisions that the declaration gave up' quorate status
+echo passed
