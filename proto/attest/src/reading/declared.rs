@@ -52,12 +52,6 @@ pub fn is_superseded(all: &ClusterReadings, member: &MemberId, effective: u64) -
     })
 }
 
-/// Returns the loss of going on from the last reading of `survivor`, without all other members.
-#[must_use]
-pub fn loss_of_surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> Loss {
-    super::weigh::surviving(all, survivor, is_left_behind).loss
-}
-
 /// Returns the loss of a declaration whose `survivor` goes on from `kept`, which may be its own data.
 pub fn declared_loss(
     (params, ended): (&[Param], &[MemberId]),
@@ -163,7 +157,8 @@ mod tests {
         let mut all = ClusterReadings::new(members.clone(), now);
         all.insert(&members[0], survivor.clone());
         all.insert(&members[1], other.clone());
-        loss_of_surviving(&all, &members[0], is_behind).to_string()
+        declared_loss((&[], &members[1..]), (&members[0], true, is_behind), &survivor.reading, all)
+            .to_string()
     }
 
     #[test]

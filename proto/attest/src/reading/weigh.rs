@@ -3,6 +3,7 @@
 //! The rules are those of the signed loss in `tests/model/src/data`. Data beyond a known fork still has
 //! a history in common with the cluster's, so it is counted from that fork and is not called unrelated.
 
+use super::damage::Damage;
 use super::data::{DiskClass, RUN_HISTORY};
 use super::declared::{declared_loss, is_foreign};
 use super::{ClusterReadings, Reading, Role};
@@ -41,6 +42,12 @@ pub fn surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: boo
     let kept = all.of(survivor).map(|note| note.reading.clone()).unwrap_or_default();
     let others: Vec<MemberId> = members(all).filter(|it| *it != survivor).cloned().collect();
     declaration((&[], &others), (survivor, true, is_left_behind), &kept, all)
+}
+
+/// Returns the loss of going on from the last reading of `survivor`, without all other members.
+#[must_use]
+pub fn loss_of_surviving(all: &ClusterReadings, survivor: &MemberId, is_left_behind: bool) -> Loss {
+    surviving(all, survivor, is_left_behind).loss
 }
 
 /// Weighs a declaration whose `survivor` goes on from `kept`, which may be its own data.
@@ -138,9 +145,14 @@ pub fn by_damage(all: &ClusterReadings, kept: &Reading) -> Loss {
 pub fn comparable(all: &ClusterReadings, kept: &Reading) -> ClusterReadings {
     let mut rest = all.clone();
     for (member, note) in all.iter() {
-        if let Some(note) = note.filter(|it| are_unrelated(&it.reading, kept, &it.cluster))
-            && all.class(member) == DiskClass::Foreign
-        {
+        let Some(note) = note else { continue };
+        let is_unrelated = if all.class(member) == DiskClass::Foreign {
+            are_unrelated(&note.reading, kept, &note.cluster)
+        } else {
+            // Emptied members may have founded a new history under the old id.
+            Damage::of(all, member).is_some_and(|damage| damage.is_unrelated)
+        };
+        if is_unrelated {
             let mut note = note.clone();
             note.reading.position = None;
             rest.insert(member, note);

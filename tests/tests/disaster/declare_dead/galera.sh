@@ -77,7 +77,7 @@ sent 'of("outage.opened") == []'
 insert 2
 insert 3
 cut_power 2 3
-is_paged
+is_paged 'quorate declare-dead kv'
 eventually refused 'WSREP has not yet prepared node' insert 1
 
 mkdir ana ben

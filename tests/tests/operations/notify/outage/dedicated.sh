@@ -8,7 +8,7 @@ start_members 1 2 3
 write 1 first
 eventually is_serving
 stop prod/agent-n2 prod/agent-n3
-is_paged
+is_paged 'quorate declare-dead kv'
 
 eventually propose declare-dead --survivor n1 --dead n2=attest:off --dead n3=attest:off
 eventually sent 'of("vote.needed") | length == 1'

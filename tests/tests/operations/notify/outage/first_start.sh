@@ -34,7 +34,7 @@ sent 'length == 0'
 
 kill_member 2
 kill_member 3
-is_paged
+is_paged 'quorate status'
 sleep 30
 start_members 2 3
 eventually sent 'of("recovery.closed") | length == 1'

@@ -29,7 +29,7 @@ sent 'length == 0'
 # The receiver does hear of an outage, and of its end without any decision.
 kill_member 2
 kill_member 3
-is_paged
+is_paged 'quorate status'
 start_members 2 3
 eventually sent 'last | .type == "quorate.recovery.closed" and (.data.details | has("outcome") | not)'
 sent 'asking | length == 1'

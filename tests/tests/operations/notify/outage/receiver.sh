@@ -20,11 +20,11 @@ sent() {
 
 is_serving() { holds '.readings[0].verdict.state == "SERVICE_STATE_SERVING"' status; }
 
-# Waits for the page of the loss of n2 and n3, which must be the first event.
+# Waits for the page of the loss of n2 and n3, which must be the first event and name the command $1.
 is_paged() {
     eventually sent 'of("outage.opened") | length == 1'
-    sent "first | .type == \"quorate.outage.opened\" and .subject == \"$PAGE\" and .data.command == \"quorate declare-dead kv\""
-    sent 'first.data.summary | test("^kv is not serving: .*n2.*n3.* It began at 20.* Run .quorate declare-dead kv. on ")'
+    sent "first | .type == \"quorate.outage.opened\" and .subject == \"$PAGE\" and .data.command == \"$1\""
+    sent 'first.data.summary | test("^kv is not serving: .*n2.*n3.* It began at 20.* Run .'"$1"'. on ")'
 }
 
 # Waits for the end of the page after a declaration. All events up to it belong to that one page.

@@ -9,7 +9,7 @@ init_hosts() {
 found "$SHORT"
 eventually is_serving
 power_off host2 host3
-is_paged
+is_paged 'quorate declare-dead kv'
 sent 'first.data.details["sent-by"] | startswith("coordinator 1")'
 
 quorate recover collect "$(on host1)" --out collection
