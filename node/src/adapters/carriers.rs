@@ -135,6 +135,11 @@ impl Adapters {
         }
     }
 
+    /// Returns the manager of the member's process, if the agent knows one.
+    pub(crate) fn service(&self) -> Option<Service> {
+        Service::leaving(self.remains.clone())
+    }
+
     /// Returns whether the member's process is a gate that has not opened yet.
     pub(crate) async fn is_member_at_gate(&self) -> bool {
         let Some(service) = Service::leaving(self.remains.clone()) else { return false };

@@ -204,6 +204,9 @@ impl Executor {
             Ok(adapter) => adapter,
             Err(refused) => return (Execution::refused(refused), None),
         };
+        if let Some(why) = Box::pin(self.refusal_of_start(order)).await {
+            return (Execution::refused(why), None);
+        }
         let copy =
             self.time_to_copy(order, Some(prepared), self.clock.now()..order.decision().expires);
         let under = action::Order {
@@ -290,7 +293,11 @@ impl Executor {
     /// Verifies the effect against the witness taken before.
     pub(super) async fn measure(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {
         let (ended, began) = (self.clock.now(), Instant::now());
-        let verdict = self.ask_adapter(order, prepared).await;
+        let verdict = tokio::select! {
+            biased;
+            verdict = self.ask_adapter(order, prepared) => verdict,
+            verdict = Box::pin(self.make_way(order)) => verdict,
+        };
         let verdict =
             Box::pin(self.judge_cluster((order, &prepared.witness), verdict, ended)).await;
         let window = self.deadlines.verify.saturating_sub(began.elapsed());

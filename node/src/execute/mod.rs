@@ -15,6 +15,7 @@
 mod act;
 mod before;
 mod claim;
+mod crashed;
 mod hosts_off;
 mod judge;
 mod original;

@@ -30,6 +30,11 @@ pub const TTL_PARAM: &str = "ttl-ms";
 /// The parameter `planned yes`, with which operators restart a member that may be working.
 pub const PLANNED_PARAM: &str = "planned";
 
+/// The parameter `crashed yes`, with which a `restart` only starts a member that has no process
+/// (rules version 4).
+#[doc(hidden)]
+pub const CRASHED_PARAM: &str = "crashed";
+
 /// The parameter `former <member>/<key id> attest:<how>`, with which operators attest that a member is
 /// stopped on a host that was replaced (rules version 3).
 pub const FORMER_PARAM: &str = "former";

@@ -146,6 +146,9 @@ impl Budget {
                 self.exempt.insert(join);
                 false
             }
+            ("restart", _) => {
+                self.charter.is_version_4() && proposal.params("crashed").any(|it| it == "yes")
+            }
             ("unisolate-member", _) => is_v3 && self.exempt.contains(&join),
             ("ban-peer", _) => {
                 self.banned.insert(format!("{cluster} {target}"));

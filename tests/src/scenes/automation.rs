@@ -127,3 +127,41 @@ pub(super) fn false_alarms(chance: Seed) -> Vec<String> {
     }
     [broken, replicas.into_violations()].concat()
 }
+
+/// One member crashes, and then all. Their own agents propose the starts.
+pub(super) fn crashes(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |charter| {
+        let value = "50/60000".parse().expect("a word");
+        let rule = "storm".parse().expect("a rule");
+        charter.rule.push(RuleLine { scope: Scope::All, rule, value });
+        charter.set_version(Version::V4);
+    });
+    let start = |replicas: &mut Replicas, member: &str| {
+        let (kind, target, params) = (Kind::Restart, format!("member:{member}"), &["crashed yes"]);
+        let draft = Draft { by: member, kind, target: &target, executors: &[member], params };
+        let proposal = replicas.draft(&draft, Span::from_secs(2));
+        let is_decided = replicas.put_to_vote(&proposal, &MEMBERS);
+        if let Some((_, decision)) = replicas.decisions.last().cloned().filter(|_| is_decided) {
+            replicas.report(member, &decision, Answer::Applied, Effect::Effective);
+        }
+        is_decided
+    };
+    let mut broken = Vec::new();
+    replicas.live(Span::from_secs(5));
+    replicas.down.insert("n1".to_owned(), replicas.now);
+    replicas.live(Span::from_secs(5));
+    if start(&mut replicas, "n1") {
+        broken.push("budget: a start evades the budgets without a storm".to_owned());
+    }
+    replicas.down = MEMBERS.iter().map(|member| ((*member).to_owned(), replicas.now)).collect();
+    replicas.live(Span::from_secs(5));
+    if carry_out(&mut replicas, Kind::Restart, "member:n2", &["crashed yes"])
+        || carry_out(&mut replicas, Kind::Restart, "member:n2", &[])
+    {
+        broken.push("authority: another member's agent gets a restart past a storm".to_owned());
+    }
+    if !MEMBERS.into_iter().all(|member| start(&mut replicas, member)) {
+        broken.push("progress: crashed members stay down during a storm".to_owned());
+    }
+    [broken, replicas.into_violations()].concat()
+}

@@ -11,6 +11,7 @@
 //! | any state (version 3) | a first or cold start, which the retry cap does not count either |
 //! | a view change at some height | a view change at that height on each other member |
 //! | a ban that may be in force (version 3) | an unban of its target |
+//! | a storm (version 4) | the start of a crashed member |
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -127,6 +128,9 @@ impl Ledger {
             return false;
         }
         if self.is_start(proposal) && !mutant::is("start-spends-the-budget") {
+            return true;
+        }
+        if self.charter().starts_crashed(proposal) && !mutant::is("crashed-start-is-charged") {
             return true;
         }
         if self.lifts_a_ban(proposal) {

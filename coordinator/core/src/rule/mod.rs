@@ -37,7 +37,7 @@
 //! | `starting` | | restarting a member whose agent reports that it is still starting |
 //! | `stop-proven` | | a stop or a proof of a dead or fenced member that no agent signs |
 //! | `stuck` | `<ms>` | (when a held slot raises an alarm; the decision's expiry where missing) |
-//! | `storm` | `<percent>/<ms>` | automation, while more are unhealthy than that, and a while after |
+//! | `storm` | `<percent>/<ms>` | automation, while more are unhealthy than that, and a while after; not the start of a crashed member (version 4) |
 //! | `survivor-known` | | a survivor that joined later, until an older member's agent has reported it |
 //! | `veto-window` | | a decision before its class's veto span is over |
 //! | `view-forward` | | forcing a view that is not ahead of every reported one |
@@ -82,7 +82,7 @@ pub(crate) use context::{Context, ProposalProgress};
 pub(crate) use executor_silent::is_silent;
 pub(crate) use operators_first::ends_soon;
 pub(crate) use partition_not_death::{grace_ends, heard_since};
-pub(crate) use storm::is_stormy;
+pub(crate) use storm::{is_stormy, storm_holds};
 pub(crate) use superseded::{ActionPurpose, already_so, is_for_the_broken, need};
 pub use survivor_known::roster_known;
 

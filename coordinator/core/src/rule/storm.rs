@@ -1,8 +1,10 @@
 //! `storm`: if most members are unhealthy, no single member is the cause. Automation stops, and
-//! also waits after the cluster has recovered, because reports arrive late.
+//! also waits after the cluster has recovered, because reports arrive late. From rules version 4
+//! it still starts crashed members, which takes nothing away (*never-worse*).
 
 use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
 
 use crate::ledger::{Ledger, parse_storm};
 use crate::observation::{Health, Observations};
@@ -10,10 +12,21 @@ use crate::rule::context::{HealthView, roster};
 use crate::rule::{Context, Denial};
 
 pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
-    let Some(word) = context.word("storm") else { return Ok(()) };
-    if !context.is_automatic() || context.has_operator() {
+    let is_start =
+        context.charter().starts_crashed(context.proposal) && !mutant::is("storm-blocks-starts");
+    if !context.is_automatic() || context.has_operator() || is_start {
         return Ok(());
     }
+    check_calm(context)
+}
+
+/// Returns whether a storm, or the wait after one, holds automation back.
+pub(crate) fn storm_holds(context: &Context<'_>) -> bool {
+    check_calm(context).is_err()
+}
+
+fn check_calm(context: &Context<'_>) -> Result<(), Denial> {
+    let Some(word) = context.word("storm") else { return Ok(()) };
     let Some((percent, quiet)) = parse_storm(word) else {
         return Err(Denial::because("unreadable", word));
     };

@@ -9,7 +9,8 @@ use quorate_attest::id::{KeyName, MemberId, ProposalId};
 use quorate_attest::ladder::Rung;
 use quorate_attest::leaf::{Leaf, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::proposal::Proposal;
+use quorate_attest::mutant;
+use quorate_attest::proposal::{CRASHED_PARAM, Proposal};
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::text::Statement;
@@ -44,8 +45,11 @@ impl Step<'_> {
         self.check_text(&proposal)?;
         fit::check(self.charter()?, &proposal)?;
         let opener = self.opener(&proposal)?;
+        self.check_crashed(&proposal, id)?;
+        let mut earlier = None;
         if let Opener::Automation = opener {
-            if let Some(first) = self.same_question(&proposal) {
+            earlier = self.same_question(&proposal);
+            if let Some(first) = earlier.filter(|first| !self.replaces(&proposal, *first)) {
                 return self.opened(first, Novelty::Repeated);
             }
             self.check_bars(&proposal)?;
@@ -54,6 +58,10 @@ impl Step<'_> {
         self.check_parties(&proposal, id)?;
         self.check_limits(&proposal)?;
         let need = self.need(&proposal, id)?;
+        if let Some(restart) = earlier {
+            let why = "the member has crashed, so a start replaces its restart";
+            self.end(restart, VoidCause::Superseded, why, None)?;
+        }
         let (now, order) = (self.now(), self.state.applied.index);
         self.state.open.insert(id, OpenProposal::new(proposal, now, order, need).into());
         self.opened(id, Novelty::New)
@@ -140,6 +148,33 @@ impl Step<'_> {
                     && evidence.iter().all(|digest| open.proposal().evidence.contains(digest))
             })
             .map(|(id, _)| *id)
+    }
+
+    /// Rejects the start of a crashed member outside a storm, where it would only evade the budgets.
+    fn check_crashed(&self, proposal: &Proposal, id: ProposalId) -> Result<(), Rejection> {
+        let charter = self.charter()?;
+        let is_marked =
+            proposal.kind == Kind::Restart && proposal.params(CRASHED_PARAM).next().is_some();
+        if !is_marked || !charter.is_v4() {
+            return Ok(());
+        }
+        let is_needed = rule::storm_holds(&self.context_of(proposal, id)?)
+            || mutant::is("crashed-start-without-storm");
+        if is_needed && charter.starts_crashed(proposal) {
+            return Ok(());
+        }
+        let why = format!(
+            "only the member's own agent may give `{CRASHED_PARAM} yes`, while a storm holds restarts \
+             back; propose the restart without it"
+        );
+        Err(Rejection::Malformed { field: "param".to_owned(), why })
+    }
+
+    /// Returns whether `proposal` starts a crashed member that the open proposal `first` would restart.
+    fn replaces(&self, proposal: &Proposal, first: ProposalId) -> bool {
+        self.charter().ok().zip(self.state.open.get(&first)).is_some_and(|(charter, first)| {
+            charter.starts_crashed(proposal) && !charter.starts_crashed(first.proposal())
+        })
     }
 
     /// Rejects an automatic proposal that is barred.

@@ -27,7 +27,7 @@ use crate::voter::executors::Roster;
 /// After how many seconds the same may be proposed again.
 pub(super) const REOPEN_SECONDS: u64 = 30;
 /// How long a proposal outside a playbook collects votes.
-const EXPIRES: Span = Span::from_secs(600);
+pub(super) const EXPIRES: Span = Span::from_secs(600);
 /// Observers, this one included, whose fresh facts must say the same outside a playbook.
 const OBSERVERS: usize = 2;
 
@@ -311,7 +311,7 @@ impl Monitor {
     }
 
     /// Builds the proposal under the charter in force, with its plan.
-    fn proposal(
+    pub(super) fn proposal(
         &self,
         history: &History,
         (target, wish): (&Word, ProposalIntent),

@@ -9,6 +9,7 @@ mod ballots;
 mod candidates;
 mod chain;
 mod conflicts;
+mod crashed;
 mod found;
 mod guard_health;
 mod inquiry;
@@ -177,6 +178,8 @@ struct MonitorState {
     missing: Option<PlaybookId>,
     /// When a first or cold start was last seen under way.
     cluster_started: Option<LogTime>,
+    /// When this agent last tried to propose the start of its crashed member.
+    start_asked: Option<tokio::time::Instant>,
     asking: CallState,
     publishing: CallState,
     /// The adapters' current findings.
@@ -223,6 +226,7 @@ impl Monitor {
             guard: GuardHealth::new(),
             missing: None,
             cluster_started: None,
+            start_asked: None,
             asking: CallState::No,
             publishing: CallState::No,
             found: AllFound::new(),
@@ -328,6 +332,7 @@ impl Monitor {
                         state.open = open;
                         self.vote_on_all(state, tell).await?;
                         self.open_what_is_agreed(state, tell);
+                        self.open_start_of_crashed(state);
                         self.open_what_is_found(state, tell);
                         self.open_what_is_signalled(state, tell);
                         self.submit_conflicts(state);

@@ -8,7 +8,7 @@ use quorate_attest::history::{History, judge_proposal};
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::proposal::{Param, Proposal, Target};
+use quorate_attest::proposal::{CRASHED_PARAM, Param, Proposal, Target};
 use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::remediation::{Class, Kind};
 use thiserror::Error;
@@ -285,7 +285,13 @@ impl VoteContext<'_> {
             Some(incident) => *incident == proposal.incident,
             None => self.history.incident(self.cluster, &proposal.incident).is_none(),
         };
-        let asked = |param: &&Param| param.key.as_str() != plan::ROLLBACK_PARAM;
+        // A start does less than the restart that is due.
+        let is_start = self.history.charter().starts_crashed(proposal);
+        let asked = |param: &&Param| match param.key.as_str() {
+            plan::ROLLBACK_PARAM => false,
+            CRASHED_PARAM => !is_start,
+            _ => true,
+        };
         let all = proposal.param.iter().filter(asked);
         let (told, mut params): (Vec<&Param>, Vec<&Param>) =
             all.partition(|param| step.needs.contains(&param.key));

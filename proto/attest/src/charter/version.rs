@@ -3,6 +3,7 @@
 use super::{Charter, CharterError, RuleLine, Version};
 use crate::mutant;
 use crate::operator_statement::Scope;
+use crate::proposal::{CRASHED_PARAM, Proposal};
 use crate::remediation::Kind;
 
 /// The name of the rule that selects the version.
@@ -27,6 +28,21 @@ impl Charter {
     /// Returns whether the rules of version 4 apply.
     pub fn is_v4(&self) -> bool {
         self.version() >= Version::V4
+    }
+
+    /// Returns whether `proposal` only starts a crashed member (rules version 4). No other agent than
+    /// the member's own can know that its process is gone.
+    #[doc(hidden)]
+    pub fn starts_crashed(&self, proposal: &Proposal) -> bool {
+        let is_marked = proposal.single(CRASHED_PARAM).is_some_and(|it| it.value.as_str() == "yes");
+        is_marked
+            && proposal.kind == Kind::Restart
+            && !proposal.is_planned_restart()
+            && self.is_v4()
+            && self.agent(&proposal.proposer).is_some_and(|line| {
+                proposal.target_member().as_ref() == Some(&line.member)
+                    || mutant::is("any-agent-calls-a-member-crashed")
+            })
     }
 
     /// Returns whether one report of harm makes the rollback of a `kind` due (rules version 3). Each

@@ -17,3 +17,9 @@ fn a_hold_ends_and_is_signed_only_when_nothing_of_the_member_remains() {
 fn a_device_that_is_slower_than_the_actions_deadline_fences_its_member() {
     run("slow_device");
 }
+
+#[test]
+#[ignore = "four minutes; needs etcd and etcdctl"]
+fn crashed_members_come_back_by_themselves_during_a_storm() {
+    run("crashes");
+}

@@ -1,0 +1,34 @@
+# shellcheck shell=bash
+# Most members crash, and neither a service manager nor an operator starts them.
+
+init_etcd
+start_etcd
+write 1 before
+
+# Succeeds if no decision holds the slot, and there have been $1.
+settled() { ends "$1" EFFECTIVE && decisions "$1"; }
+
+# The survivor keeps its process.
+survivor=$(pid_of 1)
+kill -9 "$(pid_of 2)" "$(pid_of 3)"
+write 2 after-two
+eventually healthy 3
+settled 2
+[ "$(pid_of 1)" = "$survivor" ]
+
+# A power cut ends every process, and only Quorate's daemons start at boot.
+stop prod/coordinator-{1,2,3} prod/agent-n{1,2,3}
+start_daemons
+write 1 after-all
+eventually healthy 3
+settled 5
+for n in 1 2 3; do holds_all "$n"; done
+
+# A member that hangs is not restarted during the storm, while the crashed ones come back.
+hung=$(pid_of 1)
+kill -STOP "$hung"
+kill -9 "$(pid_of 2)" "$(pid_of 3)"
+write 2 beside-a-hung-member
+[ "$(pid_of 1)" = "$hung" ]
+kill -CONT "$hung"
+for n in 1 2 3; do holds_all "$n"; done
