@@ -300,11 +300,11 @@ impl ClusterReport {
     /// before they have a quorum.
     pub(super) fn has_started(&self) -> bool {
         let holds = |least| self.members.iter().any(|one| one.position >= Some(least));
-        if self.members.iter().any(|one| one.damage.is_some() && !one.is_unstarted) {
-            return true;
-        }
         if self.needs_first_start {
             return self.has_run || holds(1);
+        }
+        if self.members.iter().any(|one| one.damage.is_some() && !one.is_unstarted) {
+            return true;
         }
         let answered = self.voters().filter(|one| one.has_answered).count();
         // A primary has a position before its standbys are set up.

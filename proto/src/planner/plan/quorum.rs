@@ -6,7 +6,7 @@ use quorate_attest::remediation::Kind;
 use super::decisions::{follow, votes};
 use super::{RecoveryPlan, look_again, run_agent, start};
 use crate::planner::member::{Member, ids};
-use crate::planner::reason::{Caution, Reason, Situation};
+use crate::planner::reason::{Reason, Situation};
 use crate::planner::service::Service;
 use crate::planner::state::{ClusterState, is_start};
 use crate::planner::step::{PlannedStep, When};

@@ -65,10 +65,11 @@ impl ClusterState {
         let kind = self.advised_start()?;
         let absent = self.select(|member| !member.has_agent());
         let live = self.select(|member| member.has_agent() && !member.is_enforcer);
-        if live.iter().all(|member| member.is_emptied() || member.is_unrelated()) {
+        let is_cold = kind != StartKind::First;
+        if is_cold && live.iter().all(|member| member.is_emptied() || member.is_unrelated()) {
             return None;
         }
-        let voters = live.into_iter().filter(|member| member.is_voter());
+        let voters = live.into_iter().filter(|member| is_cold && member.is_voter());
         let mut steps = Vec::from_iter(voters.filter_map(|member| remount(member, false)));
         steps.extend(absent.iter().map(|it| run_agent(Some(it), Reason::StartNeedsAgent)));
         let start = Operation::Start { kind, absent: ids(&absent) };
