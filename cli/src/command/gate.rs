@@ -1,6 +1,7 @@
 //! `quorate gate`: checks whether a member may start, then replaces itself with the member's
 //! command.
 
+mod data;
 pub(super) mod wait;
 
 use std::ffi::OsString;
@@ -119,6 +120,9 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         (args.command.first().cloned(), Launch::new(&args.command, std::env::vars_os(), None))
     };
     check_directory(&config, &launch)?;
+    if args.wait || program.is_some() {
+        gate = gate.before(launch.clone());
+    }
     // Built first, so that the single-use permission is not spent on a start that would be an
     // ordinary one.
     let alone = alone_launch(&config, &launch, &args.alone_arguments);
@@ -232,6 +236,7 @@ fn decide_in_time(
         }
         (decided, _) => decided,
     };
+    let decided = wait::for_data(gate, means, decided, args.wait_for_permit, (config, env));
     if decided.is_ok() {
         // The host may have been suspended during the wait.
         hosts::require_open(&gate.check_hosts(), config)?;
@@ -340,6 +345,9 @@ const SETTLE: &str = "operators run `quorate recover settle`";
 
 /// Converts a refusal to a failure with its reason, metadata and next step.
 pub(super) fn failure(cause: Closed, config: &Config) -> Failure {
+    if let Closed::Data(wrong) = &cause {
+        return data::failure(wrong, config);
+    }
     let explained = of_identity(&cause, config);
     let refusal = Refusal::from(cause);
     let failure = match explained {

@@ -22,6 +22,12 @@ pub trait DiskOpener: Send + Sync {
 
     /// Reads an unread disk within a few seconds, just before a decided start of its member.
     async fn open_before_start(&self);
+
+    /// Reads an unread disk for a gate that is about to start its member.
+    async fn open_at_gate(&self);
+
+    /// Like [`MemberReader::read_disk`], but also while a start is under way.
+    async fn read_at_gate(&self) -> Result<Reading, String>;
 }
 
 /// The role of an adapter that reads its own member's role, history and position.

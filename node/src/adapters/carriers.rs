@@ -16,7 +16,7 @@ use crate::action::chain::Chain;
 use crate::action::role::Starts;
 use crate::action::{Adapter, Carrier, Description, DiskOpener, MemberReader, PrepareRefused};
 use crate::host::program::Program;
-use crate::host::{GateConfig, procfs};
+use crate::host::GateConfig;
 use crate::log::trust::View;
 use crate::remediations::data::{Backups, Data};
 use crate::remediations::declare::readmit::ReadmitAdapter;
@@ -147,9 +147,7 @@ impl Adapters {
             // Those commands name no process.
             return false;
         }
-        let run = service.running().await.ok().flatten();
-        let process = run.and_then(|run| procfs::alive(i32::try_from(run.pid()?).ok()?));
-        process.is_some_and(|running| running.is_at_gate())
+        service.running().await.ok().flatten().is_some_and(|run| run.is_at_gate())
     }
 
     /// Returns an empty set, for an agent that only monitors and votes.

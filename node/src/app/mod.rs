@@ -224,6 +224,7 @@ impl Agent {
             .explaining(stopper.brake.obstacle())
             .for_fenceable(config.is_fenceable())
             .identified(identity.clone())
+            .reading(adapters.clone())
             .confirming(offline.wait());
 
         let mut running = Running {

@@ -13,6 +13,7 @@ use super::preflight::start;
 use super::verdict::{Baseline, ended_by};
 use super::{Executor, VerifiedDecision};
 use crate::action::{Adapter, Precondition, Preflight, Prepared, measure_preflight};
+use crate::gate::disk::restart_condition;
 use crate::reading::{Discard, Forecast, Readings, restarts_no_writer};
 
 impl Executor {
@@ -69,6 +70,8 @@ impl Executor {
                 Some(measure_preflight(adapter, action, plan, self.deadlines.measure).await?);
         }
         let disk = Box::pin(self.read_before_restart(proposal.kind)).await;
+        let known_data = Box::pin(restart_condition(&self.adapters, proposal.kind)).await;
+        prepared.preconditions.extend(known_data);
         let mut all = match readings.fetch(history).await {
             Ok(all) => all,
             Err(_) if discard.is_none() && proposal.kind != Kind::UnisolateMember => return Ok(()),

@@ -13,6 +13,7 @@ use quorate_proto::pb::v1::HostReport;
 
 use thiserror::Error;
 
+use super::disk::DiskReport;
 use super::hold_requests::Progress;
 use super::judge::Who;
 use super::wire::{ANSWER_BYTES_MAX, Answer, CONVERSATION, Question, short_path};
@@ -64,6 +65,17 @@ impl Agent {
         }
         Ok(serde_json::from_slice(&answer)?)
     }
+}
+
+/// Asks the agent to read the disk. Returns `None` if it does not know this request.
+pub(super) fn ask_disk(data_dir: &Path) -> io::Result<Option<DiskReport>> {
+    let answer = Agent::begin(data_dir, Question::Disk)?.1;
+    Ok(if let Answer::Disk { report } = answer { Some(report) } else { None })
+}
+
+/// Asks the agent to run the reader that may write. The next [`ask_disk`] shows whether it has.
+pub(super) fn ask_to_open_disk(data_dir: &Path) {
+    drop(Agent::begin(data_dir, Question::OpenDisk));
 }
 
 /// An agent's answer about a hold.
@@ -131,13 +143,14 @@ fn about_hold(data_dir: &Path, question: Question) -> Result<Answered, AskFailed
         | Answer::Held { .. }
         | Answer::Alone { .. }
         | Answer::Hosts { .. }
+        | Answer::Disk { .. }
         | Answer::Taken
         | Answer::Gone { .. } => Err(unasked()),
     }
 }
 
 /// Runs `talk` for as long as a conversation may take; what is left of it ends with this process.
-fn within_time<T: Send + 'static>(
+pub(super) fn within_time<T: Send + 'static>(
     talk: impl FnOnce() -> io::Result<T> + Send + 'static,
 ) -> io::Result<T> {
     let (tell, told) = mpsc::channel();

@@ -3,6 +3,7 @@
 use quorate_attest::id::MemberId;
 use quorate_attest::wording::GateCause;
 
+use super::disk::WrongData;
 use super::refusal::Refusal;
 
 /// The reason why the gate is closed. Nothing was started or changed.
@@ -16,6 +17,8 @@ pub enum Closed {
     Unlisted { member: MemberId },
     /// The log lacks something that the agent of `peer` has verified (*no-forgetting*).
     Unsettled { member: MemberId, peer: MemberId, difference: String },
+    /// The disk is emptied, rolled back or foreign. No permit lifts this (*known-data*).
+    Data(WrongData),
     /// A permit would lift `cause`. The fields are those of [`Refusal::NoFreshHead`].
     Liftable { cause: Box<Closed>, missing: Vec<String>, is_heard: bool },
     /// A cause that has its own variant in [`Refusal`].
@@ -42,6 +45,7 @@ impl From<Closed> for Refusal {
                 let why = format!("{}, such as {difference}", GateCause::Unsettled.sentence());
                 Self::DeadByPeer { member, peer, why }
             }
+            Closed::Data(wrong) => Self::WouldBootstrap { member: wrong.member, why: wrong.fact },
             Closed::Liftable { cause, missing, is_heard } => {
                 Self::NoFreshHead { cause: Box::new((*cause).into()), missing, is_heard }
             }

@@ -17,8 +17,9 @@ use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_proto::hosts::WaitStatus;
 
-use super::ask::Agent;
+use super::ask::{Agent, ask_to_open_disk};
 use super::closed::Closed;
+use super::disk::DiskGuard;
 use super::judge::{Who, judge_alone, judge_start};
 use super::offline::{Authorization, LiftableRefusal, Offline, draw_nonce};
 use super::refusal::{AloneRefused, Refusal};
@@ -30,10 +31,14 @@ use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
 use crate::host::hold::Hold;
 use crate::host::identity::{HostIdentity, KeyStanding};
+use crate::host::launch::Launch;
 use crate::host::{GateConfig, Place, returning};
 use crate::log::trust::{Anchor, View};
 use crate::offline::{PeerAgents, TlsPeers, Uptime};
 use crate::systems::file::{self, FileStart};
+
+/// The most requests of one decision to open the disk. After them it counts as unread.
+const OPENINGS_MAX: u32 = 2;
 
 /// The ways in which the gate can start the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -82,6 +87,7 @@ pub struct Gate {
     offline: Offline,
     other_hosts: Option<TlsPeers>,
     is_fenceable: bool,
+    disk: Box<DiskGuard>,
 }
 
 impl Gate {
@@ -99,7 +105,16 @@ impl Gate {
             offline: Offline::of(config),
             other_hosts: TlsPeers::of(config),
             is_fenceable: config.is_fenceable(),
+            disk: Box::new(DiskGuard::new(config)),
         }
+    }
+
+    /// Says that `launch` follows an open gate. Only then may the disk be read in a way that writes.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn before(mut self, launch: Launch) -> Self {
+        self.disk.launch = Some(launch.behind_gate().unwrap_or(launch));
+        self
     }
 
     /// Replaces the way to the other agents and the clock of their statements, for simulations.
@@ -205,6 +220,19 @@ impl Gate {
     /// Like [`Self::decide`], but each cause has a variant of its own.
     #[doc(hidden)]
     pub fn decide_with_cause(&self, means: Means<'_>) -> Result<Allowed, Closed> {
+        let mut openings = if self.disk.launch.is_some() { OPENINGS_MAX } else { 0 };
+        loop {
+            if let Some(allowed) = self.decide_locked(means, openings > 0)? {
+                return Ok(allowed);
+            }
+            ask_to_open_disk(&self.data_dir);
+            openings -= 1;
+        }
+    }
+
+    /// Decides under the lock of starts. Returns `None` if the start is due, and the agent `may_open`
+    /// the disk and has yet to. It needs that lock to do so.
+    fn decide_locked(&self, means: Means<'_>, may_open: bool) -> Result<Option<Allowed>, Closed> {
         // Before anything is looked at, so that a hold that is not seen here waits for this start.
         let starting = match held::starting(&self.data_dir) {
             Ok(starting) => Some(starting),
@@ -216,7 +244,8 @@ impl Gate {
         let place = Place::look(&self.place).map_err(|source| Refusal::Place { source })?;
         place.check_whole().map_err(|source| Refusal::Place { source })?;
         let now = self.clock.now();
-        let judged = self.judged(&place, now, asked.is_ok());
+        let has_agent = asked.is_ok();
+        let judged = self.judged(&place, now, has_agent);
         let (view, warning, outdated) = judged.map_err(|why| self.explained(why))?;
         let standing = self.standing(view.history())?;
         if standing == KeyStanding::Replaced {
@@ -242,6 +271,7 @@ impl Gate {
                 Answer::Held { .. }
                 | Answer::Hold { .. }
                 | Answer::Hosts { .. }
+                | Answer::Disk { .. }
                 | Answer::Taken
                 | Answer::Gone { .. },
             )) => {
@@ -263,6 +293,14 @@ impl Gate {
             Start::Ordinary => self.unless_unsettled(authorization, &view, &place)?,
             Start::Alone(_) => authorization,
         };
+        if start == Start::Ordinary
+            && let Some(report) = self.disk.read(has_agent)
+        {
+            if report.needs_opening && may_open {
+                return Ok(None);
+            }
+            warnings.extend(self.disk.judge(report, || self.is_slot_taken()).map_err(Closed::Data)?);
+        }
         let readmission = self.readmission(&view);
         match place.mark(readmission) {
             Ok(()) => {}
@@ -276,14 +314,14 @@ impl Gate {
                 self.offline.spend(&authorization).map_err(|why| outdated.refusal(vec![why]))?,
             );
         }
-        Ok(Allowed {
+        Ok(Some(Allowed {
             start,
             as_of: view.head().map(quorate_attest::head::VerifiedHead::as_of),
             identity: marked.as_ref().and_then(Place::identity),
             ids: marked.as_ref().and_then(Place::ids),
             warnings,
             starting,
-        })
+        }))
     }
 
     /// Decides by `gate.state`. Returns the log, a warning, and any refusal that only the head's age causes, which
@@ -510,6 +548,7 @@ impl Gate {
                 | Answer::Held { .. }
                 | Answer::Hold { .. }
                 | Answer::Hosts { .. }
+                | Answer::Disk { .. }
                 | Answer::Alone { .. },
             ) => {
                 return Err(gone("the agent sent an unexpected answer".into()));

@@ -22,12 +22,14 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::disk::{open_for_gate, read_for_gate};
 use super::hold_requests::{HoldRequests, Holding};
 use super::judge::Who;
 use super::state::GateState;
 use super::wire::{Answer, CONVERSATION, QUESTION_BYTES_MAX, Question, short_path, socket_path};
 use crate::action::Permits;
 use crate::action::permit::PermitState;
+use crate::adapters::Adapters;
 use crate::host::Boot;
 use crate::host::clock::Clock;
 use crate::host::identity::HostIdentity;
@@ -80,6 +82,7 @@ pub struct Gatekeeper {
     obstacle: Option<watch::Receiver<Option<String>>>,
     hosts: Option<Wait>,
     identity: Option<HostIdentity>,
+    adapters: Adapters,
 }
 
 /// The current content of `gate.state`.
@@ -132,6 +135,7 @@ impl Gatekeeper {
             obstacle: None,
             hosts: None,
             identity: None,
+            adapters: Adapters::none(),
         })
     }
 
@@ -164,6 +168,11 @@ impl Gatekeeper {
         Self { identity: Some(identity), ..self }
     }
 
+    /// Lets gates have the disk read by `adapters`.
+    pub(crate) fn reading(self, adapters: Adapters) -> Self {
+        Self { adapters, ..self }
+    }
+
     /// Serves until `stop`.
     pub async fn run(mut self, stop: CancellationToken) -> Result<(), GatekeeperHalt> {
         let (flush, mut flushes) = mpsc::channel::<Flush>(GATES_MAX);
@@ -190,7 +199,8 @@ impl Gatekeeper {
                                         view: self.view.clone(),
                                         holding: self.holding.clone(),
                                         obstacle: self.obstacle.clone(),
-            hosts: self.hosts.clone(),
+                                        hosts: self.hosts.clone(),
+                                        adapters: self.adapters.clone(),
                                     };
                                     talks.spawn(converse(stream, place, flush.clone()));
                                 }
@@ -272,6 +282,7 @@ struct Place {
     holding: Option<Holding>,
     obstacle: Option<watch::Receiver<Option<String>>>,
     hosts: Option<Wait>,
+    adapters: Adapters,
 }
 
 impl Place {
@@ -353,6 +364,15 @@ async fn talk(
         let answer = match serde_json::from_slice(&line) {
             Ok(Question::Start { cluster, member }) => {
                 start(context, flush, &cluster, &member).await.map_err(Disconnect::Halt)?
+            }
+            Ok(Question::Disk) => {
+                let read = Box::pin(read_for_gate(&place.adapters, &context.who.cluster)).await;
+                // A gate that gets no answer reads the disk itself.
+                Answer::Disk { report: read.map_err(io::Error::other)? }
+            }
+            Ok(Question::OpenDisk) => {
+                open_for_gate(&place.adapters).await;
+                Answer::Ordinary
             }
             Ok(Question::Hold { reason }) => {
                 place.hold_requests().hold(&reason).await.map_err(Disconnect::Halt)?

@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::host::Place;
 use crate::host::launch::{Launch, LaunchError};
 use crate::profile::{AloneSetting, Founding, JoinRefused, StartCheck};
-use crate::reading::Memory;
+use crate::reading::check_disk;
 use crate::systems;
 use crate::toolkit::service_commands;
 
@@ -79,23 +79,22 @@ pub fn check_not_alone(
 
 /// Refuses a start without data that would found a second cluster (*one-writer*).
 ///
-/// Only a cluster's very first start may found one, and the log does not record that start. A manager
-/// that restarts the member by itself repeats its first command, such as kubeadm's for the first node.
-/// Such a member therefore never founds a cluster alone, nor with others once its agent has read its data.
-/// Any other member is refused only if both hold.
+/// Only a cluster's first start may found one, but a member that is late for it keeps its command. A
+/// manager that restarts the member by itself repeats its first command, such as kubeadm's for the first
+/// node, even on a host that remembers nothing. Such a member therefore never founds a cluster alone.
 fn check_not_founding(config: &Config, launch: &Launch) -> Result<(), Refusal> {
     let Some(directory) = &config.gate.directory else { return Ok(()) };
     let is_restarted = config.adapter.contains_key(service_commands::TABLE);
-    let had_data = || Memory::load(&config.data_dir).is_ok_and(|memory| memory.has_seen_data());
+    let known = || check_disk(&config.data_dir, &config.cluster, None).known;
     for (check, _) in checks(config) {
         let founding = check.founding(launch, directory);
         let why = match founding.map_err(|source| Refusal::Place { source }) {
             Ok(Some(Founding::Alone))
-                if is_restarted || (!config.probe.peers.is_empty() && had_data()) =>
+                if is_restarted || known().has_run() =>
             {
                 "it has no data, and its start command would found a second cluster of itself alone"
             }
-            Ok(Some(Founding::WithOthers)) if is_restarted && had_data() => {
+            Ok(Some(Founding::WithOthers)) if known().mark.is_some() => {
                 "it has lost its data, and its start command could found a second cluster"
             }
             Err(unreadable) if is_restarted => return Err(unreadable),

@@ -4,7 +4,8 @@
 //!
 //! * Normally, unless its name or disk is declared dead. This needs a head of bounded age, or a
 //!   charter that lets the cluster's gates fail open. Under rules version 2, peer statements or the
-//!   operators' permit can replace that head (`offline`).
+//!   operators' permit can replace that head (`offline`). Its data must not be known to be emptied,
+//!   rolled back or foreign (`disk`).
 //! * As a single-node cluster ("alone"): once, while the agent executes the declaration that names
 //!   this member as the survivor. This always fails closed.
 //!
@@ -15,6 +16,7 @@
 mod ask;
 mod closed;
 mod decide;
+pub(crate) mod disk;
 mod hold_requests;
 mod hosts;
 mod judge;
@@ -32,6 +34,8 @@ pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_releas
 #[doc(hidden)]
 pub use self::closed::Closed;
 pub use self::decide::{Allowed, Gate, Means, Start};
+#[doc(hidden)]
+pub use self::disk::{Awaited, WrongData};
 pub use self::hold_requests::{Holding, Progress};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};
 pub use self::keeper::{Gatekeeper, GatekeeperContext, GatekeeperHalt};

@@ -9,6 +9,10 @@
 //!        {"answer":"held","hold":"…"}                          a person keeps the member stopped
 //! gate   {"ask":"take","token":"1.5"}                          only after it verified all of it
 //! agent  {"answer":"taken"}  or  {"answer":"gone","why":"…"}
+//! gate   {"ask":"disk"}                                        before a normal start
+//! agent  {"answer":"disk","report":{…}}
+//! gate   {"ask":"open-disk"}                                   run the reader that may write
+//! agent  {"answer":"ordinary"}
 //! person {"ask":"hold","reason":"…"}  {"ask":"release"}  {"ask":"standing"}
 //! agent  {"answer":"hold","progress":"signed","hold":"…"}
 //! gate   {"ask":"hosts","report":{…},"permit":null}            an operator adds a signed permit
@@ -24,6 +28,7 @@ use std::time::Duration;
 use quorate_proto::pb::v1::HostReport;
 use serde::{Deserialize, Serialize};
 
+use super::disk::DiskReport;
 use super::hold_requests::Progress;
 
 pub(super) const QUESTION_BYTES_MAX: u64 = 32 << 10;
@@ -42,6 +47,10 @@ pub(super) enum Question {
         cluster: String,
         member: String,
     },
+    /// Read and classify the disk.
+    Disk,
+    /// Run the reader that may write. The gate has released its lock.
+    OpenDisk,
     /// Keep the member stopped.
     Hold { reason: String },
     /// Exchange confirmations of shared hosts.
@@ -84,6 +93,8 @@ pub(super) enum Answer {
         /// The certificate, as the agent verified it.
         certificate: String,
     },
+    /// The disk as it is now.
+    Disk { report: DiskReport },
     /// The agent's confirmations.
     Hosts { report: Box<HostReport> },
     /// The gate now has the permission, which is never given again.

@@ -119,6 +119,11 @@ impl AgentState {
         self.readings().zip(view.history()).is_some_and(|(readings, log)| readings.has_run(log))
     }
 
+    /// Returns whether the own member's disk was found emptied, rolled back or foreign.
+    pub(crate) fn has_wrong_data(&self) -> bool {
+        self.readings().is_some_and(|readings| readings.known_data().finding.is_some())
+    }
+
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {
         let found = self.log.get().map(|(_, data_dir)| data_dir.as_path());
         found.ok_or_else(|| NOT_RUNNING.to_owned())

@@ -12,7 +12,7 @@ use super::table::{Site, Table};
 use crate::action::Halted;
 use crate::host::launch::Launch;
 use crate::host::program::Program;
-use crate::host::{Found, Supervisor};
+use crate::host::{Found, Supervisor, procfs};
 
 use futures::future::BoxFuture;
 
@@ -47,6 +47,12 @@ impl Run {
             Self::Process(pid) => Some(*pid),
             Self::Named(_) => None,
         }
+    }
+
+    /// Returns whether it is known to be a gate that has not opened yet.
+    pub(crate) fn is_at_gate(&self) -> bool {
+        let process = self.pid().and_then(|pid| procfs::alive(i32::try_from(pid).ok()?));
+        process.is_some_and(procfs::Running::is_at_gate)
     }
 }
 

@@ -7,11 +7,12 @@ use clap::Args;
 use quorate_node::clock::Clock;
 use quorate_node::config::{Config, MemberService};
 use quorate_node::gate::{Closed, Gate, Means, Refusal};
+use quorate_node::host::launch::Launch;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use serde::Serialize;
 
-use crate::command::gate::wait::{ROUND, Waiter};
+use crate::command::gate::wait::{ROUND, Waiter, patience_with};
 use crate::command::{gate, hosts, permit};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -162,6 +163,13 @@ async fn start_service(
     Ok(Exit::Ok)
 }
 
+/// Returns the start of `[member_process]`, or one without a program if something else runs the member.
+fn launch_of(config: &Config) -> Launch {
+    let Some(process) = &config.member_process else { return Launch::default() };
+    let added = process.environment.iter().map(|(name, it)| (name.into(), it.into()));
+    Launch::new(&process.command, std::env::vars_os().chain(added), process.directory.clone())
+}
+
 /// Asks the gate first, so that a wait or a refusal is shown here and not only in the member's log.
 /// The wait also ends once the member `runs`. Returns whether the gate will wait for a permit.
 async fn await_gate<F: Future<Output = bool>>(
@@ -171,8 +179,9 @@ async fn await_gate<F: Future<Output = bool>>(
     runs: impl Fn() -> F,
 ) -> Result<bool, Failure> {
     let gate = Gate::of(config, Clock::system())
-        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
-    let mut waiter = Waiter::new(&gate, env);
+        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?
+        .before(launch_of(config));
+    let (mut waiter, mut data_refused) = (Waiter::new(&gate, env), None);
     while !runs().await {
         let has_time = args.wait_for_permit.is_none() || waiter.is_young();
         let status = gate.check_hosts();
@@ -183,6 +192,13 @@ async fn await_gate<F: Future<Output = bool>>(
         }
         hosts::require_open(&status, config)?;
         let Err(refusal) = gate.decide_with_cause(Means::Ordinary).map(drop) else { break };
+        if let Closed::Data(wrong) = &refusal
+            && data_refused.get_or_insert_with(Instant::now).elapsed() < patience_with(wrong)
+        {
+            waiter.report_if_lasting(format!("waiting: {wrong}"));
+            tokio::time::sleep(ROUND).await;
+            continue;
+        }
         let is_liftable = matches!(refusal, Closed::Liftable { .. });
         if is_liftable && args.wait_for_permit.is_some() {
             return Ok(true);

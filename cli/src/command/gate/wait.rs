@@ -5,18 +5,20 @@
 use std::time::{Duration, Instant};
 
 use quorate_node::config::Config;
-use quorate_node::gate::{Allowed, Closed, Gate, Means, NotKnown, Refusal, Start};
+use quorate_node::gate::{Allowed, Awaited, Closed, Gate, Means, NotKnown, Refusal, Start, WrongData};
 use quorate_ops::failure::Failure;
 use quorate_proto::hosts::WaitStatus;
 use sd_notify::NotifyState;
 
-use super::PATIENCE;
+use super::{PATIENCE, data};
 use crate::command::{hosts, permit};
 use crate::env::Env;
 use crate::service::notify_systemd;
 
 /// The pause between two rounds.
 pub(in crate::command) const ROUND: Duration = Duration::from_millis(500);
+/// The time in which an agent sees that its cluster serves without its member.
+const EVIDENCE_WAIT: Duration = Duration::from_secs(15);
 /// The longest wait of a normal boot. Until then, no permit is requested.
 const NORMAL_WAIT: Duration = Duration::from_secs(10);
 /// The time after which a new request replaces the last. A permit has no expiry of its own, and one
@@ -82,6 +84,39 @@ impl<'a> Waiter<'a> {
     }
 }
 
+/// Returns how long a command that has to answer waits on `wrong`. A member that has never participated
+/// may be late for the first start, and its cluster still forming.
+pub(in crate::command) const fn patience_with(wrong: &WrongData) -> Duration {
+    match wrong.awaited {
+        Awaited::Cluster if wrong.has_mark => EVIDENCE_WAIT,
+        Awaited::Cluster => PATIENCE,
+        Awaited::Rejoin | Awaited::Vote | Awaited::Outcome => Duration::ZERO,
+    }
+}
+
+fn waiting_for(wrong: &WrongData, config: &Config) -> String {
+    format!("waiting: {wrong}. Next: {}", data::next_step(wrong, config))
+}
+
+/// Decides again while `decided` refuses the data, up to `limit` or else [`patience_with`].
+pub(super) fn for_data(
+    gate: &Gate,
+    means: Means<'_>,
+    mut decided: Result<Allowed, Closed>,
+    limit: Option<Duration>,
+    (config, env): (&Config, &Env),
+) -> Result<Allowed, Closed> {
+    let mut waiter = Waiter::new(gate, env);
+    while let Err(Closed::Data(wrong)) = &decided
+        && waiter.began.elapsed() < limit.unwrap_or(patience_with(wrong))
+    {
+        waiter.report(waiting_for(wrong, config));
+        std::thread::sleep(ROUND);
+        decided = gate.decide_with_cause(means);
+    }
+    decided
+}
+
 /// Decides until the gate opens, or refuses for a cause that cannot pass. The outer error is the
 /// refusal of a shared host.
 pub(super) fn until_decided(
@@ -115,6 +150,7 @@ pub(super) fn until_decided(
                     requested = requested.and_then(|at| request(gate).or(Some(at)));
                     status.to_string()
                 }
+                Err(Closed::Data(wrong)) => waiting_for(&wrong, config),
                 Err(closed) if waiter.can_pass(&closed) => {
                     let is_due = requested.is_none() && waiter.began.elapsed() >= NORMAL_WAIT;
                     if is_due && matches!(closed, Closed::Liftable { .. }) {

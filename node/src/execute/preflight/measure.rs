@@ -26,6 +26,7 @@ use crate::action::{self, Action, ConditionResult, PrepareRefused, measure_prefl
 use crate::adapters::Adapters;
 use crate::execute::hosts_off::ask_about_attested;
 use crate::execute::versions::Versions;
+use crate::gate::disk::restart_condition;
 use crate::offline::Statements;
 use crate::reading::{Discard, Forecast, Readings};
 use crate::systems;
@@ -69,6 +70,8 @@ impl Measurer {
             .preconditions
             .extend(self.readings.check_start((&action, member), &all, reader).await);
         let mut weighed = Vec::new();
+        let known_data = Box::pin(restart_condition(&self.adapters, proposal.kind)).await;
+        measured.preconditions.extend(known_data);
         if let Some(discard) = Discard::of(charter, proposal, member) {
             let known = (&mut all, &self.readings, history);
             let forecast = Forecast::of((&discard, &action, member), &measured, known);

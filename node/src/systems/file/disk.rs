@@ -31,6 +31,16 @@ const FAILURE_STANDS: Duration = Duration::from_secs(5);
 /// The time for which the files must not change before a request opens them.
 const SETTLE: Duration = Duration::from_secs(2);
 const POLL: Duration = Duration::from_millis(100);
+/// A gate's longest wait for other work on the files. That work may be waiting for the start.
+const BUSY_MAX: Duration = Duration::from_millis(500);
+
+/// The part of the member's service that may run during a reading.
+#[derive(Debug, Clone, Copy)]
+enum Beside {
+    Nothing,
+    /// A gate, which the lock keeps from opening.
+    Gate,
+}
 
 /// The last result, with its time and the digest of the data's file times after it.
 #[derive(Debug)]
@@ -106,6 +116,37 @@ impl DiskOpener for FileAdapter {
             }
         }
     }
+
+    async fn open_at_gate(&self) {
+        let Ok(mut last) = tokio::time::timeout(BUSY_MAX, self.disk.last.lock()).await else {
+            return;
+        };
+        let Ok(Some(source)) = self.stopped_command().await else { return };
+        let before = stamp(self.here.data.clone()).await;
+        if last.as_ref().is_some_and(|last| last.stamp == before) {
+            return;
+        }
+        // Such a member waits anyway, and somebody may be copying its data back.
+        let is_refused = self.agent.has_wrong_data();
+        if is_refused {
+            tokio::time::sleep(SETTLE).await;
+            if stamp(self.here.data.clone()).await != before {
+                return;
+            }
+        }
+        let deadline = if is_refused { READ_MAX } else { PATIENCE };
+        *last = Box::pin(self.open(source, deadline, Beside::Gate)).await.ok();
+    }
+
+    async fn read_at_gate(&self) -> Result<Reading, String> {
+        if self.stopped_command().await?.is_none() {
+            return Ok(Reading::at(Some(0)));
+        }
+        let last = tokio::time::timeout(BUSY_MAX, self.disk.last.lock()).await;
+        let last = last.map_err(|_| DiskProblem::Pending.to_string())?;
+        let now = stamp(self.here.data.clone()).await;
+        self.reading_in(last.as_ref().filter(|last| last.stamp == now))
+    }
 }
 
 impl FileAdapter {
@@ -134,7 +175,7 @@ impl FileAdapter {
         let Some(source) = self.stopped_command().await? else { return Ok(Reading::at(Some(0))) };
         let now = stamp(self.here.data.clone()).await;
         if !last.as_ref().is_some_and(|last| last.answers(now)) {
-            *last = Some(Box::pin(self.open(source, deadline)).await?);
+            *last = Some(Box::pin(self.open(source, deadline, Beside::Nothing)).await?);
         }
         self.reading_in(last.as_ref())
     }
@@ -156,7 +197,7 @@ impl FileAdapter {
             tracing::warn!("the stopped member's disk is not read while its files are changing");
             return false;
         }
-        let opened = Box::pin(self.open(source, READ_MAX)).await;
+        let opened = Box::pin(self.open(source, READ_MAX, Beside::Nothing)).await;
         *last =
             opened.inspect_err(|why| tracing::warn!(%why, "the member's disk is not read")).ok();
         last.is_some()
@@ -177,8 +218,8 @@ impl FileAdapter {
     }
 
     /// Runs the command while no start is possible. An error says why it has not run to its end.
-    async fn open(&self, source: &Source, deadline: Duration) -> Result<LastReading, String> {
-        let _no_start = self.exclude_starts().await?;
+    async fn open(&self, source: &Source, deadline: Duration, beside: Beside) -> Result<LastReading, String> {
+        let _no_start = self.exclude_starts(beside).await?;
         let stop = CancellationToken::new();
         let result = self.run_stopped(source, deadline, &stop).await;
         if stop.is_cancelled() {
@@ -204,7 +245,7 @@ impl FileAdapter {
     }
 
     /// Takes the gates' lock, and checks that nothing of the member runs.
-    async fn exclude_starts(&self) -> Result<std::fs::File, String> {
+    async fn exclude_starts(&self, beside: Beside) -> Result<std::fs::File, String> {
         let wait = Wait::at_most(POLL * 10, POLL);
         let lock = loop {
             match held::exclude_starts(&self.here.state) {
@@ -214,7 +255,11 @@ impl FileAdapter {
             }
         };
         kill_orphans(&self.reading_id());
-        if self.service.is_starting_or_running().await {
+        let is_in_use = match beside {
+            Beside::Nothing => self.service.is_starting_or_running().await,
+            Beside::Gate => self.service.running().await?.is_some_and(|run| !run.is_at_gate()),
+        };
+        if is_in_use {
             return Err(DiskProblem::InUse.to_string());
         }
         self.service

@@ -1,7 +1,9 @@
 //! Opens proposals for suspicions that other agents share: the pinned playbook's next attempt, or a
 //! plain `restart` if no pinned playbook applies.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_attest::charter::{AgentLine, Charter};
 use quorate_attest::history::History;
@@ -17,11 +19,13 @@ use tokio::sync::mpsc;
 use super::{CallResult, Monitor, MonitorState, Question, beside};
 use crate::action::plan::{ROLLBACK_PARAM, plan};
 use crate::config::Automation;
+use crate::gate::disk::is_restart_futile;
 use crate::host::confirmations::Check;
 use crate::log::trust::View;
 use crate::playbook::{Due, Lookup, Playbook, Step};
 use crate::probe::Reading;
 use crate::probe::detect::{Surroundings, Suspicion, surroundings};
+use crate::reading::Readings;
 use crate::voter::executors::Roster;
 
 /// After how many seconds the same may be proposed again.
@@ -30,6 +34,8 @@ pub(super) const REOPEN_SECONDS: u64 = 30;
 pub(super) const EXPIRES: Span = Span::from_secs(600);
 /// Observers, this one included, whose fresh facts must say the same outside a playbook.
 const OBSERVERS: usize = 2;
+/// The longest delay of a proposal by a look at the readings. Its executor checks the disk anyway.
+const READINGS_MAX: Duration = Duration::from_secs(1);
 
 /// An action to propose.
 pub(super) struct ProposalIntent {
@@ -72,7 +78,27 @@ impl ProposalIntent {
     }
 }
 
+/// Returns the `suspects` whose data rules out a restart.
+pub(super) async fn on_wrong_data(
+    readings: Option<Readings>,
+    suspects: &[MemberId],
+) -> BTreeSet<MemberId> {
+    let Some(readings) = readings else { return BTreeSet::new() };
+    let Ok(Ok(all)) = tokio::time::timeout(READINGS_MAX, readings.of_cluster()).await else {
+        return BTreeSet::new();
+    };
+    suspects.iter().filter(|member| is_restart_futile(&all, member)).cloned().collect()
+}
+
 impl Monitor {
+    /// Returns the readings by which futile restarts are left out. A system without declarations needs
+    /// those restarts, because a declined one moves its playbook on, as to a failover.
+    pub(super) fn readings_for_restarts(&self) -> Option<Readings> {
+        let applies =
+            self.automation != Automation::Off && self.adapters.of(Kind::DeclareDead).is_ok();
+        self.adapters.agent().readings().filter(|_| applies).cloned()
+    }
+
     /// Says once which pinned playbook does not lie here.
     fn tell_missing(&self, state: &mut MonitorState, charter: &Charter) {
         let missing = self.shelf.missing(charter);
@@ -139,6 +165,9 @@ impl Monitor {
             }
             let Some(target) = target_of(&suspicion.member) else { continue };
             let Some(wish) = self.wish(history, &suspicion, &target, now) else { continue };
+            if wish.kind == Kind::Restart && state.wrong_data.contains(&suspicion.member) {
+                continue;
+            }
             if self.is_wanted(state, history, &suspicion, (&target, &wish), now) {
                 self.open(state, history, (&target, wish), tell);
             }

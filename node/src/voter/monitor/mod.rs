@@ -135,6 +135,8 @@ enum CallResult {
     Voters(BTreeMap<MemberId, bool>),
     /// Whether the own member is still starting.
     Starting(bool),
+    /// The suspects whose data rules out a restart.
+    WrongData(BTreeSet<MemberId>),
 }
 
 /// The subject of a proposal: a target and, in a playbook, the step and attempt.
@@ -194,6 +196,8 @@ struct MonitorState {
     /// Whether the own member was still starting at its last failed probe.
     is_starting: bool,
     unstarted: unstarted::Unstarted,
+    /// The suspects whose data rules out a restart.
+    wrong_data: BTreeSet<MemberId>,
 }
 
 /// Whether a call is under way; one of each kind at a time.
@@ -238,6 +242,7 @@ impl Monitor {
             accusations: conflicts::Accusations::default(),
             is_starting: false,
             unstarted: unstarted::Unstarted::default(),
+            wrong_data: BTreeSet::new(),
         };
         let _following = self.follow_chain();
         let mut round = tokio::time::interval(self.interval);
@@ -292,12 +297,14 @@ impl Monitor {
         let (quorum, cluster) = (Arc::clone(&self.quorum), self.cluster.clone());
         let suspicions = state.liveness.suspicions(self.clock.now());
         let suspects: Vec<MemberId> = suspicions.into_iter().map(|it| it.member).collect();
-        let tell = tell.clone();
+        let (tell, readings) = (tell.clone(), self.readings_for_restarts());
         beside(async move {
             let proposals =
                 if quorum.is_quiet() { Ok(Vec::new()) } else { quorum.proposals(&cluster).await };
             if !suspects.is_empty() {
-                let facts = quorum.sightings(&cluster, &suspects).await;
+                let wrong = Box::pin(automatic::on_wrong_data(readings, &suspects));
+                let (facts, wrong) = tokio::join!(quorum.sightings(&cluster, &suspects), wrong);
+                let _stopped = tell.send(CallResult::WrongData(wrong)).await;
                 let _stopped = tell.send(CallResult::Facts(facts)).await;
             }
             let _stopped = tell.send(CallResult::Proposals(proposals)).await;
@@ -363,6 +370,7 @@ impl Monitor {
                 state.guard.note(result);
             }
             CallResult::Starting(is_starting) => state.is_starting = is_starting,
+            CallResult::WrongData(members) => state.wrong_data = members,
             CallResult::Found(found) => {
                 self.take_found(state, found);
                 self.open_view_change(state, tell);

@@ -87,6 +87,8 @@ impl Joiner {
             Err(why) => Some(why),
             // The join stops the learner of an earlier attempt itself.
             Ok(Some(_)) if site.is_unfinished() => None,
+            // It also stops a gate that waits for data.
+            Ok(Some(_)) if !answers && self.etcd.lineage.agent.has_wrong_data() => None,
             Ok(Some(run)) => Some(format!(
                 "{member} is running as {run}; stop it, unless it is a healthy voter and \
                  needs no rejoin"

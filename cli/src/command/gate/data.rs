@@ -1,0 +1,35 @@
+//! The words and the next steps of a gate that refuses its member's data.
+
+use quorate_attest::reading::data::DiskClass;
+use quorate_node::config::Config;
+use quorate_node::gate::{Awaited, WrongData};
+use quorate_node::systems;
+use quorate_ops::failure::Failure;
+
+use super::{closed, rejoin};
+
+const MANUAL: &str = "docs/how-to/wrong-data.md";
+
+pub(super) fn failure(wrong: &WrongData, config: &Config) -> Failure {
+    closed(&wrong.class.to_string(), &wrong.to_string())
+        .with("cluster", &config.cluster)
+        .with("member", &config.member)
+        .help(next_step(wrong, config))
+}
+
+pub(super) fn next_step(wrong: &WrongData, config: &Config) -> String {
+    let rejoins = systems::declarations(&config.adapter).any(|it| it.rejoins);
+    let other = match wrong.awaited {
+        Awaited::Outcome => return "see `quorate action current`".to_owned(),
+        Awaited::Cluster => "keep its agent running and start the other members".to_owned(),
+        Awaited::Rejoin if rejoins => format!("if other members serve, run `{}`", rejoin(config)),
+        Awaited::Rejoin => "add the member to its cluster by hand".to_owned(),
+        Awaited::Vote => "move this data aside and follow `quorate status`".to_owned(),
+    };
+    let last = if wrong.class == DiskClass::Emptied {
+        "If the cluster's data is lost, or was removed on purpose"
+    } else {
+        "To go on with this data instead"
+    };
+    format!("mount its own volume, or {other}. {last}, see {MANUAL}")
+}

@@ -1,0 +1,91 @@
+//! The check of the member's disk before a normal start (*known-data*).
+//!
+//! The agent reads the disk, because a gate may run as root or in the member's container. A gate
+//! reads it only if no agent answers.
+
+mod read;
+mod report;
+mod restart;
+
+use std::os::unix::fs::MetadataExt as _;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use quorate_attest::mutant;
+use quorate_attest::reading::data::{DiskClass, Start};
+
+pub(super) use self::read::{open_for_gate, read_for_gate};
+pub(super) use self::report::DiskReport;
+pub use self::report::{Awaited, WrongData};
+pub(crate) use self::restart::{is_restart_futile, restart_condition};
+use super::ask::{ask_disk, within_time};
+use super::launch::join_only;
+use crate::config::Config;
+use crate::host::launch::Launch;
+use crate::reading::check_disk;
+
+/// One gate's check of its member's disk.
+#[derive(Debug)]
+pub(super) struct DiskGuard {
+    config: Config,
+    /// The start that is due. It has no program if the gate cannot see the command, and is absent if
+    /// the gate is only asked.
+    pub(super) launch: Option<Launch>,
+    /// Whether this gate has refused the disk while no decision held the slot.
+    has_refused: AtomicBool,
+}
+
+impl DiskGuard {
+    pub(super) fn new(config: &Config) -> Self {
+        Self { config: config.clone(), launch: None, has_refused: AtomicBool::new(false) }
+    }
+
+    /// Has the disk read. Returns `None` if the agent is of a release that remembers no data.
+    pub(super) fn read(&self, has_agent: bool) -> Option<DiskReport> {
+        let Config { data_dir, cluster, .. } = &self.config;
+        if has_agent && let Ok(report) = ask_disk(data_dir) {
+            return report;
+        }
+        let remembered = check_disk(data_dir, cluster, None);
+        // Root must neither run the agent's commands nor leave it files that it cannot read.
+        let user = rustix::process::geteuid().as_raw();
+        let is_owner = std::fs::metadata(data_dir).is_ok_and(|it| it.uid() == user);
+        if remembered.known.has_run() && is_owner && !mutant::is("gate-reads-only-by-agent") {
+            let config = self.config.clone();
+            if let Ok(report) = within_time(move || read::read_without_agent(&config)) {
+                return Some(report);
+            }
+        }
+        Some(DiskReport::of(&remembered, &Err("no agent answered".to_owned())))
+    }
+
+    /// Applies the rules to `report`. Returns a warning if the member starts on a disk that is not intact.
+    pub(super) fn judge(
+        &self,
+        report: DiskReport,
+        is_slot_taken: impl Fn() -> bool,
+    ) -> Result<Option<String>, WrongData> {
+        let DiskReport { class, start, fact, has_mark, .. } = report;
+        let member = self.config.member.clone();
+        let awaited = match start {
+            Start::Allowed => return Ok(fact.map(|fact| format!("{member} starts, but {fact}"))),
+            // An executor starts a new gate once the data is ready. An earlier one must not run ahead.
+            Start::Decided if self.has_refused.load(Ordering::Relaxed) && is_slot_taken() => {
+                Awaited::Outcome
+            }
+            Start::Decided => return Ok(None),
+            Start::Joins if class == DiskClass::Emptied && self.would_found() => Awaited::Rejoin,
+            Start::Joins => return Ok(fact.map(|fact| format!("{member} must catch up: {fact}"))),
+            Start::Waits if mutant::is("gate-opens-on-lost-data") => return Ok(None),
+            Start::Waits => Awaited::Cluster,
+            Start::Refused if mutant::is("gate-opens-on-foreign-data") => return Ok(None),
+            Start::Refused => Awaited::Vote,
+        };
+        self.has_refused.fetch_or(!is_slot_taken(), Ordering::Relaxed);
+        Err(WrongData { member, class, fact: fact.unwrap_or_default(), awaited, has_mark })
+    }
+
+    fn would_found(&self) -> bool {
+        let launch = self.launch.clone().filter(|launch| launch.program().is_some());
+        launch.is_some_and(|launch| join_only(&self.config, launch).is_err())
+    }
+}

@@ -1,0 +1,107 @@
+//! The reading of the disk right before a start.
+
+use std::io;
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_attest::id::ClusterId;
+use quorate_attest::reading::Reading;
+use quorate_attest::reading::data::DiskClass;
+use quorate_attest::wording::DiskProblem;
+use tokio::time::timeout;
+
+use super::report::DiskReport;
+use crate::action::Permits;
+use crate::adapters::Adapters;
+use crate::config::Config;
+use crate::host::Place;
+use crate::reading::{Readings, check_disk};
+use crate::toolkit::wait::Wait;
+
+/// The longest delay of a start by one request. It is shorter than a conversation with the agent.
+const READ_MAX: Duration = Duration::from_secs(3);
+/// The time in which a member that already runs has to say so.
+const ANSWER_MAX: Duration = Duration::from_secs(1);
+/// The longest wait of a new agent for the coordinators' memory of its member.
+const HEAR_MAX: Duration = Duration::from_secs(2);
+const POLL: Duration = Duration::from_millis(50);
+
+/// Reads and classifies the disk in the running agent.
+pub(in crate::gate) async fn read_for_gate(
+    adapters: &Adapters,
+    cluster: &ClusterId,
+) -> Result<DiskReport, String> {
+    let agent = adapters.agent();
+    let heard = async {
+        let wait = Wait::at_most(HEAR_MAX, POLL);
+        let can_hear = adapters.reader().is_some() && agent.view().is_heard();
+        while can_hear && !agent.readings().is_some_and(Readings::has_heard) && wait.again().await {
+        }
+    };
+    let (disk, ()) = tokio::join!(read_unless_running(adapters), heard);
+    let (data_dir, cluster) = (agent.data_dir()?.to_owned(), cluster.clone());
+    let classified = quorate_proto::blocking::run(move || classify(&data_dir, &cluster, &disk));
+    classified.await.map_err(|why| why.to_string())
+}
+
+/// Begins the reading that may write. If it outlasts this call, the gate waits at its lock.
+pub(in crate::gate) async fn open_for_gate(adapters: &Adapters) {
+    let adapters = adapters.clone();
+    let opening = quorate_proto::task::spawn(async move {
+        if let Some(opener) = adapters.disk_opener() {
+            opener.open_at_gate().await;
+        }
+    });
+    drop(timeout(READ_MAX, opening).await);
+}
+
+/// Reads and classifies the disk in the gate's own process. This call blocks.
+pub(super) fn read_without_agent(config: &Config) -> io::Result<DiskReport> {
+    let adapters = config.adapters(&Permits::default());
+    let adapters = adapters.map_err(|why| io::Error::other(why.to_string()))?;
+    let disk = if adapters.disk_opener().is_none() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        runtime.block_on(read_unless_running(&adapters))
+    } else if config.gate.directory.is_some() && Place::look(&config.gate)?.data()?.is_empty() {
+        Ok(Reading::at(Some(0)))
+    } else {
+        // Only the agent knows whether the system's test for data is confirmed.
+        Err("only its running agent reads it".to_owned())
+    };
+    Ok(classify(&config.data_dir, &config.cluster, &disk))
+}
+
+/// Reads the disk without changing it.
+pub(super) async fn read(adapters: &Adapters) -> Result<Reading, String> {
+    let reading = match (adapters.disk_opener(), adapters.reader()) {
+        (Some(opener), _) => opener.read_at_gate(),
+        (None, Some(reader)) => reader.read_disk(READ_MAX),
+        (None, None) => return Err(DiskProblem::Unsupported.to_string()),
+    };
+    let late = |_| format!("the reading took more than {} s", READ_MAX.as_secs());
+    timeout(READ_MAX, reading).await.map_err(late)?
+}
+
+/// The files of a running member lag behind it, and must not be taken for rolled back.
+async fn read_unless_running(adapters: &Adapters) -> Result<Reading, String> {
+    let participates = async {
+        let Some(reader) = adapters.reader() else { return false };
+        let asked = timeout(ANSWER_MAX, reader.read_running(ANSWER_MAX)).await;
+        matches!(asked, Ok(Ok(running)) if running.participating == Some(true))
+    };
+    let (disk, participates) = tokio::join!(read(adapters), participates);
+    if participates { Err(DiskProblem::InUse.to_string()) } else { disk }
+}
+
+fn classify(data_dir: &Path, cluster: &ClusterId, disk: &Result<Reading, String>) -> DiskReport {
+    let mut check = check_disk(data_dir, cluster, disk.as_ref().ok());
+    // Some readers tell only whether there is data. Its return is all that can end their finding.
+    let problem = disk.as_ref().err().and_then(|why| DiskProblem::decode(why));
+    if check.class == DiskClass::Emptied
+        && problem == Some(DiskProblem::Unsupported)
+        && let Some(mark) = check.known.mark.clone()
+    {
+        check = check_disk(data_dir, cluster, Some(&mark.data));
+    }
+    DiskReport::of(&check, disk)
+}

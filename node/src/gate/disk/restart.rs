@@ -1,0 +1,50 @@
+//! Keeps restarts away from a disk that the gate would refuse (*known-data*, *no-harm*).
+
+use quorate_attest::id::MemberId;
+use quorate_attest::reading::ClusterReadings;
+use quorate_attest::reading::data::{DiskClass, Start};
+use quorate_attest::remediation::Kind;
+use quorate_attest::wording::DiskProblem;
+
+use super::read::read;
+use super::report::fault;
+use crate::action::Precondition;
+use crate::adapters::Adapters;
+
+/// Returns a failed condition if `kind` is a restart, and the member could not start on its disk.
+pub(crate) async fn restart_condition(adapters: &Adapters, kind: Kind) -> Option<Precondition> {
+    let readings = adapters.agent().readings().filter(|_| kind == Kind::Restart)?;
+    let known = readings.known_data();
+    if !known.has_run() || known.is_decided {
+        return None;
+    }
+    let disk = read(adapters).await.ok();
+    let class = known.classify(&readings.cluster, disk.as_ref());
+    let is_refused = match (class, known.start()) {
+        (DiskClass::Foreign, _) => true,
+        (DiskClass::Intact | DiskClass::Unread, _) | (_, Start::Joins | Start::Decided) => false,
+        (_, Start::Waits | Start::Refused) => true,
+        // No finding stands yet, and the files of a running member may lag behind it.
+        (_, Start::Allowed) => adapters.is_member_stopped().await,
+    };
+    is_refused.then(|| {
+        let fault = fault(class, &known, disk.as_ref());
+        let why = format!("{fault}; put its own data back, or follow `quorate status`");
+        Precondition::of("known-data", Err(why))
+    })
+}
+
+/// Returns whether the agent of `member` would decline a restart because of its data.
+pub(crate) fn is_restart_futile(all: &ClusterReadings, member: &MemberId) -> bool {
+    let Some((note, known)) = all.renewed(member).zip(all.known_data(member)) else { return false };
+    // Its files have changed since the finding, and only a start has them read again.
+    if note.reading.disk_problem() == Some(DiskProblem::Pending) {
+        return false;
+    }
+    match known.start() {
+        Start::Allowed | Start::Decided => false,
+        // Automation leaves it to a person whether the data is lost or only unmounted.
+        Start::Joins => all.class(member) == DiskClass::Emptied && known.mark.is_some(),
+        Start::Waits | Start::Refused => true,
+    }
+}
