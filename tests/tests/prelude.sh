@@ -119,6 +119,17 @@ start_agents() { local n; for n; do start "$(config "$n")"; done; }
 start_member() { quorate agent start-member --config "$(config "$1")"; }
 start_members() { local n; for n; do eventually start_member "$n"; done; }
 
+# Keeps the commands of these running members for `run_member`.
+save_commands() { local n; for n; do cat "/proc/$(pid_of "$n")/cmdline" > "command$n"; done; }
+
+# Runs the saved command of member $1 behind the remaining arguments, so that its agent finds it.
+run_member() {
+    local words folder=prod/agent-n$1
+    mapfile -d '' words < "command$1"
+    (cd "$folder" && exec setsid "${@:2}" "${words[@]}") >> "$folder/data/member.log" 2>&1 &
+    echo $! > "$folder/data/member.pid"
+}
+
 start_daemons() {
     start_coordinators
     start_agents 1 2 3

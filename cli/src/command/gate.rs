@@ -414,7 +414,7 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
             .help("keep its agent running and try again; `quorate action current` shows the wait"),
         Refusal::WouldBootstrap { .. } => closed("bootstrap", &words).help(format!(
             "{}; or add the member by hand and start it with --initial-cluster-state=existing; \
-             or, only if the cluster has never run, start it once without the gate",
+             or, only to found a new cluster, start it once without the gate",
             rejoin(config)
         )),
         Refusal::NotMember { .. } => {

@@ -34,6 +34,7 @@ use futures::FutureExt as _;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{AdapterName, Digest, MemberId, ProposalId, Word};
 use quorate_attest::number::FencingToken;
+use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::{PLANNED_PARAM, Param, Proposal};
 use quorate_attest::remediation::Kind;
 use thiserror::Error;
@@ -84,6 +85,11 @@ impl Action {
     #[must_use]
     pub fn is_planned_restart(&self) -> bool {
         self.kind == Kind::Restart && self.param(PLANNED_PARAM) == Some("yes")
+    }
+
+    /// Returns whether this is a planned restart that accepts whatever data its member has.
+    pub(crate) fn adopts_data(&self) -> bool {
+        self.is_planned_restart() && AcceptedLoss::among(&self.params) == AcceptedLoss::Any
     }
 
     /// Returns the first word of the parameter `key`, if present.

@@ -188,7 +188,6 @@ impl Agent {
         adapters.recover_data();
         let coordinators = Coordinators::new(&config, &charter.statement, Transport::tls(&tls)?)?;
         let link = Link::new(coordinators.client());
-        let quorum = Arc::new(link.clone());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
         steps::warn(&shelf, (&newest, &config.cluster), &adapters);
         let identity = parts::host_identity(&config, &signer, &charter.statement);
@@ -247,7 +246,7 @@ impl Agent {
         let (probes, readings) = Probes::new(&config, adapters.clone(), clock.clone(), first);
         let probed = probes.readings();
         running.spawn("probe", probes.run(view.clone(), running.stop.clone()));
-        let records = Records::new(&config.data_dir);
+        let (records, quorum) = (Records::new(&config.data_dir), Arc::new(link.clone()));
         let mut shared =
             AgentHandles { signer, journal, adapters, quorum, view, clock, permits, records };
         let shelf = running.measure((&config, measuring), &mut shared, shelf);

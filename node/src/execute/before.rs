@@ -70,7 +70,7 @@ impl Executor {
                 Some(measure_preflight(adapter, action, plan, self.deadlines.measure).await?);
         }
         let disk = Box::pin(self.read_before_restart(proposal.kind)).await;
-        let known_data = Box::pin(restart_condition(&self.adapters, proposal.kind)).await;
+        let known_data = Box::pin(restart_condition(&self.adapters, &order.action)).await;
         prepared.preconditions.extend(known_data);
         let mut all = match readings.fetch(history).await {
             Ok(all) => all,

@@ -71,6 +71,7 @@ mod two_recoveries;
 mod vote_reversal;
 mod whole_cluster;
 mod wrong_clocks;
+mod wrong_data;
 mod wrong_data_advice;
 
 use crate::seed::Seed;
@@ -145,6 +146,7 @@ pub const ALL: &[Scene] = &[
     scene("time-reset", "the log is dated ahead, and operators reset its time", wrong_clocks::reset),
     scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
+    scene("gated-disks", "a gate meets intact, emptied, older and foreign data", wrong_data::play),
     scene("mid-swap", "a member starts while its data is being exchanged", replacement::mid_swap),
     scene("mid-upgrade",
         "a resync is decided, and a rolling upgrade begins before it starts", replacement::mid_upgrade),

@@ -18,16 +18,16 @@ use crate::sim::gates::configure;
 
 const SOON: Duration = Duration::from_secs(5);
 /// The store and the log of etcd 3.4.23, which was killed at revision 7 while its store was at 4.
-const KILLED: [&[u8]; 2] = [
+pub(super) const KILLED: [&[u8]; 2] = [
     include_bytes!("../../../node/tests/fixtures/etcd/killed.db"),
     include_bytes!("../../../node/tests/fixtures/etcd/killed.wal"),
 ];
 /// Its snapshot of revision 4, restored with the same peers and token.
-const RESTORED: [&[u8]; 2] = [
+pub(super) const RESTORED: [&[u8]; 2] = [
     include_bytes!("../../../node/tests/fixtures/etcd/restored.db"),
     include_bytes!("../../../node/tests/fixtures/etcd/restored.wal"),
 ];
-const CLUSTER_ID: &str = "1c45a069f3a1d796";
+pub(super) const CLUSTER_ID: &str = "1c45a069f3a1d796";
 
 /// A stopped CometBFT validator.
 const VALIDATOR: &str = r#"
@@ -41,7 +41,7 @@ home = "home"
 nodes = [{ member = "n1", rpc = "http://127.0.0.1:1", p2p = "127.0.0.1:2" }]
 "#;
 
-fn write(path: &Path, bytes: &[u8]) {
+pub(super) fn write(path: &Path, bytes: &[u8]) {
     std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
     std::fs::write(path, bytes).expect("a file");
 }

@@ -70,7 +70,7 @@ impl Measurer {
             .preconditions
             .extend(self.readings.check_start((&action, member), &all, reader).await);
         let mut weighed = Vec::new();
-        let known_data = Box::pin(restart_condition(&self.adapters, proposal.kind)).await;
+        let known_data = Box::pin(restart_condition(&self.adapters, &action)).await;
         measured.preconditions.extend(known_data);
         if let Some(discard) = Discard::of(charter, proposal, member) {
             let known = (&mut all, &self.readings, history);

@@ -11,7 +11,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use quorate_attest::mutant;
-use quorate_attest::reading::data::{DiskClass, Start};
+use quorate_attest::reading::data::{DiskClass, Replication, Start};
 
 pub(super) use self::read::{open_for_gate, read_for_gate};
 pub(super) use self::report::DiskReport;
@@ -39,17 +39,20 @@ impl DiskGuard {
         Self { config: config.clone(), launch: None, has_refused: AtomicBool::new(false) }
     }
 
-    /// Has the disk read. Returns `None` if the agent is of a release that remembers no data.
+    /// Has the disk read. Returns `None` if there is nothing to compare it with, as under an older agent.
     pub(super) fn read(&self, has_agent: bool) -> Option<DiskReport> {
         let Config { data_dir, cluster, .. } = &self.config;
         if has_agent && let Ok(report) = ask_disk(data_dir) {
             return report;
         }
         let remembered = check_disk(data_dir, cluster, None);
+        if !remembered.known.has_run() || remembered.known.replication == Replication::Unguarded {
+            return None;
+        }
         // Root must neither run the agent's commands nor leave it files that it cannot read.
         let user = rustix::process::geteuid().as_raw();
         let is_owner = std::fs::metadata(data_dir).is_ok_and(|it| it.uid() == user);
-        if remembered.known.has_run() && is_owner && !mutant::is("gate-reads-only-by-agent") {
+        if is_owner && !mutant::is("gate-reads-only-by-agent") {
             let config = self.config.clone();
             if let Ok(report) = within_time(move || read::read_without_agent(&config)) {
                 return Some(report);

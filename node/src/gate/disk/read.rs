@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::id::ClusterId;
 use quorate_attest::reading::Reading;
-use quorate_attest::reading::data::DiskClass;
+use quorate_attest::reading::data::{DiskClass, Replication};
 use quorate_attest::wording::DiskProblem;
 use tokio::time::timeout;
 
@@ -38,7 +38,12 @@ pub(in crate::gate) async fn read_for_gate(
         while can_hear && !agent.readings().is_some_and(Readings::has_heard) && wait.again().await {
         }
     };
-    let (disk, ()) = tokio::join!(read_unless_running(adapters), heard);
+    let replication = agent.readings().map(|readings| readings.known_data().replication);
+    let disk = if replication == Some(Replication::Unguarded) {
+        Err(DiskProblem::Unsupported.to_string())
+    } else {
+        tokio::join!(read_unless_running(adapters), heard).0
+    };
     let (data_dir, cluster) = (agent.data_dir()?.to_owned(), cluster.clone());
     let classified = quorate_proto::blocking::run(move || classify(&data_dir, &cluster, &disk));
     classified.await.map_err(|why| why.to_string())

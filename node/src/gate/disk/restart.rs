@@ -2,20 +2,28 @@
 
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::ClusterReadings;
-use quorate_attest::reading::data::{DiskClass, Start};
+use quorate_attest::reading::data::{DiskClass, Replication, Start};
 use quorate_attest::remediation::Kind;
 use quorate_attest::wording::DiskProblem;
 
 use super::read::read;
 use super::report::fault;
-use crate::action::Precondition;
+use crate::action::{Action, Precondition};
 use crate::adapters::Adapters;
 
-/// Returns a failed condition if `kind` is a restart, and the member could not start on its disk.
-pub(crate) async fn restart_condition(adapters: &Adapters, kind: Kind) -> Option<Precondition> {
-    let readings = adapters.agent().readings().filter(|_| kind == Kind::Restart)?;
+const NAME: &str = "known-data";
+
+/// Returns a failed condition if `action` is a restart, and the member could not start on its disk.
+pub(crate) async fn restart_condition(adapters: &Adapters, action: &Action) -> Option<Precondition> {
+    let readings = adapters.agent().readings().filter(|_| action.kind == Kind::Restart)?;
     let known = readings.known_data();
-    if !known.has_run() || known.is_decided {
+    if action.adopts_data() {
+        // The other members would have to be stopped, or they would go on as a second cluster.
+        let why = "only a declare-dead adopts data in this system; see `quorate status`";
+        let has_quorum = known.replication == Replication::Quorum;
+        return has_quorum.then(|| Precondition::check(NAME, false, why));
+    }
+    if !known.has_run() || known.is_decided || known.replication == Replication::Unguarded {
         return None;
     }
     let disk = read(adapters).await.ok();
@@ -30,7 +38,7 @@ pub(crate) async fn restart_condition(adapters: &Adapters, kind: Kind) -> Option
     is_refused.then(|| {
         let fault = fault(class, &known, disk.as_ref());
         let why = format!("{fault}; put its own data back, or follow `quorate status`");
-        Precondition::of("known-data", Err(why))
+        Precondition::of(NAME, Err(why))
     })
 }
 

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# All etcd members start again without their data, and the schedule goes on.
+# All etcd members start again without their data and their gates, and the schedule goes on.
 
 init_etcd --backup-store "$PWD/store"
 no_automation
@@ -17,9 +17,10 @@ start_members 1 2 3
 for n in $(seq 5); do write 1 "key/$n"; done
 eventually lists '[.backups[] | select(.verified and .position == "6").member] | unique | length == 3'
 
+save_commands 1 2 3
 for n in 1 2 3; do kill_member "$n"; done
 rm -r prod/agent-n?/member/member
-start_members 1 2 3
+for n in 1 2 3; do run_member "$n"; done
 eventually lists '.problems | length == 3'
 three_more
 # shellcheck disable=SC2016 # It is a variable of jq.

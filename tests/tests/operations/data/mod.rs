@@ -142,3 +142,15 @@ fn a_backup_that_redis_would_ignore_is_refused_before_the_vote() {
 fn a_restore_of_a_standby_is_effective_only_if_it_follows_again() {
     run("postgresql_standby", "");
 }
+
+#[test]
+#[ignore = "three minutes; needs etcd and etcdctl"]
+fn emptied_and_rolled_back_etcd_members_wait_and_a_wiped_one_resyncs() {
+    run("etcd_lost_volumes", "");
+}
+
+#[test]
+#[ignore = "two minutes; needs etcd and etcdctl"]
+fn a_restored_etcd_snapshot_starts_only_when_a_declaration_adopts_it() {
+    run("etcd_foreign", "");
+}

@@ -296,3 +296,43 @@ fn end_cooldowns(site: &Site) {
         assert!(is_done, "{said}\n{list}");
     }
 }
+
+#[test]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+fn an_older_primary_starts_only_when_a_restart_adopts_its_data() {
+    let site = Site::start();
+    let on_primary = |script: &str| {
+        let script = format!("cd quorate/agent-n1 && {script}");
+        let output = site.hosts().command(0, &["sh", "-c", &script]).output().expect("sh runs");
+        assert!(output.status.success(), "{}", transcript(&output));
+    };
+    let agent = |at: u8, words: &[&str]| {
+        let words = [&["agent"], words].concat();
+        site.wait(&words.join(" "), || site.guarded.quorate_on(at, &words).status.success());
+    };
+    // Without standbys no failover competes, and commits must not wait for one.
+    site.set(0, "synchronous_standby_names", "");
+    insert(&site, &[0], 10);
+    let hold = ["hold", "--reason", "test", "--wait"];
+    [1, 2, 0].into_iter().for_each(|at| agent(at, &hold));
+    on_primary("cp -a member older");
+    agent(0, &["release", "--wait"]);
+    agent(0, &["start-member"]);
+    site.wait("the primary is back", || rows(&site, 0) == Some(10));
+    insert(&site, &[0], 1_000);
+    let flushed = site.sql(0, "SELECT pg_current_wal_flush_lsn() - '0/0'").parse::<u64>();
+    let flushed = flushed.expect("a position");
+    site.wait("the agent has saved its mark", || {
+        let memory = site.read("quorate/agent-n1/data/reading.state");
+        let mark = memory.lines().find(|line| line.starts_with("mark "));
+        mark.and_then(|line| line.split(' ').nth(4)?.parse::<u64>().ok()) >= Some(flushed)
+    });
+    agent(0, &hold);
+    on_primary("mv member newer && mv older member");
+    agent(0, &["release", "--wait"]);
+    assert!(refusal(&site).contains("rolled back"));
+
+    site.approve("restart member:n1 --param planned=yes --accept-loss any", &[]);
+    site.wait("the older data serves", || rows(&site, 0) == Some(10));
+    insert(&site, &[0], 1);
+}

@@ -1,0 +1,108 @@
+//! A gate without its agent meets the files of an etcd that are intact, gone, older or foreign
+//! (*known-data*).
+
+use std::fs;
+
+use quorate_attest::charter::Version;
+use quorate_attest::log_time::Span;
+use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack};
+use quorate_node::clock::Clock;
+use quorate_node::config::Config;
+use quorate_node::gate::{Closed, Gate, Means};
+use quorate_node::host::launch::Launch;
+use tokio::net::TcpSocket;
+
+use super::gates::learn;
+use super::readers::{CLUSTER_ID, KILLED, RESTORED, write};
+use super::replicas::Replicas;
+use crate::seed::Seed;
+use crate::sim::gates::configure;
+
+const MEMORY: &str = include_str!("../../fixtures/reading-state-2/reading.state");
+const UNREADABLE: [&[u8]; 2] = [b"damaged", b"damaged"];
+
+/// The host of n1.
+struct Host {
+    config: Config,
+    clock: Clock,
+    violations: Vec<String>,
+    /// The member's port, which stays closed.
+    _port: TcpSocket,
+}
+
+impl Host {
+    fn new(replicas: &Replicas) -> Self {
+        learn(replicas, "n1");
+        let port = TcpSocket::new_v4().expect("a socket");
+        port.bind(([127, 0, 0, 1], 0).into()).expect("a port");
+        let file = configure(&replicas.genesis, "n1").file;
+        let text = format!(
+            "{}[gate]\ndirectory = \"etcd\"\n[adapter.etcd]\nurl = \"http://{}\"\n\
+             data_dir = \"etcd\"\nforensic_dir = \"copies\"\n",
+            fs::read_to_string(&file).expect("agent.toml"),
+            port.local_addr().expect("an address")
+        );
+        write(&file, text.as_bytes());
+        let (config, now) = (Config::load(&file).expect("a configuration"), replicas.now);
+        Self { config, clock: Clock::new(move || now), violations: Vec::new(), _port: port }
+    }
+
+    /// Gives the agent a memory with this flushed position, and these further `lines`.
+    fn remember(&self, position: u64, lines: &str) {
+        let text = MEMORY
+            .replace("900 890", &format!("{position} {position}"))
+            .replace("mark-history 7001\n", &format!("mark-history {CLUSTER_ID}\n{lines}"));
+        write(&self.config.data_dir.join("reading.state"), text.as_bytes());
+        drop(fs::remove_file(self.config.data_dir.join("finding.state")));
+    }
+
+    /// Starts etcd on `files` with this `initial-cluster-state`. The gate must refuse them as `wrong`.
+    fn start(&mut self, files: Option<[&[u8]; 2]>, state: &str, wrong: Option<DiskClass>) {
+        let data = self.config.gate.directory.clone().expect("a directory");
+        drop(fs::remove_dir_all(&data));
+        if let Some([store, log]) = files {
+            write(&data.join("member/snap/db"), store);
+            write(&data.join("member/wal/0000000000000000-0000000000000000.wal"), log);
+        }
+        let flag = format!("--data-dir={}", data.display());
+        let launch = Launch::new(["etcd", &flag, "--initial-cluster-state", state], [], None);
+        let gate = Gate::of(&self.config, self.clock.clone()).expect("a gate").before(launch);
+        let refused = match gate.decide_with_cause(Means::Ordinary) {
+            Ok(_) => None,
+            Err(Closed::Data(refused)) => Some(refused.class),
+            Err(other) => panic!("the gate is closed for another cause: {other:?}"),
+        };
+        if refused != wrong {
+            let guarantee = if wrong.is_some() { "known-data" } else { "no-harm" };
+            self.violations.push(format!("{guarantee}: the gate finds {refused:?}, not {wrong:?}"));
+        }
+    }
+}
+
+pub(super) fn play(chance: Seed) -> Vec<String> {
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(Version::V2));
+    replicas.live(Span::from_secs(5));
+    let mut host = Host::new(&replicas);
+    // The cluster has its first start.
+    host.start(None, "new", None);
+
+    host.remember(4, "");
+    for (files, wrong) in [
+        (Some(UNREADABLE), None),
+        (None, Some(Emptied)),
+        (Some(UNREADABLE), Some(Emptied)),
+        (Some(KILLED), None),
+        (Some(RESTORED), Some(Foreign)),
+        (Some(KILLED), None),
+    ] {
+        host.start(files, "existing", wrong);
+    }
+    host.remember(900, "");
+    host.start(Some(KILLED), "existing", Some(RolledBack));
+
+    // The cluster has served without it.
+    host.remember(900, "finding emptied 1790000006000 true -\n");
+    host.start(None, "new", Some(Emptied));
+    host.start(None, "existing", None);
+    host.violations
+}
