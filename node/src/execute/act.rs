@@ -216,6 +216,9 @@ impl Executor {
             copy,
             stop,
         };
+        if order.orders == Orders::Action && order.action.adopts_data() {
+            self.adapters.agent().set_adoption(order.token().into());
+        }
         let executing = async {
             let mut running = match order.orders {
                 Orders::Action => adapter.execute(prepared, &under),

@@ -299,7 +299,8 @@ impl Gate {
             if report.needs_opening && may_open {
                 return Ok(None);
             }
-            warnings.extend(self.disk.judge(report, || self.is_slot_taken()).map_err(Closed::Data)?);
+            warnings
+                .extend(self.disk.judge(report, || self.is_slot_taken()).map_err(Closed::Data)?);
         }
         let readmission = self.readmission(&view);
         match place.mark(readmission) {

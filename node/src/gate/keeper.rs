@@ -180,40 +180,40 @@ impl Gatekeeper {
         let _kept = self.keep_state().await;
         loop {
             tokio::select! {
-                            () = stop.cancelled() => break,
-                            changed = self.view.changed() => {
-                                if changed.is_err() {
-                                    break;
-                                }
-                                let _kept = self.keep_state().await;
-                            }
-                            Some(reply) = flushes.recv() => {
-                                let _gone = reply.send(self.keep_state().await);
-                            }
-                            accepted = self.listener.accept() => match accepted {
-                                // One more than there is place for is hung up on: its gate goes by the state.
-                                Ok(_) if talks.len() >= GATES_MAX => {}
-                                Ok((stream, _)) => {
-                                    let place = Place {
-                                        context: self.context.clone(),
-                                        view: self.view.clone(),
-                                        holding: self.holding.clone(),
-                                        obstacle: self.obstacle.clone(),
-                                        hosts: self.hosts.clone(),
-                                        adapters: self.adapters.clone(),
-                                    };
-                                    talks.spawn(converse(stream, place, flush.clone()));
-                                }
-                                Err(failure) => {
-                                    tracing::warn!(%failure, "cannot accept a connection from a gate");
-                                    tokio::time::sleep(PAUSE).await;
-                                }
-                            },
-                            Some(talked) = talks.join_next() => {
-                                // A conversation that panicked answered nobody, which is a refusal.
-                                talked.unwrap_or(Ok(()))?;
-                            }
-                        }
+                () = stop.cancelled() => break,
+                changed = self.view.changed() => {
+                    if changed.is_err() {
+                        break;
+                    }
+                    let _kept = self.keep_state().await;
+                }
+                Some(reply) = flushes.recv() => {
+                    let _gone = reply.send(self.keep_state().await);
+                }
+                accepted = self.listener.accept() => match accepted {
+                    // One more than there is place for is hung up on: its gate goes by the state.
+                    Ok(_) if talks.len() >= GATES_MAX => {}
+                    Ok((stream, _)) => {
+                        let place = Place {
+                            context: self.context.clone(),
+                            view: self.view.clone(),
+                            holding: self.holding.clone(),
+                            obstacle: self.obstacle.clone(),
+                            hosts: self.hosts.clone(),
+                            adapters: self.adapters.clone(),
+                        };
+                        talks.spawn(converse(stream, place, flush.clone()));
+                    }
+                    Err(failure) => {
+                        tracing::warn!(%failure, "cannot accept a connection from a gate");
+                        tokio::time::sleep(PAUSE).await;
+                    }
+                },
+                Some(talked) = talks.join_next() => {
+                    // A conversation that panicked answered nobody, which is a refusal.
+                    talked.unwrap_or(Ok(()))?;
+                }
+            }
         }
         // From now on gates find no agent, and use the state file.
         let _gone = std::fs::remove_file(socket_path(&self.data_dir));

@@ -89,9 +89,7 @@ fn check_not_founding(config: &Config, launch: &Launch) -> Result<(), Refusal> {
     for (check, _) in checks(config) {
         let founding = check.founding(launch, directory);
         let why = match founding.map_err(|source| Refusal::Place { source }) {
-            Ok(Some(Founding::Alone))
-                if is_restarted || known().has_run() =>
-            {
+            Ok(Some(Founding::Alone)) if is_restarted || known().has_run() => {
                 "it has no data, and its start command would found a second cluster of itself alone"
             }
             Ok(Some(Founding::WithOthers)) if known().mark.is_some() => {

@@ -112,10 +112,10 @@ impl Memory {
         self.known.replication = replication;
     }
 
-    /// Returns whether the member has held data on this host, even if only its disk has shown that.
-    pub(crate) fn has_seen_data(&self) -> bool {
-        let has_data = |it: &ReadingNote| it.highest.is_some() || it.reading.position > Some(0);
-        self.has_held_data() || self.note.as_ref().is_some_and(has_data)
+    /// Records that the decision of `era` accepts the member's data as it is.
+    pub(crate) fn grant(&mut self, era: Era) {
+        self.granted = self.granted.max(era);
+        self.update_decided();
     }
 
     pub(crate) const fn data_decision(&self) -> u64 {
@@ -285,6 +285,17 @@ impl Memory {
             executed.map(|it| it.token),
         ];
         self.granted = tokens.into_iter().flatten().map(Era::from).fold(self.granted, Era::max);
+        // The members that a cold start brings back copy its survivor, which alone is no majority.
+        let decided = self.note.as_ref().filter(|_| self.has_held_data()).map(|note| note.decided);
+        if let Some(start) = history.newest_start(cluster)
+            && start.kind == StartKind::Cold
+            && start.is_effective
+            && member.is_some_and(|member| start.returning.contains(member))
+            && decided.is_some_and(|decided| decided < start.number.get())
+        {
+            let era = Era(history.origin().incarnation.get(), start.number.get());
+            self.granted = self.granted.max(era);
+        }
         self.is_acting = acting.is_some();
     }
 

@@ -11,6 +11,7 @@ use quorate_attest::key::KeyId;
 use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ClusterReadings;
+use quorate_attest::reading::data::Era;
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 
@@ -27,6 +28,8 @@ pub(crate) struct AgentState {
     unstarted: Arc<AtomicBool>,
     fails_probe: Arc<AtomicBool>,
     disk_opened: Arc<AtomicBool>,
+    /// The newest restart of this process that adopts the member's data.
+    adoption: Arc<watch::Sender<Era>>,
     /// The members whose newest probe has passed.
     answering: Arc<watch::Sender<BTreeSet<MemberId>>>,
     confirmations: Confirmations,
@@ -122,6 +125,14 @@ impl AgentState {
     /// Returns whether the own member's disk was found emptied, rolled back or foreign.
     pub(crate) fn has_wrong_data(&self) -> bool {
         self.readings().is_some_and(|readings| readings.known_data().finding.is_some())
+    }
+
+    pub(crate) fn adoption(&self) -> Era {
+        *self.adoption.borrow()
+    }
+
+    pub(crate) fn set_adoption(&self, era: Era) {
+        self.adoption.send_replace(era);
     }
 
     pub(crate) fn data_dir(&self) -> Result<&Path, String> {

@@ -235,7 +235,8 @@ async fn assess(
     let mut proposal = open_draft(draft.clone(), charter, proposer.clone())?;
     let is_binding = preflight::is_required(charter, &proposal);
     let is_limited = limits_loss(charter, &proposal);
-    if accept_loss.is_some() && !is_limited {
+    let adopts = proposal.is_planned_restart() && accept_loss == Some(AcceptedLoss::Any);
+    if accept_loss.is_some() && !is_limited && !adopts {
         let why = "--accept-loss applies only to an irreversible kind, a failover or repair-data, \
                    under a charter of version 2 or later";
         return Err(Failure::usage(why).help("remove the option"));

@@ -21,6 +21,10 @@ pub(super) fn next_step(wrong: &WrongData, config: &Config) -> String {
     let rejoins = systems::declarations(&config.adapter).any(|it| it.rejoins);
     let other = match wrong.awaited {
         Awaited::Outcome => return "see `quorate action current`".to_owned(),
+        Awaited::Cluster if rejoins => format!(
+            "keep its agent running and start the other members; if they already take writes, run `{}`",
+            rejoin(config)
+        ),
         Awaited::Cluster => "keep its agent running and start the other members".to_owned(),
         Awaited::Rejoin if rejoins => format!("if other members serve, run `{}`", rejoin(config)),
         Awaited::Rejoin => "add the member to its cluster by hand".to_owned(),

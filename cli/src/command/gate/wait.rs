@@ -5,7 +5,9 @@
 use std::time::{Duration, Instant};
 
 use quorate_node::config::Config;
-use quorate_node::gate::{Allowed, Awaited, Closed, Gate, Means, NotKnown, Refusal, Start, WrongData};
+use quorate_node::gate::{
+    Allowed, Awaited, Closed, Gate, Means, NotKnown, Refusal, Start, WrongData,
+};
 use quorate_ops::failure::Failure;
 use quorate_proto::hosts::WaitStatus;
 use sd_notify::NotifyState;

@@ -113,6 +113,7 @@ impl Poller {
             let slot = history.cluster(cluster).and_then(|known| known.slot());
             let is_acting = slot.is_some_and(|slot| slot.executors.contains(name));
             self.memory.send_modify(|it| it.set_replication(self.replication(history)));
+            self.memory.send_modify(|it| it.grant(self.adapters.agent().adoption()));
             let is_found = self.take_finding().await;
             let is_outdated = self.adapters.agent().take_disk_opened() || was_acting || is_found;
             if is_outdated && !is_acting || is_acting && !matches!(disk, Disk::Read(..)) {

@@ -15,7 +15,7 @@ use quorate_attest::start::StartKind;
 use quorate_attest::wording::DiskProblem;
 
 use super::baseline::{Baseline, EXTENT, LIVE, LOSS, WRITERS, names, value};
-use crate::action::{Measure, Verdict};
+use crate::action::{Action, Measure, Verdict};
 use crate::log::trust::{Isolation, Succession};
 use crate::probe::{self, detect::Agreement};
 use crate::reading::{Discard, Readings, declared_loss, discards_data};
@@ -237,7 +237,8 @@ impl Judge<'_> {
         }
         let (member, leading) = rest.leading()?;
         let may_fork = discards_data(kind)
-            && !matches!(kind, Kind::RepairData | Kind::Resync | Kind::WipeMember);
+            && !matches!(kind, Kind::RepairData | Kind::Resync | Kind::WipeMember)
+            || Action::of(self.proposal).adopts_data();
         (!may_fork && has_left(best, &leading.reading)).then(|| {
             format!("{member} goes on in a history that is unrelated to the cluster's data before")
         })

@@ -14,7 +14,10 @@ use crate::adapters::Adapters;
 const NAME: &str = "known-data";
 
 /// Returns a failed condition if `action` is a restart, and the member could not start on its disk.
-pub(crate) async fn restart_condition(adapters: &Adapters, action: &Action) -> Option<Precondition> {
+pub(crate) async fn restart_condition(
+    adapters: &Adapters,
+    action: &Action,
+) -> Option<Precondition> {
     let readings = adapters.agent().readings().filter(|_| action.kind == Kind::Restart)?;
     let known = readings.known_data();
     if action.adopts_data() {

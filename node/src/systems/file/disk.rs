@@ -218,7 +218,12 @@ impl FileAdapter {
     }
 
     /// Runs the command while no start is possible. An error says why it has not run to its end.
-    async fn open(&self, source: &Source, deadline: Duration, beside: Beside) -> Result<LastReading, String> {
+    async fn open(
+        &self,
+        source: &Source,
+        deadline: Duration,
+        beside: Beside,
+    ) -> Result<LastReading, String> {
         let _no_start = self.exclude_starts(beside).await?;
         let stop = CancellationToken::new();
         let result = self.run_stopped(source, deadline, &stop).await;
