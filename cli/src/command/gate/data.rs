@@ -8,7 +8,7 @@ use quorate_ops::failure::Failure;
 
 use super::{closed, rejoin};
 
-const MANUAL: &str = "docs/how-to/wrong-data.md";
+const MANUAL: &str = "docs/how-to/recover-from-wrong-data.md";
 
 pub(super) fn failure(wrong: &WrongData, config: &Config) -> Failure {
     closed(&wrong.class.to_string(), &wrong.to_string())
