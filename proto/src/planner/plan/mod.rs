@@ -126,11 +126,14 @@ impl RecoveryPlan {
     }
 }
 
-/// Returns the step that starts `member` on its own data.
+/// Returns the step that starts `member` on its own data, which may have to be mounted first.
 fn start(member: &Member, reason: Reason) -> PlannedStep {
+    wrong_data::remount(member, true).unwrap_or_else(|| start_as_is(member, reason))
+}
+
+fn start_as_is(member: &Member, reason: Reason) -> PlannedStep {
     let when = if member.is_held { When::AfterRelease } else { When::IfDataIntact };
-    wrong_data::remount(member, true)
-        .unwrap_or_else(|| Operation::StartMember(member.id.clone()).because(reason).when(when))
+    Operation::StartMember(member.id.clone()).because(reason).when(when)
 }
 
 fn run_agent(member: Option<&Member>, reason: Reason) -> PlannedStep {

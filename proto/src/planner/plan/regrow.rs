@@ -4,6 +4,7 @@ use quorate_attest::reading::Source;
 use quorate_attest::remediation::Kind;
 
 use super::decisions::{follow, inspect, votes};
+use super::wrong_data::remount;
 use super::{RecoveryPlan, look_again, run_agent, start};
 use crate::planner::member::{Member, ids};
 use crate::planner::reason::{Reason, Situation};
@@ -54,7 +55,9 @@ impl ClusterState {
 
     /// Returns the steps that start a member which does not answer, on its own data.
     pub(super) fn start_again(&self, member: &Member) -> Vec<PlannedStep> {
-        if member.is_held || member.is_damaged() {
+        if let Some(step) = remount(member, true) {
+            return vec![step];
+        } else if member.is_held {
             return vec![start(member, Reason::Held)];
         }
         vec![start(member, Reason::Stopped), self.restart(member)]
@@ -90,7 +93,7 @@ impl ClusterState {
             Some(open) => steps.extend(votes(open, Some(member))),
             None => steps.extend(self.rejoin(member)),
         }
-        if let Some(first) = steps.first_mut() {
+        if let Some(first) = steps.first_mut().filter(|it| it.operation.member().is_some()) {
             first.cautions.extend(self.given_up(member));
         }
         steps

@@ -7,7 +7,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::start::{START_PARAM, StartKind, returning};
 
 use super::wrong_data::remount;
-use super::{RecoveryPlan, look_again, run_agent, start};
+use super::{RecoveryPlan, look_again, run_agent, start, start_as_is};
 use crate::pb::v1::{Decision, DecisionState};
 use crate::planner::member::{Member, ids};
 use crate::planner::proposals::awaits_votes;
@@ -90,7 +90,7 @@ impl ClusterState {
             if member.is_starting {
                 look_again(Some(member), Reason::StartingFirstTime)
             } else {
-                start(member, Reason::NeverAnswered)
+                start_as_is(member, Reason::NeverAnswered)
             }
         })
     }

@@ -2,7 +2,6 @@
 
 use quorate_attest::declaration::STAYS_OFF;
 use quorate_attest::id::MemberId;
-use quorate_attest::reading::data::DiskClass;
 use quorate_attest::shell::quorate;
 
 use super::{Renderer, names};
