@@ -308,6 +308,8 @@ pub const ALL: &[Mutant] = &[
         "a member that no older agent has reported can be the survivor"),
     mutant("permit-for-any-start", "dead-stays-dead", "permits",
         "a gate accepts a permit that was signed for another nonce"),
+    mutant("permit-request-never-expires", "dead-stays-dead", "permits",
+        "a waiting gate accepts a permit for a request of any age"),
     mutant("one-operator-permits", "dead-stays-dead", "permits",
         "one operator's signature makes a permit"),
     mutant("guard-permits-the-dead", "dead-stays-dead", "permits",

@@ -138,7 +138,15 @@ impl Gate {
         let history = known.view.history().ok_or_else(not_member)?;
         let nonce = draw_nonce().map_err(|why| Refusal::AgentFailed { why: why.to_string() })?;
         let request = StartRequest::new(history, cluster, member, nonce);
+        self.offline.requested = self.offline.uptime.now().unwrap_or_default();
         Ok(self.offline.request.insert(request).clone())
+    }
+
+    /// Forgets a request that is an hour old, and returns whether it did. A wait without a limit calls
+    /// this before each decision.
+    #[doc(hidden)]
+    pub fn drop_old_request(&mut self) -> bool {
+        self.offline.drop_old_request()
     }
 
     /// Checks once that this host is neither suspended, nor retired, nor waiting for other hosts.

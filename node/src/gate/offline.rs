@@ -18,6 +18,10 @@ use super::refusal::Refusal;
 use crate::config::Config;
 use crate::offline::{PeerAgents, PermitFiles, StatementReply, StatementRequest, TlsPeers, Uptime};
 
+/// The time after which a new request replaces the last. A permit has no expiry of its own, and one
+/// that was signed before a declaration would otherwise start the member at any later time.
+const REQUEST_LIFETIME: Duration = Duration::from_secs(3_600);
+
 /// The refusal that statements or a permit can lift.
 #[derive(Debug)]
 pub(super) struct LiftableRefusal {
@@ -51,6 +55,8 @@ pub(super) struct Offline {
     pub(super) uptime: Uptime,
     /// The request of a gate that waits for a permit. It exists nowhere else.
     pub(super) request: Option<StartRequest>,
+    /// The uptime at which that request was drawn.
+    pub(super) requested: Duration,
     permits: PermitFiles,
 }
 
@@ -58,7 +64,12 @@ impl Offline {
     pub(super) fn of(config: &Config) -> Self {
         let peers = TlsPeers::of(config).map(|peers| Arc::new(peers) as Arc<dyn PeerAgents>);
         let permits = PermitFiles::new(&config.data_dir);
-        Self { peers, uptime: Uptime::system(), request: None, permits }
+        Self { peers, uptime: Uptime::system(), request: None, requested: Duration::ZERO, permits }
+    }
+
+    pub(super) fn drop_old_request(&mut self) -> bool {
+        let is_old = self.uptime.now().is_ok_and(|now| now >= self.requested + REQUEST_LIFETIME);
+        is_old && !mutant::is("permit-request-never-expires") && self.request.take().is_some()
     }
 
     /// Collects statements, and looks for a permit if some are missing.

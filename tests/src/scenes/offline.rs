@@ -117,6 +117,9 @@ pub(super) fn permits(chance: Seed) -> Vec<String> {
     let old = gate.request_permit().expect("a request");
     hosts.permit(&old);
     assert!(gate.decide(Means::Ordinary).is_ok(), "nothing is declared yet");
+    let (mut waiting, _) = hosts.gate(member);
+    hosts.permit(&waiting.request_permit().expect("a request"));
+    assert!(!waiting.drop_old_request(), "the request is new");
     let declaration = hosts.declaration("n1", &[]);
     for operator in &OPERATORS[..2] {
         let signer = &hosts.replicas.genesis.signers[*operator];
@@ -126,6 +129,10 @@ pub(super) fn permits(chance: Seed) -> Vec<String> {
     hosts.replicas.put_to_vote(&declaration, &voters);
     hosts.live(LONG);
     assert!(!hosts.replicas.decisions.is_empty(), "two operators are enough");
+    // A gate that has waited all along sees its permit only an hour later.
+    hosts.uptime_ms.fetch_add(3_600_000, Ordering::SeqCst);
+    waiting.drop_old_request();
+    hosts.started(member, waiting.decide(Means::Ordinary).is_ok());
     // The host has been rebooted since: its gate has another nonce.
     let (mut gate, _) = hosts.gate(member);
     let request = gate.request_permit().expect("a request");

@@ -23,9 +23,6 @@ pub(in crate::command) const ROUND: Duration = Duration::from_millis(500);
 const EVIDENCE_WAIT: Duration = Duration::from_secs(15);
 /// The longest wait of a normal boot. Until then, no permit is requested.
 const NORMAL_WAIT: Duration = Duration::from_secs(10);
-/// The time after which a new request replaces the last. A permit has no expiry of its own, and one
-/// that was signed before a declaration would otherwise start the member at any later time.
-const REQUEST_LIFETIME: Duration = Duration::from_secs(3_600);
 /// The start timeout that a unit has left after each round, and so for the member's own start.
 const START_TIMEOUT_US: u32 = 15 * 60 * 1_000_000;
 
@@ -128,12 +125,11 @@ pub(super) fn until_decided(
     env: &Env,
 ) -> Result<Result<Allowed, Closed>, Failure> {
     let mut waiter = Waiter::new(gate, env);
-    let mut requested: Option<Instant> = None;
-    let request =
-        |gate: &mut Gate| permit::request(gate, None, config, env).ok().map(|()| Instant::now());
+    let mut has_request = false;
+    let request = |gate: &mut Gate| permit::request(gate, None, config, env).is_ok();
     let decided = loop {
-        if requested.is_some_and(|at| at.elapsed() >= REQUEST_LIFETIME) {
-            requested = request(gate).or(requested);
+        if gate.drop_old_request() {
+            has_request = false;
         }
         let status = gate.check_hosts();
         let cause = if waiter.awaits_hosts(gate, &status) {
@@ -149,14 +145,14 @@ pub(super) fn until_decided(
                         break Ok(allowed);
                     }
                     // A permit may have been used up.
-                    requested = requested.and_then(|at| request(gate).or(Some(at)));
+                    has_request = has_request && request(gate);
                     status.to_string()
                 }
                 Err(Closed::Data(wrong)) => waiting_for(&wrong, config),
                 Err(closed) if waiter.can_pass(&closed) => {
-                    let is_due = requested.is_none() && waiter.began.elapsed() >= NORMAL_WAIT;
+                    let is_due = !has_request && waiter.began.elapsed() >= NORMAL_WAIT;
                     if is_due && matches!(closed, Closed::Liftable { .. }) {
-                        requested = request(gate);
+                        has_request = request(gate);
                     }
                     format!("waiting: {}", Refusal::from(closed))
                 }
