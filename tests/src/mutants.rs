@@ -540,6 +540,10 @@ pub const ALL: &[Mutant] = &[
         "a member starts on another history's data without a vote"),
     mutant("gate-reads-only-by-agent", "known-data", "gated-disks",
         "a gate whose agent is down starts its member on any disk"),
+    mutant("damaged-data-starts", "known-data", "random-disks",
+        "emptied and rolled-back members start at once, and outvote the last copy"),
+    mutant("foreign-data-starts", "known-data", "random-disks",
+        "a member starts on the data of another cluster"),
     mutant("restored-snapshot-keeps-history", "known-data", "etcd-disks",
         "a snapshot that was restored under the cluster's id counts as the member's own data"),
     mutant("lost-signing-state-restarts", "known-data", "signing-state",
@@ -578,14 +582,34 @@ const LIFECYCLE: &[(&str, &str)] = &[
     ("advice-omits-silent-members", "progress"),
 ];
 
+/// The same for `sim --disks`.
+const DISKS: &[(&str, &str)] = &[
+    ("damaged-data-starts", "known-data"),
+    ("foreign-data-starts", "known-data"),
+    ("flushed-mark-ignored", "known-data"),
+    ("lower-mark-replaces", "known-data"),
+    ("loss-ignores-marks", "last-copy"),
+    ("unrelated-is-unknown", "last-copy"),
+];
+
 /// Returns the mutants of `sim --lifecycle --mutants`.
 #[must_use]
 pub fn of_lifecycle() -> Vec<Mutant> {
+    without_scenes(LIFECYCLE)
+}
+
+/// Returns the mutants of `sim --disks --mutants`.
+#[must_use]
+pub fn of_disks() -> Vec<Mutant> {
+    without_scenes(DISKS)
+}
+
+fn without_scenes(listed: &[(&'static str, &'static str)]) -> Vec<Mutant> {
     let find = |&(name, breaks)| {
         let mutant = ALL.iter().find(|it| it.name == name).expect("a mutant");
         Mutant { breaks, scene: None, ..*mutant }
     };
-    LIFECYCLE.iter().map(find).collect()
+    listed.iter().map(find).collect()
 }
 
 impl Mutant {

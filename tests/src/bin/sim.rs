@@ -14,7 +14,7 @@ use clap::{ArgGroup, Parser};
 use quorate_attest::charter::Version;
 use quorate_tests::client::random;
 use quorate_tests::hunt::MutantResult;
-use quorate_tests::mutants::{ALL, Mutant, of_lifecycle};
+use quorate_tests::mutants::{ALL, Mutant, of_disks, of_lifecycle};
 use quorate_tests::scenes::Scene;
 use quorate_tests::sim::options::RunOptions;
 use quorate_tests::sim::run::run;
@@ -76,6 +76,9 @@ struct Options {
     /// Play a random story of replaced hosts, new keys, restores, recoveries and returning disks
     #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "rules", "recovery"])]
     lifecycle: bool,
+    /// Bring members back on emptied, rolled-back and foreign disks, and check their starts and the signed loss
+    #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "rules", "recovery", "lifecycle"])]
+    disks: bool,
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
@@ -111,7 +114,14 @@ impl Options {
             };
         }
         let rules = self.rules.unwrap_or(usual.rules);
-        RunOptions { storm, is_honest: self.honest, rules, is_lifecycle: self.lifecycle, ..usual }
+        RunOptions {
+            storm,
+            is_honest: self.honest,
+            rules,
+            is_lifecycle: self.lifecycle,
+            is_disks: self.disks,
+            ..usual
+        }
     }
 
     fn within(&self) -> Duration {
@@ -211,8 +221,13 @@ fn many(seeds: u64, options: &Options) -> ExitCode {
         println!("{summary}");
         // A long run's result is stored beside that of CI's short runs.
         let name = if options.simulated_hours > Some(1) { "simulation-long" } else { "simulation" };
-        let label =
-            if options.lifecycle { "lifecycle".to_owned() } else { format!("evidence {name}") };
+        let label = if options.lifecycle {
+            "lifecycle".to_owned()
+        } else if options.disks {
+            "disks".to_owned()
+        } else {
+            format!("evidence {name}")
+        };
         println!("{label}: {}", summary.in_short());
     }
     ExitCode::from(u8::from(!summary.is_good()))
@@ -221,7 +236,13 @@ fn many(seeds: u64, options: &Options) -> ExitCode {
 /// Every mutant, until it is caught.
 fn hunt(options: &Options) -> ExitCode {
     let (first, seeds) = (options.first(), options.seeds.unwrap_or(100));
-    let all = if options.lifecycle { of_lifecycle() } else { ALL.to_vec() };
+    let all = if options.lifecycle {
+        of_lifecycle()
+    } else if options.disks {
+        of_disks()
+    } else {
+        ALL.to_vec()
+    };
     eprintln!("seeds from {first} on, at most {seeds} for each of {} mutants", all.len());
     let place = |mutant: &Mutant| match mutant.scene {
         Some(scene) => format!("--scene {scene}"),
@@ -249,7 +270,7 @@ fn hunt(options: &Options) -> ExitCode {
     let caught = found.iter().filter(|caught| caught.after_seeds.is_some()).count();
     if options.json {
         println!("{}", serde_json::json!({ "caught": caught, "of": all.len(), "mutants": found }));
-    } else if options.lifecycle {
+    } else if options.lifecycle || options.disks {
         println!("{caught} of {} mutants caught", all.len());
     } else {
         print_by_guarantee(&found);

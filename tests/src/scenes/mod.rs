@@ -134,6 +134,7 @@ pub const ALL: &[Scene] = &[
     scene("bars", "a failover is vetoed, and its target recovers and fails again", automation::bars),
     scene("false-alarms", "restarts are declined before a real failure, and without end", automation::false_alarms),
     scene("crashes", "one member crashes, and then all of them", automation::crashes),
+    scene("random-disks", "one run of `sim --disks`", |chance| crate::sim::disks::run(chance).0.violations),
     scene("crash", "an agent is killed repeatedly during an execution", crash::play),
     scene("copied-disk", "an agent's disk is copied after its claim, and the copy replaces it", copied_disk::play),
     scene("false-claim-response",

@@ -13,6 +13,7 @@
 //! * Checks: [`watcher`] during a run, and [`audit`] at its end.
 //! * [`run`] takes one seed and [`options`] to its [`verdict`], and [`summary`] collects many.
 //! * [`lifecycle`] is another kind of run, through restores, recoveries and replaced hosts.
+//! * [`disks`] is a third, in which members come back on wrong data.
 //!
 //! Single packets are never dropped, because simulated TCP does not retransmit; connections are cut instead. Each
 //! process runs one seed, because some crates keep per-thread generators that cannot be seeded again.
@@ -23,6 +24,7 @@ pub mod audit;
 pub mod byzantine;
 pub mod coordinator;
 pub mod declaring_operators;
+pub mod disks;
 pub mod draft;
 pub mod duty;
 pub mod environment;

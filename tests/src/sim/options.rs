@@ -21,6 +21,8 @@ pub struct RunOptions {
     pub is_recovery: bool,
     /// A story of the [`lifecycle`](super::lifecycle) replaces the storms, and no other option counts.
     pub is_lifecycle: bool,
+    /// Faults of the members' [`disks`](super::disks) replace the storms, and no other option counts.
+    pub is_disks: bool,
     /// The number of storms, with quiet minutes between them.
     pub storms: u32,
 }
@@ -33,6 +35,7 @@ impl Default for RunOptions {
             rules: Version::V1,
             is_recovery: false,
             is_lifecycle: false,
+            is_disks: false,
             storms: 1,
         }
     }
@@ -51,6 +54,9 @@ impl Display for RunOptions {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.is_lifecycle {
             return f.write_str("--lifecycle");
+        }
+        if self.is_disks {
+            return f.write_str("--disks");
         }
         let honest = if self.is_honest { "--honest " } else { "" };
         let rules = match (self.is_recovery, self.rules) {

@@ -161,8 +161,12 @@ impl KnownData {
         match self.finding {
             None => Start::Allowed,
             Some(_) if self.is_decided => Start::Decided,
+            Some(it) if it.class == DiskClass::Foreign && mutant::is("foreign-data-starts") => {
+                Start::Allowed
+            }
             Some(Finding { class: DiskClass::Foreign, .. }) => Start::Refused,
             Some(Finding { is_cleared: true, .. }) => Start::Joins,
+            Some(_) if mutant::is("damaged-data-starts") => Start::Allowed,
             Some(_) => Start::Waits,
         }
     }
