@@ -136,6 +136,10 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         flags.extend(fake_fence::install(root)?);
     }
     let site = Site::init(binary, root, topology, layout, &flags).await?;
+    if plan.scenario == Scenario::Stopped {
+        // Their agents would start the killed members again, and no declaration would be needed.
+        LOST.into_iter().try_for_each(|at| site.turn_off_automation(at))?;
+    }
     let started = timeout(SETUP_TIMEOUT, start(plan, &site)).await;
     let (mut writers, healthy) = started.context("the deployment did not start in time")??;
     if !plan.is_shortened {

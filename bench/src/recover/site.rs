@@ -142,6 +142,13 @@ impl Site {
         Ok(())
     }
 
+    /// Keeps the agent of member `at` from proposing anything. Call it before the host is installed.
+    pub(super) fn turn_off_automation(&self, at: usize) -> Result<()> {
+        let path = self.launcher.config("agent", MEMBERS[at]);
+        let text = std::fs::read_to_string(&path)?;
+        Ok(std::fs::write(path, format!("automation = \"off\"\n{text}"))?)
+    }
+
     /// Appends to `transcript.log`, which has every command with its output.
     pub(super) fn note(&self, text: &str) -> Result<()> {
         let path = self.root.join("transcript.log");
