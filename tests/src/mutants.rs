@@ -76,6 +76,8 @@ pub const ALL: &[Mutant] = &[
         "a member counts as stopped on a host because that was replaced"),
     mutant("device-outlives-its-host", "one-writer", "former-host",
         "the fence device of a former host proves that the member's new host is off"),
+    mutant("start-replaces-a-process", "no-harm", "crashes",
+        "the start of a crashed member goes on although the member may run"),
     mutant("rotation-replaces-host", "no-harm", "former-host",
         "a host with a rotated key counts as replaced"),
     mutant("incarnation-plus-one", "token-monotone", "restored",

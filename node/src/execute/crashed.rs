@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::agent_statement::Effect;
+use quorate_attest::mutant;
 use tokio::time::Instant;
 
 use super::{Executor, VerifiedDecision};
@@ -22,7 +23,7 @@ impl Executor {
 
     /// Returns why a start must not go on. As a restart, it would evade `storm` and the budgets.
     pub(super) async fn refusal_of_start(&self, order: &VerifiedDecision) -> Option<&'static str> {
-        if !self.starts_crashed(order) {
+        if !self.starts_crashed(order) || mutant::is("start-replaces-a-process") {
             return None;
         }
         let may_run = match self.adapters.service() {

@@ -8,8 +8,10 @@ use quorate_attest::operator_statement::Scope;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
+use quorate_node::execute::Settled;
 
 use super::replicas::Replicas;
+use super::test_agent::TestAgent;
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::genesis::MEMBERS;
@@ -163,5 +165,17 @@ pub(super) fn crashes(chance: Seed) -> Vec<String> {
     if !MEMBERS.into_iter().all(|member| start(&mut replicas, member)) {
         broken.push("progress: crashed members stay down during a storm".to_owned());
     }
-    [broken, replicas.into_violations()].concat()
+    // This agent knows no manager of its member, so it cannot rule out a process.
+    let (kind, params) = (Kind::Restart, &["crashed yes"]);
+    let draft = Draft { by: "n1", kind, target: "member:n1", executors: &["n1"], params };
+    let last = replicas.draft(&draft, Span::from_secs(60));
+    let is_decided = replicas.put_to_vote(&last, &MEMBERS);
+    replicas.pass(Span::from_secs(10));
+    let agent = TestAgent::enrol(replicas);
+    if is_decided
+        && !matches!(agent.live(None), Some(Settled::Reported(it)) if it.answer == Answer::RefusedPrecondition)
+    {
+        broken.push("no-harm: a start restarts a member that may run".to_owned());
+    }
+    [broken, agent.into_violations()].concat()
 }
