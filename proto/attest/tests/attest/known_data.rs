@@ -3,7 +3,7 @@
 use quorate_attest::id::ClusterId;
 use quorate_attest::reading::data::DiskClass::{Emptied, Foreign, Intact, RolledBack, Unread};
 use quorate_attest::reading::data::{DataNote, Era, KnownData, Replication, Start};
-use quorate_attest::reading::{ClusterReadings, Fork, Reading, Role};
+use quorate_attest::reading::{ClusterReadings, Fork, Reading, ReadingNote, Role, Source};
 use quorate_attest::text::Statement as _;
 
 use crate::fixture::{at, charter, signed};
@@ -107,6 +107,21 @@ fn a_mark_taken_after_a_lost_memory_gives_way_to_the_coordinators() {
     known.recall(&held);
     assert_eq!(run(&mut known, &data("501 b")), Start::Refused);
     assert!(known.covers(&held) && known.covers(&foreign));
+}
+
+#[test]
+fn a_note_from_before_the_mark_shows_no_rollback() {
+    let (DataNote { origin, agent, .. }, charter) = (DataNote::parse(FROZEN).unwrap(), charter());
+    let member = &charter.agent(&agent).unwrap().member;
+    for (time, class) in [(0, Intact), (2, RolledBack)] {
+        let mut note =
+            ReadingNote::new((origin.clone(), kv(), agent.clone()), at(time), data("50 a"));
+        note.source = Source::Running;
+        let mut all = ClusterReadings::new([member.clone()], at(2));
+        all.insert(member, note);
+        all.insert_data(member, marked("100 a"));
+        assert_eq!(all.class(member), class);
+    }
 }
 
 #[test]

@@ -50,17 +50,21 @@ impl ClusterReadings {
     pub fn class(&self, member: &MemberId) -> DiskClass {
         let nothing = KnownData::default();
         let known = self.known_data(member).unwrap_or(&nothing);
-        let Some(ReadingNote { cluster, source, reading, .. }) = self.of(member) else {
+        let Some(ReadingNote { cluster, source, reading, observed, .. }) = self.of(member) else {
             return known.finding.map_or(DiskClass::Unread, |finding| finding.class);
         };
         if reading.disk_problem() == Some(DiskProblem::DataGone) {
             return DiskClass::Emptied;
         }
-        match source {
+        let class = match source {
             Source::Running => known.classify_running(cluster, reading),
             Source::Disk => known.classify(cluster, Some(reading)),
             Source::Memory => known.classify(cluster, None),
-        }
+        };
+        // Notes and marks travel apart, so a busy member's mark can overtake its note.
+        let is_overtaken = known.finding.is_none()
+            && known.mark.as_ref().is_some_and(|mark| mark.read > Some(*observed));
+        if class == DiskClass::RolledBack && is_overtaken { DiskClass::Intact } else { class }
     }
 
     /// Returns the history and the highest position that `member` is remembered to have had.
