@@ -170,10 +170,16 @@ impl Survey {
             let mut calls = JoinSet::new();
             for (id, _) in self.answered() {
                 let (client, cluster) = (client.clone(), cluster.name.clone());
-                let request = ListReadingsRequest { cluster };
-                calls.spawn(async move { client.list_readings(Route::Only(id), request).await });
+                // Readings count only with the marks, without which wrong data would pass for intact.
+                calls.spawn(async move {
+                    let data =
+                        client.data_notes(Route::Only(id), &cluster, Vec::new()).await.ok()?;
+                    let request = ListReadingsRequest { cluster };
+                    Some((client.list_readings(Route::Only(id), request).await.ok()?, data))
+                });
             }
-            let lists: Vec<_> = calls.join_all().await.into_iter().flatten().collect();
+            let (lists, data): (Vec<_>, Vec<_>) =
+                calls.join_all().await.into_iter().flatten().unzip();
             let Some(name) = cluster.name.parse().ok().filter(|_| !lists.is_empty()) else {
                 continue;
             };
@@ -183,8 +189,7 @@ impl Survey {
             let positions: Vec<_> = positions.filter_map(|it| Signed::parse(it).ok()).collect();
             let now = LogTime::new(now_ms().saturating_add_signed(offset)).unwrap_or(LogTime::MAX);
             let mut readings = ClusterReadings::verified((charter, &name), &notes, &positions, now);
-            let data = client.data_notes(Route::Any, &cluster.name, Vec::new()).await;
-            readings.add_data((charter, &name), &data.unwrap_or_default());
+            readings.add_data((charter, &name), &data.concat());
             readings.retain(|member| {
                 cluster.members.iter().any(|it| it.member == member.as_str() && is_in_service(it))
             });

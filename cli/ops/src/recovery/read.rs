@@ -55,7 +55,7 @@ pub async fn state(
     let status = session.client.get_status(request).await?;
     let cluster = status.clusters.iter().find(|it| it.name == name.as_str()).ok_or_else(unknown)?;
     let listed = session.client.cluster_readings().await.unwrap_or_default();
-    let mut answers = Box::new(overview(session, &status, cluster, &listed).await);
+    let mut answers = Box::new(overview(session, &status, cluster, &listed).await?);
     answers.proposals = proposals;
     answers.charter = Some(charter.clone());
     answers.running = Box::pin(running(session, cluster)).await?;
@@ -71,7 +71,7 @@ pub async fn state_if_troubled(
     cluster: &ClusterStatus,
     listed: &[ClusterReading],
 ) -> Result<Option<ClusterState>, Failure> {
-    let mut answers = Box::new(overview(session, status, cluster, listed).await);
+    let mut answers = Box::new(overview(session, status, cluster, listed).await?);
     if classify(Answers::clone(&answers))?.is_untroubled() {
         return Ok(None);
     }
@@ -135,8 +135,8 @@ async fn overview(
     status: &GetStatusResponse,
     cluster: &ClusterStatus,
     listed: &[ClusterReading],
-) -> Answers {
-    let readings = readings(session, cluster).await;
+) -> Result<Answers, Failure> {
+    let readings = readings(session, cluster).await?;
     let mut answers = Answers::new(cluster.clone(), readings, system(&cluster.adapter));
     if let Some(own) = listed.iter().find(|it| it.cluster == cluster.name) {
         answers.verdict.clone_from(&own.verdict);
@@ -146,7 +146,7 @@ async fn overview(
     answers.has_leader = status.leader_id != 0 && age <= AGE_MAX_SECONDS;
     answers.incarnation = status.origin.parse::<Origin>().ok().map(|origin| origin.incarnation);
     answers.has_other_clusters = status.clusters.len() > 1;
-    answers
+    Ok(answers)
 }
 
 /// Adds the facts, the declarations and the restrictions.
@@ -225,7 +225,7 @@ async fn declarations(
 
 /// Returns each member's last reading, unverified like the positions in the status. A saved reading may
 /// be older than the replicated position.
-async fn readings(session: &Session, cluster: &ClusterStatus) -> ClusterReadings {
+async fn readings(session: &Session, cluster: &ClusterStatus) -> Result<ClusterReadings, Failure> {
     let request = ListReadingsRequest { cluster: cluster.name.clone() };
     let listed = session.client.list_readings(Route::Any, request).await.unwrap_or_default();
     let notes = listed.readings.iter().filter_map(|note| Signed::<ReadingNote>::parse(note).ok());
@@ -242,14 +242,19 @@ async fn readings(session: &Session, cluster: &ClusterStatus) -> ClusterReadings
     let ids = cluster.members.iter().filter_map(|one| Some((one.member.parse().ok()?, &one.agent)));
     let mut all = ClusterReadings::new(ids.clone().map(|(id, _)| id), now.unwrap_or(LogTime::MAX));
     let data = session.client.data_notes(Route::Any, &cluster.name, Vec::new()).await;
-    let data = data.unwrap_or_default();
+    // Without the marks, wrong data would pass for intact.
+    let data = data.map_err(|error| {
+        let mut failure = Failure::from(error);
+        failure.message = format!("cannot fetch the members' marks: {}", failure.message);
+        failure
+    })?;
     for (id, agent) in ids {
         if let Some(note) = data.iter().find(|note| note.statement.agent.as_str() == agent) {
             all.insert_data(&id, note.statement.known.clone());
         }
         notes.remove(agent).into_iter().for_each(|note| all.insert(&id, note));
     }
-    all
+    Ok(all)
 }
 
 /// Returns the dead members without a running agent whose agent's key was replaced since their declaration.
