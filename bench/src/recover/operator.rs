@@ -149,6 +149,25 @@ impl<'a> Operators<'a> {
         format!("they ran {:?}, and last read {:?}", self.typed.borrow(), self.summary.borrow())
     }
 
+    /// Returns the guided command that a page's `command` is, or that it prints.
+    pub(super) async fn look(&self, command: &str) -> Result<String> {
+        const GUIDE: &str = "quorate declare-dead ";
+        if command.starts_with(GUIDE) {
+            return Ok(command.to_owned());
+        }
+        self.typed.borrow_mut().push(command.to_owned());
+        let words = Vec::from_iter(command.split(' ').skip(1));
+        // Coordinators that are electing a leader give no advice.
+        loop {
+            let output = self.site.run(None, &words).await?;
+            let page = String::from_utf8_lossy(&output.stdout);
+            if let Some(guide) = page.split('`').find(|quoted| quoted.starts_with(GUIDE)) {
+                return Ok(guide.to_owned());
+            }
+            sleep(POLL).await;
+        }
+    }
+
     /// Takes the steps `first` and all that they lead to, until no command runs any more. The operator on
     /// call must then be at `stage`; returns the steps that follow it.
     pub(super) async fn follow(&self, first: Vec<Step>, stage: &str) -> Result<Vec<Step>> {

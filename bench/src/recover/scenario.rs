@@ -292,6 +292,12 @@ pub(super) async fn declare(
     } else {
         let (time, command) = site.receiver.wait_for(PAGE).await?;
         site.note(&format!("PAGE: {command}"))?;
+        // The page offers a start of stopped members first, which these operators decide against.
+        let command = if plan.scenario == Scenario::Stopped {
+            operators.look(&command).await?
+        } else {
+            command
+        };
         (Some(time), Step::typed(&command).answered(first_answers(plan.scenario)))
     };
     if plan.drops_packets {

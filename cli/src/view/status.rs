@@ -222,6 +222,16 @@ impl View for StatusPage {
             let mut own = self.readings.iter().filter(|it| it.cluster == recovery.cluster);
             let step = own.find_map(|it| it.verdict.as_ref()?.first_step());
             draw_recovery(recovery, step == Some(FirstStep::DeclareDead), paper);
+            if step == Some(FirstStep::Status)
+                && recovery.survivors.iter().any(|survivor| survivor.recommended)
+                && let Ok(cluster) = recovery.cluster.parse()
+            {
+                let guide = quorate_ops::recovery::in_context(
+                    &FirstStep::DeclareDead.command(&cluster),
+                    context,
+                );
+                paper.line(format_args!("If one member has to go on alone, `{guide}` guides you."));
+            }
         }
         self.unheard.iter().for_each(|unheard| unheard.draw(paper));
         self.settlement.iter().for_each(|open| open.draw(paper));
