@@ -52,6 +52,7 @@ pub enum Reason {
     WrongDisk { class: DiskClass, starts: bool, is_held: bool },
     BestCopyHeld,
     NoCopy,
+    PrimaryRestored { is_held: bool },
 
     // A lost quorum.
     NeedsRepair { problem: String, ahead_of: Option<MemberId> },

@@ -44,6 +44,8 @@ pub enum Operation {
     Release(MemberId),
     /// Propose to restart a member.
     Restart(MemberId, Symptom),
+    /// Propose a restart that accepts a primary's restored data.
+    Adopt(MemberId),
     /// Start the agent of a member, or of one that the operator chooses.
     RunAgent(Option<MemberId>),
     /// Register a new journal for the key `agent`, on a replacement host.
@@ -102,6 +104,7 @@ impl Operation {
             | Self::Declare(Declare { survivor: member, .. })
             | Self::Rejoin(member)
             | Self::SetAside(member)
+            | Self::Adopt(member)
             | Self::Release(member)
             | Self::Readmit(member)
             | Self::Failover(member)
@@ -163,7 +166,7 @@ pub enum When {
     IfDataIntact,
     /// The member's data is lost or damaged.
     IfDataLost,
-    /// The survivor's data was restored on purpose, and is to replace the cluster's.
+    /// The member's data was restored on purpose, and is to replace the cluster's.
     IfDataRestored,
     /// The member runs, but does not answer.
     IfHung,

@@ -95,6 +95,8 @@ pub enum Action {
     Release,
     /// Let shared hosts go on without a missing one.
     PermitHosts,
+    /// Accept a primary's restored data as the cluster's.
+    Adopt,
 }
 
 /// One command, and when to run it.
@@ -161,6 +163,7 @@ impl Action {
             Operation::StartMember(_) => Self::StartMember,
             Operation::Hold(..) => Self::Hold,
             Operation::Restart(..) => Self::Restart,
+            Operation::Adopt(_) => Self::Adopt,
             Operation::RunAgent(_) => Self::RunAgent,
             Operation::Enrol { .. } => Self::Enrol,
             Operation::Join { .. } => Self::Join,

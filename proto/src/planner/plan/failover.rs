@@ -1,5 +1,6 @@
 //! The plan for a cluster with one primary, which a standby replaces.
 
+use quorate_attest::preflight::ACCEPT_LOSS_PARAM;
 use quorate_attest::reading::Role;
 use quorate_attest::remediation::Kind;
 
@@ -112,9 +113,25 @@ impl ClusterState {
         if let Some(decision) = self.in_slot().filter(|decision| primary.is(&decision.target)) {
             return vec![follow(decision, Some(primary))];
         }
+        let is_adoptable = primary.has_agent()
+            && primary.is_damaged()
+            && primary.has_data()
+            && !self.is_isolated(primary);
+        let adoption = self.proposed(Kind::Restart).find(|open| {
+            primary.is(&open.target) && open.params.iter().any(|it| it.key == ACCEPT_LOSS_PARAM)
+        });
+        if let Some(open) = adoption.filter(|_| is_adoptable) {
+            return votes(open, Some(primary));
+        }
         let others = self.replicas().filter(|it| it.id != primary.id && !self.is_isolated(it));
         let (silent, standbys): (Vec<&Member>, Vec<_>) = others.partition(|it| it.is_failing());
         let mut steps = if self.is_isolated(primary) { Vec::new() } else { self.revive(primary) };
+        if is_adoptable {
+            let reason = Reason::PrimaryRestored { is_held: primary.is_held };
+            steps.push(
+                Operation::Adopt(primary.id.clone()).because(reason).when(When::IfDataRestored),
+            );
+        }
         steps.extend(silent.iter().flat_map(|member| self.revive(member)));
         if standbys.is_empty() {
             return steps;

@@ -86,6 +86,10 @@ impl Renderer {
             Operation::Restart(member, symptom) => {
                 self.proposing(quorate("restart").argument(member).option("--reason", symptom))
             }
+            Operation::Adopt(member) => {
+                let restart = create("restart", member).option("--param", "planned=yes");
+                approved(restart.option("--accept-loss", UNRELATED), "restored")
+            }
             Operation::Release(_) => on_host("agent release").flag("--wait"),
             Operation::RunAgent(_) => on_host("agent run"),
             Operation::Enrol { agent, .. } => {

@@ -235,6 +235,12 @@ impl Renderer {
             Reason::BestCopyHeld => {
                 format!("Otherwise, to continue with {name} alone, end its hold on its host:")
             }
+            Reason::PrimaryRestored { is_held } => format!(
+                "Only if the data of {name} was restored or upgraded on purpose: stop each standby \
+                 with `quorate agent hold`{}, and adopt that data. Every write that it lacks is \
+                 lost, and the standbys need new copies:",
+                if *is_held { ", end the primary's own hold" } else { "" }
+            ),
             Reason::NoCopy => String::from(
                 "No reachable member holds data. If a replaced host has a copy, move it into the \
                  data directory of that member's new host. Otherwise restore a backup into one \

@@ -11,6 +11,7 @@ impl Operation {
             Self::Hold(..) => "hold",
             Self::Release(..) => "release",
             Self::Restart(..) => "restart",
+            Self::Adopt(..) => "adopt",
             Self::RunAgent(..) => "run-agent",
             Self::Enrol { .. } => "enrol",
             Self::Join { .. } => "join",
