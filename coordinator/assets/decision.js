@@ -236,7 +236,10 @@ function checkTally(proposal, charter, agents, approvers, tombstoned) {
   const approving = (names) => names.filter((name) => approvers.has(name)).length;
   const operators = BigInt(approving(charter.operators.map((key) => key.name)));
   const have = operators + BigInt([...voices.values()].filter((names) => approving(names) * 2 > names.length).length);
-  demand(operators >= policy.operators, `${operators} operators approved, but ${policy.operators} are needed`);
+  const adopts = proposal.kind === "restart" && proposal.single("planned")?.value === "yes" && proposal.word("accept-loss") === "any";
+  const toAdopt = charter.isV4 && adopts ? charter.policy(proposal.cluster, "irreversible").operators : 0n;
+  const least = larger(policy.operators, toAdopt);
+  demand(operators >= least, `${operators} operators approved, but ${least} are needed`);
   const isReversible = ["local", "cluster"].includes(className);
   const all = BigInt(charter.operators.length);
   const alone = UNDO_KINDS.includes(proposal.kind) ? approvalsNeeded(majority, all) : larger(all, majority.min);

@@ -89,7 +89,12 @@ impl Action {
 
     /// Returns whether this is a planned restart that accepts whatever data its member has.
     pub(crate) fn adopts_data(&self) -> bool {
-        self.is_planned_restart() && AcceptedLoss::among(&self.params) == AcceptedLoss::Any
+        // The log does not count a restart as planned if it repeats that parameter.
+        let is_single =
+            self.params.iter().filter(|it| it.key.as_str() == PLANNED_PARAM).count() == 1;
+        is_single
+            && self.is_planned_restart()
+            && AcceptedLoss::among(&self.params) == AcceptedLoss::Any
     }
 
     /// Returns the first word of the parameter `key`, if present.

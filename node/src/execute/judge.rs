@@ -9,6 +9,7 @@ use quorate_attest::declaration::Declaration;
 use quorate_attest::history::{History, Orders};
 use quorate_attest::id::KeyName;
 use quorate_attest::log_time::Span;
+use quorate_attest::mutant;
 
 use super::act::PrepareError;
 use super::claim::RECOVERED;
@@ -203,8 +204,18 @@ impl Executor {
         {
             return never("no operator has approved this planned restart".into());
         }
-        let operators = charter.operator.iter().filter(|line| has_voted(line.key.name()));
-        if fencing::is_attested(&order.action) && operators.count() < 2 {
+        let operators = charter.operator.iter().filter(|line| has_voted(line.key.name())).count();
+        // The log enforces this only from rules version 4.
+        if let Some(need) = charter.operators_to_adopt(proposal)
+            && u32::try_from(operators).is_ok_and(|have| have < need)
+            && !mutant::is("adoption-unchecked-at-start")
+        {
+            return never(format!(
+                "an adoption of data needs {need} operators; amend the charter to rules version 4, \
+                 and propose it again"
+            ));
+        }
+        if fencing::is_attested(&order.action) && operators < 2 {
             return never("an attested isolation needs the approvals of two operators".into());
         }
         let here = plan_of(&line.adapter, &order.action);

@@ -35,7 +35,7 @@ pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_releas
 pub use self::closed::Closed;
 pub use self::decide::{Allowed, Gate, Means, Start};
 #[doc(hidden)]
-pub use self::disk::{Awaited, WrongData};
+pub use self::disk::{Awaited, WrongData, refuses_restart};
 pub use self::hold_requests::{Holding, Progress};
 pub use self::judge::{Warning, Who, judge_alone, judge_start};
 pub use self::keeper::{Gatekeeper, GatekeeperContext, GatekeeperHalt};

@@ -288,10 +288,7 @@ impl Memory {
         // The members that a cold start brings back copy its survivor, which alone is no majority.
         let decided = self.note.as_ref().filter(|_| self.has_held_data()).map(|note| note.decided);
         if let Some(start) = history.newest_start(cluster)
-            && start.kind == StartKind::Cold
-            && start.is_effective
-            && member.is_some_and(|member| start.returning.contains(member))
-            && decided.is_some_and(|decided| decided < start.number.get())
+            && member.zip(decided).is_some_and(|(it, decided)| start.admits_any_disk(it, decided))
         {
             let era = Era(history.origin().incarnation.get(), start.number.get());
             self.granted = self.granted.max(era);

@@ -14,7 +14,7 @@ use crate::log_time::Span;
 use crate::mutant;
 use crate::preflight::{AcceptedLoss, Loss};
 use crate::proposal::Proposal;
-use crate::remediation::Kind;
+use crate::remediation::{Class, Kind};
 use crate::text::words;
 
 /// The parameter that makes a declaration a start.
@@ -86,11 +86,27 @@ pub fn returning(proposal: &Proposal) -> BTreeSet<MemberId> {
 }
 
 impl Charter {
+    /// Returns how many operators must approve `proposal`, if it is a restart that adopts its member's
+    /// data. That gives up the cluster's data, so they are as many as for an irreversible kind.
+    #[doc(hidden)]
+    pub fn operators_to_adopt(&self, proposal: &Proposal) -> Option<u32> {
+        if !proposal.is_planned_restart() || AcceptedLoss::of(proposal) != AcceptedLoss::Any {
+            return None;
+        }
+        Some(self.policy(&proposal.cluster, Class::Irreversible)?.operators)
+    }
+
     /// Returns the policy that applies to `proposal`: that of its class, unless it is a start that
     /// gives up no member and no data. Nothing of that is irreversible, so it needs one operator and
-    /// has no veto window.
+    /// has no veto window. From rules version 4, a restart that adopts data needs more operators.
     pub fn policy_of(&self, proposal: &Proposal) -> Option<ClassPolicy> {
         let policy = self.policy(&proposal.cluster, proposal.kind.class())?;
+        if let Some(operators) = self.operators_to_adopt(proposal)
+            && self.is_v4()
+            && !mutant::is("one-operator-adopts")
+        {
+            return Some(ClassPolicy { operators: operators.max(policy.operators), ..policy });
+        }
         let is_lossless = || {
             let keeps_all = proposal.params("dead").next().is_none()
                 && AcceptedLoss::of(proposal) == AcceptedLoss::UpTo(Loss::NONE);

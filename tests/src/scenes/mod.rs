@@ -58,6 +58,7 @@ mod readmission;
 mod removed;
 mod repeated_restart;
 mod replacement;
+mod restarts_on_data;
 mod restored;
 mod rolled_back;
 mod second_choice;
@@ -148,6 +149,8 @@ pub const ALL: &[Scene] = &[
     scene("late-vote", "a voter equivocates while the audit runs", late_vote::play),
     scene("other-log", "a coordinator's log is replaced by another one", disks::other_log),
     scene("gated-disks", "a gate meets intact, emptied, older and foreign data", wrong_data::play),
+    scene("restarted-disks", "a restart is due on each class of disk", restarts_on_data::classes),
+    scene("adoption", "one operator tries to adopt a member's data", restarts_on_data::adoption),
     scene("mid-swap", "a member starts while its data is being exchanged", replacement::mid_swap),
     scene("mid-upgrade",
         "a resync is decided, and a rolling upgrade begins before it starts", replacement::mid_upgrade),

@@ -71,6 +71,12 @@ fn power_cuts(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
         let start = decide(replicas, survivor, params(survivor, COLD, None), ONE_OPERATOR)?;
         finish(replicas, &start, Effect::Effective)?;
     }
+    if !admits_any_disk(replicas, "n2", false)? {
+        broken.push("progress: an emptied member cannot follow a cold start".to_owned());
+    }
+    if admits_any_disk(replicas, "n2", true)? {
+        broken.push("known-data: a past cold start admits a disk that was lost since".to_owned());
+    }
     let mut absent = params("n1", LOSSY, None);
     absent.retain(|param| !param.starts_with("fenced n5"));
     absent.push("fenced n5 attest:power-off".to_owned());
@@ -81,7 +87,7 @@ fn power_cuts(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
 
     let failed = decide(replicas, "n1", params("n1", COLD, None), ONE_OPERATOR)?;
     finish(replicas, &failed, Effect::Ineffective)?;
-    if dead(replicas) < MEMBERS.len() - 1 {
+    if dead(replicas) < MEMBERS.len() - 1 || admits_any_disk(replicas, "n2", false)? {
         broken.push("last-copy: the others may join a survivor that has failed".to_owned());
     }
     let second = decide(replicas, "n2", params("n2", LOSSY, Some("n1")), &everybody())?;
@@ -104,6 +110,13 @@ fn power_cuts(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
     let mut disaster = params("n3", &[], Some("n1"));
     disaster.iter_mut().for_each(|param| *param = param.replace("fenced", "dead"));
     decide(replicas, "n3", disaster, &everybody()).map(drop)
+}
+
+/// Returns whether the newest start opens the gate of `member`, which `has_joined` its survivor or not.
+fn admits_any_disk(replicas: &Replicas, member: &str, has_joined: bool) -> Option<bool> {
+    let start = replicas.machine().state().ledger()?.history().newest_start(&cluster())?;
+    let decided = start.number.get() - u64::from(!has_joined);
+    Some(start.admits_any_disk(&member.parse().ok()?, decided))
 }
 
 fn everybody() -> Vec<&'static str> {

@@ -8,7 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack};
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
-use quorate_node::gate::{Closed, Gate, Means};
+use quorate_node::gate::{Closed, Gate, Means, join_only};
 use quorate_node::host::launch::Launch;
 use tokio::net::TcpSocket;
 
@@ -54,6 +54,17 @@ impl Host {
             .replace("mark-history 7001\n", &format!("mark-history {CLUSTER_ID}\n{lines}"));
         write(&self.config.data_dir.join("reading.state"), text.as_bytes());
         drop(fs::remove_file(self.config.data_dir.join("finding.state")));
+    }
+
+    /// Removes only the write-ahead log, without which etcd's first command founds a cluster.
+    fn lose_log(&mut self) {
+        let data = self.config.gate.directory.clone().expect("a directory");
+        fs::remove_dir_all(data.join("member/wal")).expect("a log");
+        let flag = format!("--data-dir={}", data.display());
+        let launch = Launch::new(["etcd", &flag, "--initial-cluster=n1=a,n2=b,n3=c"], [], None);
+        if join_only(&self.config, launch).is_ok() {
+            self.violations.push("known-data: an etcd without its log founds a cluster".to_owned());
+        }
     }
 
     /// Starts etcd on `files` with this `initial-cluster-state`. The gate must refuse them as `wrong`.
@@ -104,5 +115,15 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     host.remember(900, "finding emptied 1790000006000 true -\n");
     host.start(None, "new", Some(Emptied));
     host.start(None, "existing", None);
+
+    host.remember(4, "");
+    host.start(Some(KILLED), "new", None);
+    host.lose_log();
+
+    // No reading finishes, because the gate cannot build the reader.
+    let table = host.config.adapter.remove("etcd").expect("a table");
+    host.config.adapter.insert("unknown".to_owned(), table);
+    host.start(Some(KILLED), "existing", None);
+    host.start(None, "existing", Some(Emptied));
     host.violations
 }

@@ -9,6 +9,7 @@ mod restart;
 
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Instant;
 
 use quorate_attest::mutant;
 use quorate_attest::reading::data::{DiskClass, Replication, Start};
@@ -16,6 +17,7 @@ use quorate_attest::reading::data::{DiskClass, Replication, Start};
 pub(super) use self::read::{open_for_gate, read_for_gate};
 pub(super) use self::report::DiskReport;
 pub use self::report::{Awaited, WrongData};
+pub use self::restart::refuses_restart;
 pub(crate) use self::restart::{is_restart_futile, restart_condition};
 use super::ask::{ask_disk, within_time};
 use super::launch::join_only;
@@ -42,23 +44,51 @@ impl DiskGuard {
     /// Has the disk read. Returns `None` if there is nothing to compare it with, as under an older agent.
     pub(super) fn read(&self, has_agent: bool) -> Option<DiskReport> {
         let Config { data_dir, cluster, .. } = &self.config;
-        if has_agent && let Ok(report) = ask_disk(data_dir) {
-            return report;
-        }
-        let remembered = check_disk(data_dir, cluster, None);
-        if !remembered.known.has_run() || remembered.known.replication == Replication::Unguarded {
-            return None;
-        }
+        let began = Instant::now();
+        let report = if has_agent && let Ok(report) = ask_disk(data_dir) {
+            Some(report?)
+        } else {
+            let known = check_disk(data_dir, cluster, None).known;
+            if !known.has_run() || known.replication == Replication::Unguarded {
+                return None;
+            }
+            self.read_here()
+        };
+        Some(match report {
+            Some(report) if began.elapsed() < read::READ_MAX => report,
+            Some(late) => self.unless_empty(late),
+            None => {
+                let remembered = check_disk(data_dir, cluster, None);
+                self.unless_empty(DiskReport::of(&remembered, &Err("no agent answered".to_owned())))
+            }
+        })
+    }
+
+    fn read_here(&self) -> Option<DiskReport> {
         // Root must neither run the agent's commands nor leave it files that it cannot read.
         let user = rustix::process::geteuid().as_raw();
-        let is_owner = std::fs::metadata(data_dir).is_ok_and(|it| it.uid() == user);
-        if is_owner && !mutant::is("gate-reads-only-by-agent") {
-            let config = self.config.clone();
-            if let Ok(report) = within_time(move || read::read_without_agent(&config)) {
-                return Some(report);
-            }
+        let is_owner = std::fs::metadata(&self.config.data_dir).is_ok_and(|it| it.uid() == user);
+        if !is_owner || mutant::is("gate-reads-only-by-agent") {
+            return None;
         }
-        Some(DiskReport::of(&remembered, &Err("no agent answered".to_owned())))
+        let config = self.config.clone();
+        within_time(move || read::read_without_agent(&config)).ok()
+    }
+
+    /// Makes an empty directory wait for a reading that finishes. The listing has no deadline.
+    fn unless_empty(&self, report: DiskReport) -> DiskReport {
+        // A report has no fact if there was nothing to check.
+        let is_unchecked = report.class == DiskClass::Unread && report.fact.is_some();
+        let Config { data_dir, cluster, gate, .. } = &self.config;
+        if !is_unchecked
+            || !read::is_empty(gate)
+            || check_disk(data_dir, cluster, None).known.is_decided
+            || mutant::is("unread-empty-directory-starts")
+        {
+            return report;
+        }
+        let fact = Some("its data directory is empty, and its cluster has run".to_owned());
+        DiskReport { class: DiskClass::Emptied, start: Start::Waits, fact, ..report }
     }
 
     /// Applies the rules to `report`. Returns a warning if the member starts on a disk that is not intact.

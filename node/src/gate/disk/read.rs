@@ -14,12 +14,12 @@ use super::report::DiskReport;
 use crate::action::Permits;
 use crate::adapters::Adapters;
 use crate::config::Config;
-use crate::host::Place;
+use crate::host::{GateConfig, Place};
 use crate::reading::{Readings, check_disk};
 use crate::toolkit::wait::Wait;
 
 /// The longest delay of a start by one request. It is shorter than a conversation with the agent.
-const READ_MAX: Duration = Duration::from_secs(3);
+pub(super) const READ_MAX: Duration = Duration::from_secs(3);
 /// The time in which a member that already runs has to say so.
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The longest wait of a new agent for the coordinators' memory of its member.
@@ -67,13 +67,19 @@ pub(super) fn read_without_agent(config: &Config) -> io::Result<DiskReport> {
     let disk = if adapters.disk_opener().is_none() {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
         runtime.block_on(read_unless_running(&adapters))
-    } else if config.gate.directory.is_some() && Place::look(&config.gate)?.data()?.is_empty() {
+    } else if is_empty(&config.gate) {
         Ok(Reading::at(Some(0)))
     } else {
         // Only the agent knows whether the system's test for data is confirmed.
         Err("only its running agent reads it".to_owned())
     };
     Ok(classify(&config.data_dir, &config.cluster, &disk))
+}
+
+/// Returns whether the data directory is known to be missing, or to hold only Quorate's own files.
+pub(super) fn is_empty(gate: &GateConfig) -> bool {
+    gate.directory.is_some()
+        && Place::look(gate).and_then(|place| place.data()).is_ok_and(|names| names.is_empty())
 }
 
 /// Reads the disk without changing it.

@@ -1,8 +1,9 @@
 //! Keeps restarts away from a disk that the gate would refuse (*known-data*, *no-harm*).
 
 use quorate_attest::id::MemberId;
+use quorate_attest::mutant;
 use quorate_attest::reading::ClusterReadings;
-use quorate_attest::reading::data::{DiskClass, Replication, Start};
+use quorate_attest::reading::data::{DiskClass, KnownData, Replication, Start};
 use quorate_attest::remediation::Kind;
 use quorate_attest::wording::DiskProblem;
 
@@ -26,23 +27,38 @@ pub(crate) async fn restart_condition(
         let has_quorum = known.replication == Replication::Quorum;
         return has_quorum.then(|| Precondition::check(NAME, false, why));
     }
-    if !known.has_run() || known.is_decided || known.replication == Replication::Unguarded {
+    if !is_checked(&known) {
         return None;
     }
     let disk = read(adapters).await.ok();
     let class = known.classify(&readings.cluster, disk.as_ref());
-    let is_refused = match (class, known.start()) {
-        (DiskClass::Foreign, _) => true,
-        (DiskClass::Intact | DiskClass::Unread, _) | (_, Start::Joins | Start::Decided) => false,
-        (_, Start::Waits | Start::Refused) => true,
-        // No finding stands yet, and the files of a running member may lag behind it.
-        (_, Start::Allowed) => adapters.is_member_stopped().await,
-    };
+    let is_sound = matches!(class, DiskClass::Intact | DiskClass::Unread);
+    let is_refused =
+        !is_sound && refuses_restart(&known, class, adapters.is_member_stopped().await);
     is_refused.then(|| {
         let fault = fault(class, &known, disk.as_ref());
         let why = format!("{fault}; put its own data back, or follow `quorate status`");
         Precondition::of(NAME, Err(why))
     })
+}
+
+fn is_checked(known: &KnownData) -> bool {
+    known.has_run() && !known.is_decided && known.replication != Replication::Unguarded
+}
+
+/// Returns whether a member with this memory must not be restarted on a disk of this `class`.
+#[must_use]
+pub fn refuses_restart(known: &KnownData, class: DiskClass, is_stopped: bool) -> bool {
+    if !is_checked(known) || mutant::is("restart-ignores-data") {
+        return false;
+    }
+    match (class, known.start()) {
+        (DiskClass::Foreign, _) => true,
+        (DiskClass::Intact | DiskClass::Unread, _) | (_, Start::Joins | Start::Decided) => false,
+        (_, Start::Waits | Start::Refused) => true,
+        // No finding stands yet, and the files of a running member may lag behind it.
+        (_, Start::Allowed) => is_stopped,
+    }
 }
 
 /// Returns whether the agent of `member` would decline a restart because of its data.

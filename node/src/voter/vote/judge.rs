@@ -330,6 +330,10 @@ impl VoteContext<'_> {
     /// without it. Version 1 would decide before the operator has voted, so there only operators vote.
     fn planned_restart(&self, proposal: &Proposal, member: &MemberId) -> Result<Ballot, Abstains> {
         let charter = self.history.charter();
+        if charter.operators_to_adopt(proposal).is_some() {
+            let why = "no probe shows whether data should be adopted; operators decide";
+            return Err(Abstains::NotInForce { why: why.into() });
+        }
         let is_wanted =
             charter.operator(&proposal.proposer).is_some() || self.is_signalled(proposal);
         if !charter.is_v2() || !is_wanted {

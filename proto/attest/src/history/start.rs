@@ -48,6 +48,18 @@ pub struct ClusterStart {
     pub is_effective: bool,
 }
 
+impl ClusterStart {
+    /// Returns whether this start lets `member` copy its survivor, whatever its own disk holds. The
+    /// survivor alone is no majority. The member has last participated after the decision `decided`.
+    #[doc(hidden)]
+    pub fn admits_any_disk(&self, member: &MemberId, decided: u64) -> bool {
+        self.kind == StartKind::Cold
+            && self.is_effective
+            && self.returning.contains(member)
+            && (decided < self.number.get() || mutant::is("cold-start-admits-for-ever"))
+    }
+}
+
 impl History {
     /// Returns the newest start of `cluster`, unless another declaration has followed it.
     pub fn newest_start(&self, cluster: &ClusterId) -> Option<&ClusterStart> {

@@ -332,7 +332,7 @@ fn an_older_primary_starts_only_when_a_restart_adopts_its_data() {
     agent(0, &["release", "--wait"]);
     assert!(refusal(&site).contains("rolled back"));
 
-    site.approve("restart member:n1 --param planned=yes --accept-loss any", &[]);
+    site.approve("restart member:n1 --param planned=yes --accept-loss any", &["ben"]);
     site.wait("the older data serves", || rows(&site, 0) == Some(10));
     insert(&site, &[0], 1);
 }

@@ -1,0 +1,79 @@
+//! Restarts on wrong data: an agent declines them, unless enough operators adopt that data.
+
+use quorate_attest::agent_statement::Answer;
+use quorate_attest::charter::Version;
+use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::reading::Reading;
+use quorate_attest::reading::data::DiskClass::{Emptied, Foreign, Intact, RolledBack, Unread};
+use quorate_attest::reading::data::{Finding, KnownData, Mark, Replication};
+use quorate_attest::remediation::Kind;
+use quorate_node::execute::Settled;
+use quorate_node::gate::refuses_restart;
+
+use super::replicas::Replicas;
+use super::test_agent::TestAgent;
+use crate::seed::Seed;
+use crate::sim::draft::Draft;
+
+/// A restart is due on each class of disk (*known-data*, *no-harm*).
+pub(super) fn classes(_: Seed) -> Vec<String> {
+    let mark = Some(Mark { data: Reading::at(Some(7)), ..Mark::default() });
+    let marked = KnownData { mark, ..KnownData::default() };
+    let found = |is_cleared| {
+        let finding = Some(Finding { is_cleared, ..Finding::new(Emptied, LogTime::MIN) });
+        KnownData { finding, ..marked.clone() }
+    };
+    let unguarded = KnownData { replication: Replication::Unguarded, ..marked.clone() };
+    let mut violations = Vec::new();
+    for (known, class, is_stopped, is_wrong) in [
+        (&marked, Foreign, false, true),
+        (&marked, RolledBack, true, true),
+        (&marked, RolledBack, false, false),
+        (&marked, Unread, true, false),
+        (&found(false), Emptied, false, true),
+        (&found(false), Intact, true, false),
+        (&found(true), Emptied, true, false),
+        (&unguarded, Emptied, true, false),
+        (&unguarded, Foreign, true, false),
+        (&KnownData::default(), Emptied, true, false),
+    ] {
+        if refuses_restart(known, class, is_stopped) != is_wrong {
+            let what = if is_wrong { "known-data: a restart" } else { "no-harm: no restart" };
+            violations.push(format!("{what} on a disk that is {class}, with {known:?}"));
+        }
+    }
+    violations
+}
+
+/// Returns a log in which `operator` and then ana and two agents have voted on an adoption, and whether
+/// that has decided it.
+fn adopt(chance: Seed, version: Version, operator: Option<&str>) -> (Replicas, bool) {
+    let mut replicas = Replicas::found(chance, |charter| charter.set_version(version));
+    replicas.live(Span::from_secs(5));
+    let (kind, params) = (Kind::Restart, &["accept-loss any", "planned yes"]);
+    let draft = Draft { by: "ana", kind, target: "member:n1", executors: &["n1"], params };
+    let proposal = replicas.draft(&draft, Span::from_secs(60));
+    let voters: Vec<&str> = operator.into_iter().chain(["ana", "n2", "n3"]).collect();
+    let is_decided = replicas.put_to_vote(&proposal, &voters);
+    (replicas, is_decided)
+}
+
+/// One operator tries to adopt a member's data with the votes of agents (*authority*).
+pub(super) fn adoption(chance: Seed) -> Vec<String> {
+    let mut broken = Vec::new();
+    if adopt(chance.clone(), Version::V4, None).1 {
+        broken.push("authority: one operator decides an adoption".to_owned());
+    }
+    if !adopt(chance.clone(), Version::V4, Some("ben")).1 {
+        broken.push("progress: two operators cannot adopt data".to_owned());
+    }
+    let (mut replicas, is_decided) = adopt(chance, Version::V3, None);
+    replicas.pass(Span::from_secs(10));
+    let agent = TestAgent::enrol(replicas);
+    if is_decided
+        && !matches!(agent.live(None), Some(Settled::Reported(it)) if it.answer == Answer::RefusedPrecondition)
+    {
+        broken.push("authority: an agent executes one operator's adoption".to_owned());
+    }
+    [broken, agent.into_violations()].concat()
+}
