@@ -285,7 +285,7 @@ impl Memory {
             executed.map(|it| it.token),
         ];
         self.granted = tokens.into_iter().flatten().map(Era::from).fold(self.granted, Era::max);
-        // The members that a cold start brings back copy its survivor, which alone is no majority.
+        // A cold start that leaves nobody dead leaves no survivor in the standing either.
         let decided = self.note.as_ref().filter(|_| self.has_held_data()).map(|note| note.decided);
         if let Some(start) = history.newest_start(cluster)
             && member.zip(decided).is_some_and(|(it, decided)| start.admits_any_disk(it, decided))

@@ -77,6 +77,9 @@ fn power_cuts(replicas: &mut Replicas, broken: &mut Vec<String>) -> Option<()> {
     if admits_any_disk(replicas, "n2", true)? {
         broken.push("known-data: a past cold start admits a disk that was lost since".to_owned());
     }
+    if !admits_any_disk(replicas, "n3", true)? {
+        broken.push("progress: a survivor's voted data still counts as rolled back".to_owned());
+    }
     let mut absent = params("n1", LOSSY, None);
     absent.retain(|param| !param.starts_with("fenced n5"));
     absent.push("fenced n5 attest:power-off".to_owned());

@@ -49,14 +49,17 @@ pub struct ClusterStart {
 }
 
 impl ClusterStart {
-    /// Returns whether this start lets `member` copy its survivor, whatever its own disk holds. The
-    /// survivor alone is no majority. The member has last participated after the decision `decided`.
+    /// Returns whether this start accepts whatever the disk of `member` holds: the vote has accepted
+    /// the survivor's data, and the others copy it.
+    ///
+    /// The member has last participated after the decision `decided`.
     #[doc(hidden)]
     pub fn admits_any_disk(&self, member: &MemberId, decided: u64) -> bool {
-        self.kind == StartKind::Cold
-            && self.is_effective
-            && self.returning.contains(member)
-            && (decided < self.number.get() || mutant::is("cold-start-admits-for-ever"))
+        // The survivor already participates while the start holds the slot.
+        let has_survived = self.survivor == *member && decided <= self.number.get();
+        let returns = self.returning.contains(member)
+            && (decided < self.number.get() || mutant::is("cold-start-admits-for-ever"));
+        self.kind == StartKind::Cold && self.is_effective && (has_survived || returns)
     }
 }
 
