@@ -50,6 +50,8 @@ pub const ALL: &[Mutant] = &[
         "a partitioned agent undoes its ban while another agent is acting"),
     mutant("any-agent-calls-a-member-crashed", "authority", "crashes",
         "an agent gets another member's restart past a storm"),
+    mutant("start-under-a-declaration", "authority", "crashes",
+        "automation starts a crashed member while operators vote on its death"),
     mutant("lifted-ban-reapplied", "authority", "missed-bans",
         "an agent that returns applies a ban that was lifted"),
     mutant("harmful-ban-reapplied", "authority", "missed-bans",

@@ -15,6 +15,7 @@ use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::clock::Clock;
 use crate::host::confirmations::{Check, Standing};
+use crate::host::stopped;
 use crate::log::trust::View;
 use crate::probe::{Examination, Probe, Reading};
 use crate::telemetry::Readings;
@@ -212,6 +213,9 @@ impl Prober {
             warned = warning;
             if member == self.own.0 {
                 self.own.1.observe(reading).await;
+                if let (Reading::Up, Ok(data_dir)) = (reading, self.agent.data_dir()) {
+                    stopped::forget(data_dir);
+                }
             }
             let found = Seen { member: member.clone(), reading, at: self.clock.now() };
             if self.seen.send(found).await.is_err() {

@@ -26,42 +26,64 @@ impl Executor {
         if !self.starts_crashed(order) || mutant::is("start-replaces-a-process") {
             return None;
         }
-        let may_run = match self.adapters.service() {
-            Some(service) => service.is_starting_or_running().await,
-            None => true,
+        let has_crashed = match self.adapters.service().zip(self.adapters.agent().data_dir().ok()) {
+            Some((service, data_dir)) => service.has_crashed(data_dir).await,
+            None => false,
         };
-        may_run.then_some(
-            "the member may have a process, and this decision only starts one; `quorate restart` \
-             replaces a process",
+        (!has_crashed).then_some(
+            "the member may have a process or was stopped on request, and this decision only starts \
+             a crashed one; run `quorate restart` if it needs a restart",
         )
     }
 
     /// Resolves once the started member runs while another member's start waits for the slot, and never
-    /// for any other action. The member may be unable to answer until those others run.
+    /// for any other action. The member must also answer, unless it needs those others for that.
     pub(super) async fn make_way(&self, order: &VerifiedDecision) -> Verdict {
         let Some(service) = self.adapters.service().filter(|_| self.starts_crashed(order)) else {
             return std::future::pending().await;
         };
         let (mut seen, mut since) = (None, Instant::now());
         loop {
-            let run = service.running().await.ok().flatten().map(|run| match run {
-                Run::Process(pid) => pid.to_string(),
-                Run::Named(name) => name,
-            });
-            if run.is_none() || run != seen || self.adapters.is_member_at_gate().await {
-                (seen, since) = (run, Instant::now());
-            } else if since.elapsed() >= RUNS_FOR && self.is_next_start_waiting(order).await {
-                return Verdict {
-                    effect: Effect::Effective,
-                    after: Witness::default().with("runs", Measure::Value("yes".into())),
-                    difference:
-                        "its process runs; its answer and stability were not awaited, because \
-                                 another crashed member waits for its start"
-                            .to_owned(),
-                };
+            let run = service.running().await.ok().flatten().filter(|run| !run.is_at_gate());
+            let pid = run.as_ref().and_then(Run::pid);
+            if pid.is_none() || pid != seen {
+                (seen, since) = (pid, Instant::now());
+            } else if since.elapsed() >= RUNS_FOR
+                && self.is_next_start_waiting(order).await
+                && let Some(verdict) = self.verdict_on_running(order)
+            {
+                return verdict;
             }
             tokio::time::sleep(POLL).await;
         }
+    }
+
+    /// Returns the verdict on a member whose process runs, or `None` while it owes an answer.
+    fn verdict_on_running(&self, order: &VerifiedDecision) -> Option<Verdict> {
+        let (view, agent) = (self.view.borrow().clone(), self.adapters.agent());
+        let (history, own) = (view.history()?, order.decision().proposal.target_member()?);
+        let dead = history.tombstoned(&self.cluster);
+        let members = history.charter().quorum_members(&self.cluster).map(|line| &line.member);
+        let (up, down): (Vec<_>, Vec<_>) = members
+            .filter(|member| !dead.contains(*member))
+            .partition(|member| **member == own || agent.answers(member));
+        let (answers, found) = if agent.answers(&own) {
+            ("yes", "it runs and answers")
+        } else if up.len() <= down.len() {
+            ("no", "its process runs, but does not answer while most members are down")
+        } else {
+            return None;
+        };
+        Some(Verdict {
+            effect: Effect::Effective,
+            after: Witness::default()
+                .with("runs", Measure::Value("yes".into()))
+                .with("answers", Measure::Value(answers.into())),
+            difference: format!(
+                "{found}; its stability was not awaited, because another crashed member waits for \
+                 its start"
+            ),
+        })
     }
 
     async fn is_next_start_waiting(&self, order: &VerifiedDecision) -> bool {

@@ -18,6 +18,7 @@ pub(crate) mod procfs;
 pub(crate) mod program;
 pub(crate) mod reserve;
 pub(crate) mod returning;
+pub(crate) mod stopped;
 pub(crate) mod supervisor;
 
 pub use self::boot::Boot;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::Path;
 use std::time::Duration;
 
 use super::remains::Remains;
@@ -12,7 +13,7 @@ use super::table::{Site, Table};
 use crate::action::Halted;
 use crate::host::launch::Launch;
 use crate::host::program::Program;
-use crate::host::{Found, Supervisor, procfs};
+use crate::host::{Found, Supervisor, procfs, stopped};
 
 use futures::future::BoxFuture;
 
@@ -186,6 +187,21 @@ impl Service {
             Manager::Unit(unit) => !unit.state().await.is_ok_and(|state| state.is_at_rest()),
             Manager::Commands(commands) => !commands.is_stopped().await,
         }
+    }
+
+    /// Returns whether the member has ended unasked, as far as its manager and the agent with this
+    /// `data_dir` can tell, and nothing else will start it.
+    pub(crate) fn has_crashed<'a>(&'a self, data_dir: &'a Path) -> BoxFuture<'a, bool> {
+        Box::pin(async move {
+            let has_ended = match &self.manager {
+                // A program that keeps its own pid file removes it when it shuts down in order.
+                Manager::Process(it) => it.find().is_none() && it.config().pid_file.exists(),
+                Manager::Unit(unit) => unit.has_crashed().await,
+                // Such a manager restarts a crashed member itself, and reports a stop on request.
+                Manager::Commands(_) => false,
+            };
+            has_ended && !stopped::was_requested(data_dir)
+        })
     }
 
     /// Starts the member. It may not serve yet when this returns.

@@ -46,6 +46,18 @@ impl MemberUnit {
         self.ask("read", State::of(&self.address, &self.name)).await
     }
 
+    /// Returns whether the unit has failed, and systemd will not start it again. A stop job leaves it
+    /// inactive, or failed with the result `timeout`.
+    pub(crate) async fn has_crashed(&self) -> bool {
+        let result = async {
+            let bus = connect(&self.address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
+            property::<String>(&bus, &path, SERVICE, "Result").await
+        };
+        self.state().await.is_ok_and(|state| state.is_at_rest() && state.active == "failed")
+            && self.ask("read", result).await.is_ok_and(|result| result != "timeout")
+    }
+
     /// Queues a start. Earlier failures are cleared first, because they count towards the start limit.
     pub(crate) async fn start(&self) -> Result<(), String> {
         let start = async {

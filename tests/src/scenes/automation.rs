@@ -165,6 +165,16 @@ pub(super) fn crashes(chance: Seed) -> Vec<String> {
     if !MEMBERS.into_iter().all(|member| start(&mut replicas, member)) {
         broken.push("progress: crashed members stay down during a storm".to_owned());
     }
+    let mut params = vec!["survivor n1".to_owned()];
+    for member in &MEMBERS[1..] {
+        params.extend([format!("dead {member} attest:power-off"), format!("identity {member} -")]);
+    }
+    let declaration = replicas.declaration("n1", &params, Span::from_secs(60));
+    replicas.apply(Body::Open(declaration)).expect("a declaration");
+    if start(&mut replicas, "n2") {
+        broken.push("authority: a member starts while operators vote on its death".to_owned());
+    }
+    replicas.live(Span::from_secs(64));
     // This agent knows no manager of its member, so it cannot rule out a process.
     let (kind, params) = (Kind::Restart, &["crashed yes"]);
     let draft = Draft { by: "n1", kind, target: "member:n1", executors: &["n1"], params };

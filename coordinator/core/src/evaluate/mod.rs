@@ -6,6 +6,7 @@ pub(crate) mod cancel;
 use std::collections::BTreeSet;
 
 use quorate_attest::agent_statement::Observe;
+use quorate_attest::declaration::Declaration;
 use quorate_attest::id::{ClusterId, KeyName, MemberId, ProposalId, Word};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::log_time::LogTime;
@@ -91,11 +92,24 @@ pub(crate) fn context<'a>(
             pinned: pinned(state, ledger, open),
             operators_next: ledger.charter().agent(&open.proposal().proposer).and_then(|_| {
                 operators_waiting(state, ledger, &open.proposal().cluster, now, rule::ends_soon)
+                    .or_else(|| declaration_before(state, ledger, open))
             }),
             preflights: state.preflights(&id),
         },
         now,
     }
+}
+
+/// Returns an open declaration or cold start of the cluster, if `start` is that of a crashed member. The
+/// votes on it rest on members that stay down (rules version 4).
+fn declaration_before(state: &State, ledger: &Ledger, start: &OpenProposal) -> Option<ProposalId> {
+    if !ledger.charter().starts_crashed(start.proposal()) || mutant::is("start-under-a-declaration")
+    {
+        return None;
+    }
+    let cluster = &start.proposal().cluster;
+    let mut all = state.open.iter().map(|(id, open)| (*id, open.proposal()));
+    all.find(|(_, it)| it.cluster == *cluster && Declaration::declares(it)).map(|(id, _)| id)
 }
 
 /// Returns an operator's approved proposal for the slot of `cluster` whose blockers all satisfy `only`

@@ -27,7 +27,7 @@ pub(crate) struct ProposalProgress<'a> {
     pub(crate) votes: &'a [(KeyName, Verdict)],
     /// Backups that other open proposals and unresolved decisions of the cluster name.
     pub(crate) pinned: BTreeSet<Word>,
-    /// For an automatic proposal: an operator's approved one that is about to need the slot.
+    /// For an automatic proposal: an operator's that comes first.
     pub(crate) operators_next: Option<ProposalId>,
     pub(crate) preflights: &'a [Signed<Preflight>],
 }

@@ -2,7 +2,8 @@
 //! about to need it (rules version 2).
 //!
 //! A proposal that waits for anything but the slot or a short timer blocks nothing: it may be
-//! waiting for the very repair that automation proposes.
+//! waiting for the very repair that automation proposes. Only the start of a crashed member waits for
+//! every open declaration (rules version 4).
 
 use crate::message::rejection::Rejection;
 use crate::rule::{Context, Denial};

@@ -1,6 +1,6 @@
 //! `storm`: if most members are unhealthy, no single member is the cause. Automation stops, and
 //! also waits after the cluster has recovered, because reports arrive late. From rules version 4
-//! it still starts crashed members, which takes nothing away (*never-worse*).
+//! it still starts crashed members, which takes nothing away.
 
 use quorate_attest::id::{ClusterId, Word};
 use quorate_attest::log_time::LogTime;

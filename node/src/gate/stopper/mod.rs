@@ -16,6 +16,7 @@ pub use self::brake::{Brake, Means};
 pub use crate::action::Halted;
 use crate::host::held::{self, HeldFile};
 use crate::host::hold::{Hold, Stage, Standstill, StopDelivery, enough, readmission};
+use crate::host::stopped;
 use crate::journal::{Journal, JournalClosed, JournalFault, JournalHandle};
 use crate::log::trust::View;
 
@@ -180,6 +181,9 @@ impl Stopper {
         let end = move |journal: &mut Journal| {
             if journal.held() != Some(&ended) {
                 return Ok(None);
+            }
+            if !ended.is_for_start() {
+                stopped::record(&data_dir);
             }
             let removed = held::remove(&data_dir);
             if removed.is_ok() {

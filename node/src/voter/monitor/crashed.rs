@@ -1,12 +1,12 @@
 //! Replaces the waiting restart of the own member by a start, which a storm does not hold back.
 //!
-//! Only the member's own agent knows that no process is left and that the data is intact. The start
+//! Only the member's own agent knows that it ended unasked and that the data is intact. The start
 //! copies an approved restart, so the pinned playbook still decides whether and when one is due.
 
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::declaration::Declaration;
 use quorate_attest::history::History;
 use quorate_attest::proposal::{CRASHED_PARAM, Param, Proposal};
 use quorate_attest::remediation::Kind;
@@ -27,20 +27,20 @@ impl Monitor {
         if !history.charter().is_v4() || state.start_asked.is_some_and(|at| at.elapsed() < RETRY) {
             return;
         }
-        let Some(restart) = self.waiting_restart(state, history) else { return };
-        let Some(service) = self.adapters.service() else { return };
-        let readings = self.adapters.agent().readings();
-        // A start would end the declaration that operators are voting on.
-        if state.open.iter().any(|open| Declaration::declares(&open.proposal))
-            || readings.is_some_and(|it| it.known_data().finding.is_some())
-        {
+        let agent = self.adapters.agent();
+        if self.awaits_start(state, history, self.clock.now()) {
             return;
         }
+        let Some(restart) = self.waiting_restart(state, history) else { return };
+        let Some(service) = self.adapters.service().filter(|_| !agent.has_wrong_data()) else {
+            return;
+        };
+        let Ok(data_dir) = agent.data_dir().map(Path::to_path_buf) else { return };
         let Some(start) = self.start_in_place_of(history, restart) else { return };
         state.start_asked = Some(Instant::now());
         let quorum = Arc::clone(&self.quorum);
         beside(async move {
-            if service.is_starting_or_running().await {
+            if !service.has_crashed(&data_dir).await {
                 return;
             }
             match quorum.open(&start).await {

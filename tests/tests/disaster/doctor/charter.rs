@@ -95,7 +95,7 @@ fn names_and_durations_become_the_charters_lines() {
 fn every_listed_value_is_accepted_back_under_both_rules_versions() {
     let files = Files::new();
     files.copy_released_charter();
-    for (file, version) in [("@prod/charter.leaf", json!("3")), ("@released.leaf", Value::Null)] {
+    for (file, version) in [("@prod/charter.leaf", json!("4")), ("@released.leaf", Value::Null)] {
         let listed = files.json(&format!("charter settings --file {file}"));
         let settings = items(&listed["settings"]);
         assert_eq!((&settings[0]["name"], &settings[0]["value"]), (&json!("version"), &version));

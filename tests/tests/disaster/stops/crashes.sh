@@ -8,6 +8,18 @@ write 1 before
 # Succeeds if no decision holds the slot, and there have been $1.
 settled() { ends "$1" EFFECTIVE && decisions "$1"; }
 
+# Members that an operator has stopped have not crashed, even after their release.
+confirmed quorate automation pause --reason 'the holds come first' --for 1h
+for n in 2 3; do quorate agent hold --config "$(config "$n")" --reason test --wait; done
+for n in 2 3; do quorate agent release --config "$(config "$n")" --wait; done
+confirmed quorate automation resume --reason 'both are released'
+sleep 25
+decisions 0
+start_members 2 3
+write 1 after-release
+eventually healthy 3
+for n in 2 3; do eventually test ! -e "prod/agent-n$n/data/member.stopped"; done
+
 # The survivor keeps its process.
 survivor=$(pid_of 1)
 kill -9 "$(pid_of 2)" "$(pid_of 3)"
@@ -32,3 +44,4 @@ write 2 beside-a-hung-member
 [ "$(pid_of 1)" = "$hung" ]
 kill -CONT "$hung"
 for n in 1 2 3; do holds_all "$n"; done
+echo passed

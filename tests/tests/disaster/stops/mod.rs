@@ -3,7 +3,7 @@
 use quorate_tests::manual;
 
 fn run(name: &str) {
-    manual::run_script(&[&format!("disaster/stops/{name}")], "", "10m");
+    manual::run_script(&[&format!("disaster/stops/{name}")], "", "15m");
 }
 
 #[test]
@@ -19,7 +19,7 @@ fn a_device_that_is_slower_than_the_actions_deadline_fences_its_member() {
 }
 
 #[test]
-#[ignore = "four minutes; needs etcd and etcdctl"]
+#[ignore = "six minutes; needs etcd and etcdctl"]
 fn crashed_members_come_back_by_themselves_during_a_storm() {
     run("crashes");
 }
