@@ -122,8 +122,5 @@ pub(super) async fn watch_power(
         }
         told = why;
         tokio::time::sleep(PAUSE).await;
-        while devices.is_backing_off(&member) && probed.is_failing(&member) {
-            tokio::time::sleep(LOOK).await;
-        }
     }
 }

@@ -99,10 +99,7 @@ impl Unreliable {
         let (setting, meanwhile) = match self.check {
             Check::Probe => ("its probe", "only operators restart the member"),
             Check::Device => ("its table in [adapter.fence.devices]", ATTEST),
-            Check::FenceProbe => (
-                "its [[fence]] and [[peer]] tables (a denial is exit code 1 with no error output)",
-                ATTEST,
-            ),
+            Check::FenceProbe => ("its [[fence]] and [[peer]] tables", ATTEST),
             Check::HasData => ("has_data or [gate] directory", "the disk counts as unreadable"),
         };
         let start = if self.is_contradicted { "" } else { "start the member, or " };

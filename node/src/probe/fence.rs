@@ -29,8 +29,8 @@ impl Fence {
         self.ask(deadline).await.ok().flatten()
     }
 
-    /// Like [`Self::read`], but tells a denial, `Ok(None)`, from a failure. A program denies the fence
-    /// with exit code 1 or an empty answer, and prints nothing on standard error.
+    /// Like [`Self::read`], but tells a denial, `Ok(None)`, from a failure. A program may deny the fence
+    /// with any exit code but those by which a shell says that it could not run a command.
     #[doc(hidden)]
     pub async fn ask(&self, deadline: Duration) -> Result<Option<Digest>, String> {
         let stdout = Stdout::Answer { limit: ANSWER_BYTES_MAX };
@@ -41,9 +41,10 @@ impl Fence {
         let output = ended.map_err(|why| why.to_string())?;
         match output.status.code() {
             Some(0) if !output.stdout.is_empty() => Ok(Some(Digest::of(&output.stdout))),
-            Some(0 | 1) if !output.has_errors => Ok(None),
-            _ if mutant::is("failure-confirms-fence-program") => Ok(None),
-            _ => Err(output.summary()),
+            Some(126 | 127) | None if !mutant::is("failure-confirms-fence-program") => {
+                Err(output.summary())
+            }
+            Some(_) | None => Ok(None),
         }
     }
 }

@@ -72,8 +72,8 @@ pub(super) fn fence_program(_: Seed) -> Vec<String> {
     for (script, denies) in [
         ("echo port 7 is up; exit 1", true),
         ("true", true),
-        ("echo login failed >&2; exit 1", false),
-        ("exit 255", false),
+        ("echo port 7 is up >&2; exit 2", true),
+        ("/no/such/program", false),
         ("kill -9 $$", false),
     ] {
         let command = ["/bin/sh", "-c", script].map(str::to_owned).to_vec();

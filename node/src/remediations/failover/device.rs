@@ -30,7 +30,7 @@ const WAITS: [&str; 3] = ["delay", "power_timeout", "power_wait"];
 const TIMEOUT_MS_MAX: u64 = 3_600_000;
 /// The pause between two readings of a device that is switching.
 const POLL: Duration = Duration::from_secs(2);
-/// The pause after a call that may have been a failed login. A device locks its account after a few of
+/// The pause after a test that may have been a failed login. A device locks its account after a few of
 /// those, and a fence agent's exit code does not tell them from other failures.
 const BACKOFF_MIN: Duration = Duration::from_secs(60);
 /// Each further failure makes that pause five times as long, up to this one.
@@ -71,17 +71,12 @@ impl fmt::Display for Power {
     }
 }
 
-/// The result of the attempts to log in to a device.
+/// The pause in a device's tests after one has failed. It delays no other call.
 #[derive(Debug)]
-enum Login {
-    Untried,
-    /// The device has answered, and has failed no test since. So a failure is taken for an outage.
-    Works,
-    Failed {
-        at: Instant,
-        pause: Duration,
-        secrets: Vec<Option<SystemTime>>,
-    },
+struct Backoff {
+    since: Instant,
+    pause: Duration,
+    secrets: Vec<Option<SystemTime>>,
 }
 
 #[derive(Debug, Clone)]
@@ -96,7 +91,7 @@ pub(super) struct Device {
     /// The time of its newest answer, if that was on. Clones share it.
     said_on: watch::Sender<Option<Instant>>,
     /// Clones share it.
-    login: watch::Sender<Login>,
+    backoff: watch::Sender<Option<Backoff>>,
 }
 
 impl Device {
@@ -143,7 +138,7 @@ impl Device {
             switch_timeout: timeout.unwrap_or(default),
             host_key,
             said_on: watch::Sender::new(None),
-            login: watch::Sender::new(Login::Untried),
+            backoff: watch::Sender::new(None),
         })
     }
 
@@ -158,7 +153,7 @@ impl Device {
             switch_timeout: SWITCH,
             host_key,
             said_on: watch::Sender::new(None),
-            login: watch::Sender::new(Login::Untried),
+            backoff: watch::Sender::new(None),
         }
     }
 
@@ -169,35 +164,33 @@ impl Device {
 
     /// Asks for the status of a host that runs, without keeping the answer for [`said_on`](Self::said_on).
     pub(super) async fn test(&self) -> Result<Power, String> {
-        self.ask(true).await
-    }
-
-    async fn ask(&self, is_test: bool) -> Result<Power, String> {
         let secrets = self.secret_times();
-        let power = self.call("status", None).await.and_then(|output| match output.status.code() {
-            Some(0) => Ok(Power::On),
-            Some(2) => Ok(Power::Off),
-            Some(_) | None => Err(self.failed("status", &output)),
-        });
-        self.login.send_modify(|login| {
-            let failed = |pause| Login::Failed { at: Instant::now(), pause, secrets };
-            *login = match &*login {
-                _ if power.is_ok() => Login::Works,
-                Login::Works if !is_test => Login::Works,
-                Login::Works | Login::Untried => failed(BACKOFF_MIN),
-                // Calls that operators or actions cause during a pause do not lengthen the next one.
-                Login::Failed { at, pause, .. } if at.elapsed() < *pause => failed(*pause),
-                Login::Failed { pause, .. } => failed(BACKOFF_MAX.min(*pause * 5)),
-            };
-        });
+        let power = self.ask().await;
+        if power.is_err() {
+            self.backoff.send_modify(|last| {
+                let pause = last.as_ref().map_or(BACKOFF_MIN, |it| BACKOFF_MAX.min(it.pause * 5));
+                *last = Some(Backoff { since: Instant::now(), pause, secrets });
+            });
+        }
         power
     }
 
-    /// Returns whether a login may have failed recently, with the present secrets.
+    async fn ask(&self) -> Result<Power, String> {
+        let output = self.call("status", None).await?;
+        let power = match output.status.code() {
+            Some(0) => Power::On,
+            Some(2) => Power::Off,
+            Some(_) | None => return Err(self.failed("status", &output)),
+        };
+        self.backoff.send_replace(None);
+        Ok(power)
+    }
+
+    /// Returns whether a test has failed recently, with the present secrets.
     pub(super) fn is_backing_off(&self) -> bool {
-        let login = self.login.borrow();
-        let Login::Failed { at, pause, secrets } = &*login else { return false };
-        at.elapsed() < *pause && *secrets == self.secret_times()
+        let last = self.backoff.borrow();
+        last.as_ref()
+            .is_some_and(|it| it.since.elapsed() < it.pause && it.secrets == self.secret_times())
     }
 
     /// Returns when each secret's file was last written.
@@ -206,7 +199,7 @@ impl Device {
     }
 
     pub(super) async fn status(&self) -> Result<Power, String> {
-        let power = self.ask(false).await?;
+        let power = self.ask().await?;
         self.said_on.send_replace((power == Power::On).then(Instant::now));
         Ok(power)
     }
@@ -288,11 +281,11 @@ mod tests {
         // Every call of this clone fails, because its password is missing.
         let secret_files = [("password".to_owned(), password.clone())].into();
         let broken = Device { secret_files, ..working.clone() };
-        broken.status().await.unwrap_err();
-        assert!(broken.is_backing_off(), "its login has never worked");
+        broken.test().await.unwrap_err();
+        assert!(broken.is_backing_off());
         working.status().await.unwrap();
         broken.status().await.unwrap_err();
-        assert!(!broken.is_backing_off(), "an outage must not delay a proof");
+        assert!(!broken.is_backing_off(), "only a failed test begins a pause");
 
         tokio::time::pause();
         for seconds in [60, 300, 900, 900] {

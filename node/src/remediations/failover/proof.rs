@@ -41,17 +41,12 @@ impl PowerProofs {
         Ok(format!("{} reports {member} as {power}", device.name()))
     }
 
-    /// Returns whether the agent should not ask the device of `member` of its own accord yet.
-    pub(crate) fn is_backing_off(&self, member: &MemberId) -> bool {
-        self.0.devices.get(member).is_some_and(Device::is_backing_off)
-    }
-
     /// Compares the device with `member` if that runs, and a test is due.
     pub(crate) async fn test(&self, member: &MemberId) {
         let agent = &self.0.agent;
         if agent.answers(member)
             && self.check_host(member).is_ok()
-            && !self.is_backing_off(member)
+            && !self.0.devices.get(member).is_some_and(Device::is_backing_off)
             && agent.confirmations().begin_test(Check::Device, member)
             && let Err(why) = self.0.test(member).await
         {
