@@ -147,6 +147,11 @@ impl Subject {
         self.script(Step::Foreign).is_some()
     }
 
+    /// Returns whether it is known to work with five members. A file may be written for three.
+    pub(crate) fn allows_five_members(&self) -> bool {
+        self.file().is_none() || self.commands.as_ref().is_some_and(|it| it.five_members)
+    }
+
     /// Returns whether its members stay down after a full stop, until one is started alone.
     pub(crate) fn needs_cold_start(&self) -> bool {
         let Source::File(_, settings) = &self.source else { return false };
@@ -250,6 +255,7 @@ mod tests {
             for step in [Step::Overwrite, Step::Delete, Step::Foreign] {
                 assert!(subject.script(step).is_some(), "{name}: {step:?}");
             }
+            assert!(subject.allows_five_members());
             assert_eq!(subject.needs_cold_start(), name == "galera");
         }
     }

@@ -40,7 +40,7 @@ impl Dice {
 pub(super) fn history(seed: u64, traits: Traits) -> Result<History, String> {
     let mut dice = Dice(seed);
     let is_shared = dice.happens(50);
-    let count = if dice.happens(12) { 5 } else { 3 };
+    let count = if dice.happens(12) { traits.members_max } else { 3 };
     let mut past = Vec::new();
     for (percent, mut choices) in episodes(traits, is_shared) {
         // The episodes that name several members are written for three.
@@ -181,6 +181,7 @@ mod tests {
         has_backups: true,
         has_foreign_data: true,
         stops_older_majority: true,
+        members_max: 5,
     };
 
     #[test]
@@ -210,9 +211,14 @@ mod tests {
 
     #[test]
     fn no_history_has_damage_that_the_system_cannot_make_or_show() {
-        let plain = Traits { has_foreign_data: false, stops_older_majority: false, ..QUORUM };
+        let plain = Traits {
+            has_foreign_data: false,
+            stops_older_majority: false,
+            members_max: 3,
+            ..QUORUM
+        };
         for step in (0..500).flat_map(|seed| history(seed, plain).unwrap().0) {
-            assert_ne!(step.verb, Verb::Foreign);
+            assert!(![Verb::Foreign, Verb::SharedFive, Verb::DedicatedFive].contains(&step.verb));
             assert!(step.verb != Verb::Older || step.members.len() == 1);
         }
     }

@@ -72,6 +72,8 @@ impl<'a> Engine<'a> for Trial<'a> {
     fn admit(subject: &Subject, history: &History) -> Result<(), String> {
         history.check_members()?;
         let needs = [
+            (Verb::SharedFive, "shared-five", Event::FiveMembers),
+            (Verb::DedicatedFive, "dedicated-five", Event::FiveMembers),
             (Verb::Foreign, "foreign", Event::ForeignDisk),
             (Verb::BackupData, "backup-data", Event::DataBackup),
             (Verb::DeclareDead, "declare-dead", Event::GuidedRecovery),

@@ -14,6 +14,8 @@ pub(super) struct Traits {
     /// Whether Quorate can keep a majority on older disks from serving. That takes a reader which knows
     /// what was flushed, or a system that does not form a cluster by itself.
     pub stops_older_majority: bool,
+    /// The most members that a random history has.
+    pub members_max: usize,
 }
 
 impl Traits {
@@ -21,6 +23,7 @@ impl Traits {
         Self {
             fails_over: subject.is_single_writer(),
             has_backups: subject.has_backups(),
+            members_max: if subject.allows_five_members() { 5 } else { 3 },
             has_foreign_data: subject.has_foreign_data(),
             stops_older_majority: subject.file().is_none() || subject.needs_cold_start(),
         }
@@ -107,6 +110,8 @@ impl Event {
             Some("the system recovers without a declaration")
         } else if self == Self::DataRestore && !traits.restores_data() {
             Some("the system is restored member by member")
+        } else if self == Self::FiveMembers && traits.members_max < 5 {
+            Some("the system's [test] does not set `five_members`")
         } else if self == Self::ForeignDisk && !traits.has_foreign_data {
             Some("the system's [test] has no command `foreign`")
         } else {

@@ -19,13 +19,19 @@ const START_DEFAULT_MAX: Duration = Duration::from_secs(90);
 #[derive(Debug)]
 struct Init {
     file: SystemFile,
+    /// The agents' copy of it.
+    text: String,
     cluster: String,
 }
 
 impl SystemFile {
     /// Returns the part of `init` that configures the agents of `cluster` from this file.
     pub fn template(&self, cluster: &ClusterId) -> Box<dyn Template> {
-        Box::new(Init { file: self.clone(), cluster: cluster.to_string() })
+        Box::new(Init {
+            text: self.for_deployment(),
+            file: self.clone(),
+            cluster: cluster.to_string(),
+        })
     }
 
     /// Returns whether the cluster is founded by `quorate system start`.
@@ -180,6 +186,6 @@ impl Template for Init {
     }
 
     fn system_file(&self) -> Option<&str> {
-        Some(&self.file.text)
+        Some(&self.text)
     }
 }

@@ -33,8 +33,10 @@ const KEYS: &[(&str, &str)] = &[
     ("alone", "before arguments after restart new_history cold_start before_return detect"),
     ("first", "before arguments after"),
     ("join", "before arguments on_survivor after keeps_data"),
-    ("test", "create command setup write read overwrite delete foreign"),
+    ("test", "create command setup write read overwrite delete foreign five_members"),
 ];
+/// The keys of `[test]` for which the programs of release 0e8b01c2 refuse a file.
+const LATER_TEST_KEYS: [&str; 4] = ["overwrite", "delete", "foreign", "five_members"];
 /// The longest command. Linux passes at most 128 KiB in one argument, and quoting adds to the text.
 const SCRIPT_BYTES_MAX: usize = 16 << 10;
 /// A reading describes the present for 15 s, and a verdict waits 4 s for new ones.
@@ -223,6 +225,26 @@ impl<'a> Section<'a> {
 }
 
 impl SystemFile {
+    /// Returns the text for a deployment, which may have older programs. The settings of `[test]` that
+    /// they would refuse become comments, so that every line keeps its number.
+    #[doc(hidden)]
+    pub fn for_deployment(&self) -> String {
+        let text = self.text.as_str();
+        let Ok(document) = DeTable::parse(text) else { return text.to_owned() };
+        let test = document.get_ref().get("test").and_then(|it| it.get_ref().as_table());
+        let spans = LATER_TEST_KEYS.into_iter().filter_map(|key| Some(test?.get(key)?.span()));
+        let later = Vec::from_iter(spans.map(|it| line_at(text, it.start)..=line_at(text, it.end)));
+        let mut plain = String::new();
+        for (number, line) in (1..).zip(text.split_inclusive('\n')) {
+            if later.iter().any(|lines| lines.contains(&number)) {
+                plain.push_str("# ");
+            }
+            plain.push_str(line);
+        }
+        // In an inline table, such a line may hold other settings too.
+        if Self::parse(&self.name, &plain).is_ok() { plain } else { text.to_owned() }
+    }
+
     /// Parses `text` without running a shell. `name` is for messages.
     pub(super) fn parse(name: &str, text: &str) -> Parsed<Self> {
         // A carriage return inside a command would reach the shell.
@@ -456,6 +478,7 @@ fn test_commands(test: &Section<'_>) -> Parsed<TestCommands> {
         overwrite: change("overwrite")?,
         delete: change("delete")?,
         foreign: test.script("foreign", OF_MEMBER)?,
+        five_members: test.flag("five_members")?.unwrap_or(false),
     })
 }
 
@@ -539,6 +562,20 @@ read = "store list"
         for (name, _) in super::super::settings::SHIPPED {
             assert!(SystemFile::load(name).unwrap().for_test().is_some(), "{name}");
         }
+    }
+
+    #[test]
+    fn a_deployment_gets_only_the_test_settings_that_older_agents_know() {
+        let file = SystemFile::load("galera").unwrap();
+        let deployed = SystemFile::parse("galera", &file.for_deployment()).unwrap();
+        let known = TestCommands {
+            overwrite: None,
+            delete: None,
+            foreign: None,
+            five_members: false,
+            ..file.test.clone().unwrap()
+        };
+        assert_eq!(deployed, SystemFile { text: deployed.text.clone(), test: Some(known), ..file });
     }
 
     #[test]

@@ -77,6 +77,8 @@ pub struct TestCommands {
     pub delete: Option<Script>,
     /// Turns a stopped member's data into that of another cluster.
     pub foreign: Option<Script>,
+    /// Whether the file also works for five members.
+    pub five_members: bool,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -243,7 +245,14 @@ impl SystemFile {
 
     fn test_scripts(&self) -> impl Iterator<Item = &Script> {
         self.test.iter().flat_map(|test| {
-            let optional = [&test.create, &test.command, &test.setup];
+            let optional = [
+                &test.create,
+                &test.command,
+                &test.setup,
+                &test.overwrite,
+                &test.delete,
+                &test.foreign,
+            ];
             optional.into_iter().flatten().chain([&test.write, &test.read])
         })
     }
