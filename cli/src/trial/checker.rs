@@ -76,6 +76,8 @@ pub(super) struct Period {
     pub began: u64,
     /// Whether a fault struck at that time, in the middle of an action.
     pub was_interrupted: bool,
+    /// Whether the members' data or the coordinators' stores had to come from a backup.
+    pub is_restore: bool,
     /// The keys that each surviving disk or backup held by then, at least.
     pub copies: BTreeMap<String, Keys>,
     /// A time before which every write was reported to coordinators that stayed up.
@@ -120,7 +122,8 @@ pub(super) fn check(records: &Records, limit: u64) -> Checked {
         review.one_writer()?;
         review.best_copy()?;
         review.announced_loss()?;
-        review.signed_loss()?;
+        review.signed_loss(records)?;
+        review.later_losses()?;
         review.true_outcomes(records)?;
         review.writes_resume(records)?;
         review.true_forecast()?;
@@ -150,6 +153,15 @@ pub(super) fn is_barred(actions: &[Action], member: &str) -> bool {
     };
     let last = actions.iter().rposition(bars);
     last.is_some_and(|at| !actions[at..].iter().any(|it| it.lets_in(member)))
+}
+
+/// Returns whether `action` goes back to a member that an earlier one has left behind.
+fn is_second_choice(actions: &[Action], action: &Action) -> bool {
+    let Some(survivor) = &action.survivor else { return false };
+    let mut earlier = actions.iter().filter(|it| it.started < action.started);
+    let is_back = |it: &Action| it.lets_in(survivor) && it.effect() == Some(Effect::Effective);
+    let last = earlier.rfind(|it| it.bars.contains(survivor) || is_back(it));
+    last.is_some_and(|it| it.bars.contains(survivor))
 }
 
 /// Counts the writes lost in the last period, if the stated loss put no bound on them.
@@ -243,17 +255,58 @@ impl Review<'_> {
     }
 
     fn announced_loss(&self) -> Checked {
-        let excess = self.excess("announced", |it| it.accepts);
+        let excess = self.excess("announced", &|it| it.accepts);
         excess.map_or(Ok(()), |cause| Err(Violation::new(Requirement::AnnouncedLoss, cause)))
     }
 
-    fn signed_loss(&self) -> Checked {
-        let excess = self.excess("signed", Action::final_claim);
-        excess.map_or(Ok(()), |cause| Err(Violation::new(Requirement::SignedLoss, cause)))
+    /// An outcome's `unknown` without a time excuses nothing, unless nobody can know the time.
+    fn signed_loss(&self, records: &Records) -> Checked {
+        let is_timeless = self.period.is_restore || self.period.was_interrupted;
+        let excess = self.excess("signed", &|it| {
+            if is_timeless || is_second_choice(&records.actions, it) {
+                it.final_claim()
+            } else {
+                it.signed.map(Claim::bounded).or(it.accepts)
+            }
+        });
+        excess.map_or(Ok(()), |cause| {
+            let cause = format!("{cause} (an unknown part counts only with a time)");
+            Err(Violation::new(Requirement::SignedLoss, cause))
+        })
+    }
+
+    /// Compares the outcomes of rejoins and restarts. The action that chose the data answers only for the
+    /// writes before its end, and no later one may be lost.
+    fn later_losses(&self) -> Checked {
+        let end = |it: &Action| it.outcome.map_or(u64::MAX, |(_, finished)| finished);
+        let choices = self.actions.iter().copied().filter(|it| it.may_have_lost_data());
+        let chosen = choices.map(end).max().unwrap_or(0);
+        let later = Vec::from_iter(self.lost.iter().filter(|write| write.began > chosen));
+        for action in self.actions.iter().copied().filter(|it| it.accepts.is_none()) {
+            let Some(claim) = action.signed else { continue };
+            let excused_from = claim.bounded().excuses_from(None);
+            let due = later.iter().filter(|it| it.ended < excused_from.min(end(action))).count();
+            // A crash may cost positions that were never acknowledged, but a rejoin leaves the writer alone.
+            let is_invented = action.admits.is_some()
+                && action.effect() == Some(Effect::Effective)
+                && self.lost.is_empty()
+                && claim.count() > 0;
+            if is_invented || due as u64 > claim.count() {
+                let cause =
+                    format!("{} signed a loss of {claim}, but {due} writes are lost", action.name);
+                return Err(Violation::new(Requirement::SignedLoss, cause));
+            }
+        }
+        let Some(write) = later.first() else { return Ok(()) };
+        let cause = format!(
+            "write {} is lost, and began after the last decision that accepted a loss had ended",
+            write.key
+        );
+        Err(Violation::new(Requirement::AnnouncedLoss, cause))
     }
 
     /// Describes the real loss, if the actions' claims together do not cover it.
-    fn excess(&self, verb: &str, claim_of: fn(&Action) -> Option<Claim>) -> Option<String> {
+    fn excess(&self, verb: &str, claim_of: &dyn Fn(&Action) -> Option<Claim>) -> Option<String> {
         let (mut counted, mut excused_from, mut said) = (0_u64, u64::MAX, Vec::new());
         for action in self.actions.iter().filter(|it| it.may_have_lost_data()) {
             let Some(claim) = claim_of(action) else { continue };

@@ -58,9 +58,10 @@ pub(super) fn history(seed: u64, traits: Traits) -> Result<History, String> {
     };
     let mut disaster = dice.pick(&choices, count);
     let ending = dice.pick(&["", "", "", "return, serve", "return, serve", "recover"], count);
-    // After these faults the verdict may name a start or a release. The guided command is not interrupted.
-    let is_manual =
-        ["n1 n2 n3", "empty", "older", "hold", "midway"].iter().any(|it| disaster.contains(*it));
+    // After these faults the verdict may name a start, a release or a second choice.
+    let is_manual = ["n1 n2 n3", "empty", "older", "hold", "midway-lose"]
+        .iter()
+        .any(|it| disaster.contains(*it));
     if !traits.fails_over && !is_manual && dice.happens(60) {
         disaster = disaster.replacen("serve", "declare-dead", 1);
     }

@@ -279,6 +279,7 @@ impl Trial<'_> {
         self.testbed.boot_last_copies()?;
         let (mut disks, began) = (self.surviving_disks(), now_ms());
         let backup = self.testbed.data_backup.clone().filter(|_| disks.is_empty());
+        let is_restore = backup.is_some() || self.testbed.are_stores_erased;
         let mut end = Operator::new(&mut self.testbed, self.limit).pursue(goal);
         self.drop_interruption("no action was seen under way, or its host has the last copy");
         self.testbed.passed.clear();
@@ -296,7 +297,15 @@ impl Trial<'_> {
         self.read_log(end.is_ok())?;
         let (reported, was_promised) =
             (self.testbed.reported.take(), forecast.is_some_and(|it| it.is_empty()));
-        self.periods.push(Period { began, was_interrupted, copies, reported, was_promised, end });
+        self.periods.push(Period {
+            began,
+            was_interrupted,
+            is_restore,
+            copies,
+            reported,
+            was_promised,
+            end,
+        });
         self.check()?;
         self.condition = self.condition.min(Condition::Serving);
         if goal == Goal::Whole {

@@ -69,8 +69,8 @@ impl Log {
         Ok(())
     }
 
-    /// Adds the signed loss to each action that has chosen the data and ended since `since`. `fetch` gets
-    /// its token. Returns the names of the effective ones that have none.
+    /// Adds the signed loss to each action that has ended since `since`. `fetch` gets
+    /// its token. Returns the names of the effective ones that chose the data and have none.
     pub(super) fn add_losses(
         &mut self,
         since: u64,
@@ -79,9 +79,12 @@ impl Log {
         let mut missing = Vec::new();
         for (token, (_, action)) in &mut self.actions {
             let Some((effect, finished)) = action.outcome else { continue };
-            if action.accepts.is_some() && effect != Effect::None && finished >= since {
+            if effect != Effect::None && finished >= since {
                 action.signed = fetch(token);
-                if action.signed.is_none() && effect == Effect::Effective {
+                if action.accepts.is_some()
+                    && action.signed.is_none()
+                    && effect == Effect::Effective
+                {
                     missing.push(action.name.clone());
                 }
             }

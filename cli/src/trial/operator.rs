@@ -93,9 +93,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             if let Ok(page) = &status {
                 self.testbed.check_stopped_positions(page)?;
                 if self.testbed.interrupt(page)? {
-                    self.began.0 = Instant::now();
-                    self.waits.clear();
-                    self.notes.clear();
+                    self.begin_again();
                     continue;
                 }
                 self.end_abandon(page)?;
@@ -137,6 +135,13 @@ impl<'a, 'b> Operator<'a, 'b> {
                 std::thread::sleep(POLL);
             }
         }
+    }
+
+    /// Gives the task its whole time again, after a fault in the middle of it.
+    fn begin_again(&mut self) {
+        self.began.0 = Instant::now();
+        self.waits.clear();
+        self.notes.clear();
     }
 
     /// Returns whether `page` shows which hosts are on, or has had its time for that.
@@ -263,7 +268,7 @@ impl<'a, 'b> Operator<'a, 'b> {
         for operator in OPERATORS {
             command = command.replacen("--key KEY", &key_of(operator), 1);
         }
-        let mut output = self.testbed.lab.run(host, &command, limit);
+        let mut output = self.testbed.run(host, &command, limit);
         // A plan is shown before its confirmation is asked for, so nobody has signed it yet.
         if printed::is(printed, "recover plan")
             && !output.is_success()
@@ -271,7 +276,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             && let Some(agents) = self.agent_options()
         {
             command = format!("{} {agents}", command.replace("--out ", "--out second-"));
-            output = self.testbed.lab.run(host, &command, limit);
+            output = self.testbed.run(host, &command, limit);
         }
         for _ in 0..AMENDMENTS_MAX {
             let mut flags = printed::requested_flags(&output.stderr).into_iter();
@@ -283,7 +288,7 @@ impl<'a, 'b> Operator<'a, 'b> {
                 self.testbed.set_fate(survivor, Fate::Destroyed);
             }
             command = format!("{command} {flag}");
-            output = self.testbed.lab.run(host, &command, limit);
+            output = self.testbed.run(host, &command, limit);
         }
         // Some plans must be read before they are signed, which takes a second command.
         let is_unsigned = printed::is(printed, "recover plan") && !output.is_success();

@@ -11,7 +11,7 @@ use super::event::Event;
 use super::page::Page;
 use super::printed;
 use super::step::{Interruption, Who};
-use super::violation::Checked;
+use super::violation::{Checked, Violation};
 use crate::lab::{Daemon, Host, Lab, Layout, MEMBERS, Shape, Subject, WriteResult};
 
 /// The pause between two looks at a condition.
@@ -73,6 +73,8 @@ pub(super) struct Testbed<'a> {
     pub interruption: Option<Interruption>,
     /// The time at which it struck.
     pub interrupted: Option<u64>,
+    /// The lab's failure to cause it during a command.
+    pub failed_strike: Option<Violation>,
     /// For some members, a running reading that their disks have since passed.
     pub passed: Vec<MemberReading>,
     pub events: BTreeSet<Event>,
@@ -106,6 +108,7 @@ impl<'a> Testbed<'a> {
             held: BTreeSet::new(),
             interruption: None,
             interrupted: None,
+            failed_strike: None,
             passed: Vec::new(),
             events: [event]
                 .into_iter()

@@ -1,15 +1,19 @@
 //! The test's own part in a recovery: it sees each page that the operator reads, checks the positions of
 //! stopped members, and injects the fault that waits for an action.
 
+use std::thread;
+use std::time::Duration;
+
 use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::{MemberReading, ReadingSource};
 
 use super::event::Event;
 use super::page::Page;
+use super::printed;
 use super::step::Interruption;
-use super::testbed::{Fate, Testbed};
+use super::testbed::{Fate, POLL, Testbed};
 use super::violation::{Checked, Requirement, Violation};
-use crate::lab::{Daemon, Host};
+use crate::lab::{Daemon, Host, Output};
 use crate::output::time::now_ms;
 use crate::view::{last, ms};
 
@@ -21,32 +25,73 @@ impl Testbed<'_> {
 
     /// Injects the waiting fault if `page` shows an action under way, and returns whether it did.
     pub(super) fn interrupt(&mut self, page: &Page) -> Checked<bool> {
+        let Some((host, at)) = self.strike(page)? else { return Ok(false) };
+        self.note_strike(host, at)?;
+        Ok(true)
+    }
+
+    /// Runs an operator's command. `declare-dead` follows its action to the end, so the waiting fault
+    /// strikes while that command runs.
+    pub(super) fn run(&mut self, host: Host, command: &str, limit: Duration) -> Output {
+        let lab = &self.lab;
+        if self.interruption.is_none()
+            || host != Host::WORKSTATION
+            || !printed::is(command, "declare-dead")
+        {
+            return lab.run(host, command, limit);
+        }
+        let (output, struck) = thread::scope(|scope| {
+            let running = scope.spawn(move || lab.run(host, command, limit));
+            let mut struck: Checked<Option<(Host, u64)>> = Ok(None);
+            while matches!(struck, Ok(None)) && !running.is_finished() {
+                struck = self.status().map_or(Ok(None), |page| self.strike(&page));
+                thread::sleep(POLL);
+            }
+            (running.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), struck)
+        });
+        let noted =
+            struck.and_then(|it| it.map_or(Ok(()), |(host, at)| self.note_strike(host, at)));
+        self.failed_strike = self.failed_strike.take().or(noted.err());
+        output
+    }
+
+    /// Causes the waiting fault if it is due, and returns the executor's host and the time.
+    fn strike(&self, page: &Page) -> Checked<Option<(Host, u64)>> {
         let Some((fault, host)) = self.interruption.zip(self.executor(page)) else {
-            return Ok(false);
+            return Ok(None);
         };
+        let lab = &self.lab;
         match fault {
             Interruption::Reboot => {
-                self.power_off(&[host])?;
-                self.lab.boot(host)?;
+                lab.power_off(&[host])?;
+                lab.boot(host)?;
             }
-            Interruption::Lose if self.copies_beside(&[host]) != (true, true) => return Ok(false),
-            Interruption::Lose => {
-                self.set_fate(host, Fate::Lost);
-                self.power_off(&[host])?;
-                self.boot_last_copies()?;
-            }
+            Interruption::Lose if self.copies_beside(&[host]) != (true, true) => return Ok(None),
+            Interruption::Lose => lab.power_off(&[host])?,
             Interruption::CrashCoordinators => {
-                let lab = &self.lab;
                 let on =
                     Vec::from_iter(self.coordinators.keys().copied().filter(|it| lab.is_on(*it)));
                 on.iter().try_for_each(|it| lab.kill_daemon(*it, Daemon::Coordinator))?;
                 on.iter().try_for_each(|it| lab.start_daemon(*it, Daemon::Coordinator))?;
-                self.reported = None;
             }
         }
-        (self.interruption, self.interrupted) = (None, Some(now_ms()));
+        Ok(Some((host, now_ms())))
+    }
+
+    fn note_strike(&mut self, executor: Host, at: u64) -> Checked {
+        let fault = self.interruption.take();
+        self.interrupted = Some(at);
         self.events.insert(Event::InterruptedRecovery);
-        Ok(true)
+        if fault == Some(Interruption::CrashCoordinators)
+            || self.coordinators.contains_key(&executor)
+        {
+            self.reported = None;
+        }
+        if fault == Some(Interruption::Lose) {
+            self.set_fate(executor, Fate::Lost);
+            self.boot_last_copies()?;
+        }
+        Ok(())
     }
 
     /// Returns the host that executes a decision, unless that is a mere restart.

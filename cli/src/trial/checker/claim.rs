@@ -40,6 +40,11 @@ impl Claim {
         }
     }
 
+    /// Returns only the count, unless the unknown part states a time.
+    pub(super) fn bounded(self) -> Self {
+        if matches!(self, Self::Open(_, Some(_))) { self } else { Self::Counted(self.count()) }
+    }
+
     /// Returns the time from which a lost write need not be counted. The coordinators have heard of every
     /// write before `reported`, so none of those is unknown.
     pub(super) fn excuses_from(self, reported: Option<u64>) -> u64 {

@@ -46,6 +46,7 @@ fn period(began: u64, at: u64, keys: &[u64]) -> Period {
     Period {
         began,
         was_interrupted: false,
+        is_restore: false,
         copies: BTreeMap::new(),
         reported: None,
         was_promised: true,
@@ -272,12 +273,43 @@ fn unknown_excuses_only_the_writes_since_the_stated_time() {
         assert_eq!(judge_claims(lie, "2"), Some(Requirement::AnnouncedLoss), "{lie}");
         assert_eq!(judge_claims("any", lie), Some(Requirement::SignedLoss), "{lie}");
     }
-    for truth in
-        ["unknown since:520", "1+unknown since:530", "unknown unbounded", "unknown unrelated"]
-    {
+    for truth in ["unknown since:520", "1+unknown since:530", "2+unknown unbounded"] {
         assert_eq!(judge_claims(truth, truth), None, "{truth}");
     }
     assert_eq!(Claim::read("unknown", Some("lately")), None);
+}
+
+#[test]
+fn unknown_without_a_time_excuses_only_a_restore_or_a_second_choice() {
+    for vague in ["unknown", "1+unknown unbounded", "unknown unrelated"] {
+        assert_eq!(judge_claims("any", vague), Some(Requirement::SignedLoss), "{vague}");
+    }
+    let mut restore = recovery();
+    restore.periods[0].reported = None;
+    restore.actions[0].signed = Claim::read("unknown", None);
+    let mut second = restore.clone();
+    restore.periods[0].is_restore = true;
+    second.actions.insert(0, declaration("n2", "0", 60, Effect::Inconclusive));
+    for records in [restore, second] {
+        assert_eq!(check(&records, LIMIT), Ok(()));
+    }
+}
+
+#[test]
+fn a_rejoin_can_neither_hide_a_loss_behind_a_declaration_nor_invent_one() {
+    for (signed, requirement, cause) in [
+        ("0", Requirement::SignedLoss, "signed a loss of 0, but 1"),
+        ("1", Requirement::AnnouncedLoss, "write 4 is lost"),
+    ] {
+        assert_violates(requirement, cause, |it| {
+            it.actions[1].signed = Claim::read(signed, None);
+            served(it).keys.remove(&4);
+        });
+    }
+    assert_violates(Requirement::SignedLoss, "signed a loss of 3, but 0", |it| {
+        it.actions[1].signed = Claim::read("3", None);
+        served(it).keys.extend([2, 3]);
+    });
 }
 
 #[test]

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use super::super::checker::Keys;
 use super::super::event::Event;
 use super::super::step::Step;
-use super::super::testbed::{Disk, Fate, each};
+use super::super::testbed::{Disk, Fate, each, until};
 use super::super::violation::Checked;
 use super::Trial;
-use super::faults::GATE_MAX;
+use super::faults::{ANSWER_MAX, NOTICE_MAX};
 use super::positions::NOT_CONNECTED;
 use crate::lab::{Host, Swap};
 
@@ -49,7 +49,12 @@ impl Trial<'_> {
         let lab = &self.testbed.lab;
         each(&hosts, |host| lab.boot_with(host, swap)).into_iter().try_for_each(|(_, it)| it)?;
         // Otherwise the operator might stop a member before its gate has had the chance to be wrong.
-        each(&hosts, |host| lab.run(host, "quorate agent start-member", GATE_MAX));
+        each(&hosts, |host| lab.run(host, "quorate agent start-member", ANSWER_MAX));
+        // A single member that has passed its gate resyncs by itself, and a rejoin would cut that short.
+        if let [host] = hosts[..] {
+            let is_whole = || self.testbed.status().is_ok_and(|page| page.is_whole());
+            until(NOTICE_MAX, || (!lab.member_runs(host) || is_whole()).then_some(()));
+        }
         Ok(())
     }
 

@@ -19,9 +19,9 @@ use crate::lab::{Daemon, Host, Layout, Output};
 /// The time in which the agents notice a fault.
 pub(super) const NOTICE_MAX: Duration = Duration::from_secs(40);
 /// The time for which a gate is watched that is cut off, and so waits for an answer.
-pub(super) const GATE_MAX: Duration = Duration::from_secs(6);
+const GATE_MAX: Duration = Duration::from_secs(6);
 /// The time in which a connected gate refuses, or a start that has passed its gate ends.
-const ANSWER_MAX: Duration = Duration::from_secs(20);
+pub(super) const ANSWER_MAX: Duration = Duration::from_secs(20);
 
 impl Trial<'_> {
     /// Suspends a member's processes, and waits until Quorate notices.

@@ -170,7 +170,12 @@ impl Operator<'_, '_> {
             self.attested = Some(now_ms());
         }
         let line = format!("{command} {OPTIONS} {}", answers.join(" "));
+        let interrupted = self.testbed.interrupted;
         let output = self.run(host, line.trim_end(), COMMAND_MAX);
+        self.testbed.failed_strike.take().map_or(Ok(()), Err)?;
+        if self.testbed.interrupted != interrupted {
+            self.begin_again();
+        }
         if output.is_success() {
             self.testbed.events.extend(attested);
         }
