@@ -1,6 +1,6 @@
 //! Picks one of several proposals for the same act, so that all operators vote on the same.
 
-use quorate_attest::preflight::ACCEPT_LOSS_PARAM;
+use quorate_attest::preflight::{ACCEPT_LOSS_PARAM, EXTENT_PARAM};
 use quorate_attest::remediation::Kind;
 
 use super::member::Member;
@@ -36,8 +36,9 @@ pub fn takes_precedence(first: &Proposal, second: &Proposal) -> bool {
             opened,
         )
     };
-    let [ours, theirs] =
-        [first, second].map(|it| it.params.iter().filter(|param| param.key != ACCEPT_LOSS_PARAM));
+    let [ours, theirs] = [first, second].map(|it| {
+        it.params.iter().filter(|param| param.key != ACCEPT_LOSS_PARAM && param.key != EXTENT_PARAM)
+    });
     let is_same_act = first.kind == second.kind
         && first.target == second.target
         && (first.kind == Kind::DeclareDead.as_str() || ours.eq(theirs));

@@ -116,6 +116,11 @@ pub async fn run(args: &Options, console: &dyn Console) -> CommandResult {
     Box::pin(Start { args, console, session, charter, cluster, end, said, confirmed }.run()).await
 }
 
+/// Returns the extent that a preflight has `measured`, if its proposal does not accept it.
+fn refused_extent(measured: Option<&Preflight>) -> Option<Extent> {
+    measured.filter(|it| it.unmet().any(|check| check.name == ACCEPTED_EXTENT_CHECK))?.extent()
+}
+
 /// Returns whether a check has failed for another reason than a disk that was not read yet. A loss
 /// alone is no failure: the plan takes it over, or it rests on readings that the agent still lacks.
 fn has_failed(preflight: &pb::Preflight) -> bool {
@@ -261,9 +266,11 @@ impl Start<'_> {
             }
             let is_ready = plan.pending.is_empty();
             ready = is_ready.then(|| ready.unwrap_or_else(Instant::now));
+            // Coordinators know different moments, so only the survivor's preflight rules a text's out.
             let is_planned = |text: &Proposal| {
                 params.iter().all(|it| text.param.contains(it))
-                    && plan.extent.is_none_or(|it| Extent::accepted(&text.param).covers(it))
+                    && refused_extent(known)
+                        .is_none_or(|it| Extent::accepted(&text.param).covers(it))
             };
             let open = state.open_starts();
             let awaited = match open.iter().find(|(text, _)| is_planned(text)) {
@@ -311,10 +318,7 @@ impl Start<'_> {
         if let Some(loss) = measured.and_then(|it| it.loss).filter(|_| !plan.is_lossless()) {
             plan.loss.known = plan.loss.known.max(loss.known);
         }
-        let is_wider =
-            |it: &&Preflight| it.unmet().any(|check| check.name == ACCEPTED_EXTENT_CHECK);
-        let wider = measured.filter(is_wider).and_then(Preflight::extent);
-        plan.extent = plan.extent.map(|own| wider.map_or(own, |wider| own.or(wider)));
+        plan.extent = plan.extent.into_iter().chain(refused_extent(measured)).reduce(Extent::or);
         if plan.extent == Some(Extent::Unrelated) {
             return Err(self.unrelated(plan));
         }
