@@ -257,6 +257,10 @@ impl Bundle {
         } = request;
         known.reduce(charter, &cluster);
         let all = known.of(charter, &cluster);
+        // The preflight counts the marks under any charter, but an older program may have to sign the plan.
+        if !charter.is_v4() {
+            known.data.clear();
+        }
         let (kept, Weighed { loss, extent, has_fallen }) = loss_of(&all, &survivor, is_left_behind);
         let heights = heights(&all, &survivor, (&kept, loss));
         // Without a reading of the survivor, its preflight may find anything up to an empty disk.
@@ -325,7 +329,12 @@ impl Bundle {
 
     /// Returns whether it holds readings, which a plan of version 1 cannot store.
     pub(crate) fn has_readings(&self) -> bool {
-        !self.known.readings.is_empty() || !self.known.data.is_empty()
+        !self.known.readings.is_empty()
+    }
+
+    /// Returns whether it holds marks, which a plan of version 2 cannot store.
+    pub(crate) fn has_marks(&self) -> bool {
+        !self.known.data.is_empty()
     }
 
     /// Returns the proposal.

@@ -43,7 +43,7 @@ impl LastKnown {
 
     /// Returns each member's newest genuine reading of a position. None of them is current: any
     /// member may have acknowledged writes since.
-    pub(super) fn of(&self, charter: &Charter, cluster: &ClusterId) -> ClusterReadings {
+    fn newest(&self, charter: &Charter, cluster: &ClusterId) -> ClusterReadings {
         let latest = clock::now().map_or(LogTime::MAX, |now| now.saturating_add(charter.skew));
         let mut notes: Vec<_> = self.notes(charter, cluster).into_iter().flatten().collect();
         // A note from a clock that ran ahead must not hide all later ones.
@@ -53,9 +53,23 @@ impl LastKnown {
         let members = charter.members(cluster).map(|line| line.member.clone());
         let mut all = ClusterReadings::new(members, LogTime::MAX);
         notes.into_iter().for_each(|(member, note)| all.insert(member, note));
+        all
+    }
+
+    /// Returns those readings with the marks. Coordinators save marks more often than readings, so
+    /// after a power cut an older reading must not pass for a disk that has fallen.
+    pub(super) fn of(&self, charter: &Charter, cluster: &ClusterId) -> ClusterReadings {
+        let mut all = self.newest(charter, cluster);
         for signed in &self.data {
-            if let Some(member) = member_of(signed, charter, cluster) {
-                all.insert_data(member, signed.statement.known.clone());
+            let Some(member) = member_of(signed, charter, cluster) else { continue };
+            let known = &signed.statement.known;
+            all.insert_data(member, known.clone());
+            if let Some(mark) = known.mark.as_ref().filter(|_| known.finding.is_none())
+                && let Some(mut note) = all.of(member).cloned()
+                && let Some(read) = mark.read.filter(|read| *read > note.measured)
+            {
+                (note.reading, note.measured) = (mark.data.clone(), read);
+                all.insert(member, note);
             }
         }
         all
@@ -64,11 +78,10 @@ impl LastKnown {
     /// Keeps the newest note of each member. Data that an earlier vote gave up counts too, as it does for
     /// the binding preflight in the new incarnation.
     pub(super) fn reduce(&mut self, charter: &Charter, cluster: &ClusterId) {
-        // Under an older charter, a program that knows no marks may have to read the plan.
-        self.data.retain(|it| charter.is_v4() && member_of(it, charter, cluster).is_some());
+        self.data.retain(|it| member_of(it, charter, cluster).is_some());
         self.data.sort_by_key(|it| (it.statement.agent.clone(), Reverse(it.statement.observed)));
         self.data.dedup_by_key(|it| it.statement.agent.clone());
-        let all = self.of(charter, cluster);
+        let all = self.newest(charter, cluster);
         let kept: Vec<&ReadingNote> = all.iter().filter_map(|(_, note)| note).collect();
         let stays = |found: Option<(_, ReadingNote)>| found.is_some_and(|it| kept.contains(&&it.1));
         self.positions.retain(|it| stays(genuine(it, (&it.statement).into(), charter, cluster)));

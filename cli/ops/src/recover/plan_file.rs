@@ -36,6 +36,8 @@ const FORMAT_1: &str = "quorate-recovery-plan/v1";
 /// Adds roster reports, abandons, overrides and readings, and to the report `obstacles`,
 /// `settlement`, `restored` and `declared`.
 const FORMAT_2: &str = "quorate-recovery-plan/v2";
+/// Adds the members' marks to the readings.
+const FORMAT_3: &str = "quorate-recovery-plan/v3";
 /// The largest plan: it holds two charters of up to a mebibyte each.
 const BYTES_MAX: u64 = 16 << 20;
 
@@ -87,6 +89,9 @@ impl Stored {
     /// Returns the oldest format that holds this plan, so that older programs can sign it. Overrides
     /// come with obstacles.
     fn format(&self) -> &'static str {
+        if self.declarations.iter().any(Bundle::has_marks) {
+            return FORMAT_3;
+        }
         let is_first = self.abandons.is_empty()
             && self.roster_reports.is_empty()
             && !self.declarations.iter().any(|it| it.is_left_behind() || it.has_readings())
@@ -160,8 +165,8 @@ impl Plan {
     fn parse(text: &str) -> Result<Self, String> {
         let value: serde_json::Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
         let format = value.get("format").and_then(serde_json::Value::as_str);
-        if !matches!(format, Some(FORMAT_1 | FORMAT_2)) {
-            return Err(format!("this release reads only the formats {FORMAT_1} and {FORMAT_2}"));
+        if !matches!(format, Some(FORMAT_1 | FORMAT_2 | FORMAT_3)) {
+            return Err(format!("this release reads only the formats {FORMAT_1} to {FORMAT_3}"));
         }
         let stored: Stored = serde_json::from_value(value).map_err(|why| why.to_string())?;
         let previous = Charter::parse(&stored.previous_charter).map_err(|why| chain(&why))?;

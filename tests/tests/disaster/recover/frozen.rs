@@ -1,4 +1,4 @@
-//! The frozen collection and plans of version 2, and the checks before a plan is signed.
+//! The frozen collection and plans of versions 2 and 3, and the checks before a plan is signed.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -17,7 +17,7 @@ fn fixture(name: &str) -> PathBuf {
 fn read(name: &str) -> Plan {
     let (mut plan, folder) =
         (Plan::read(&fixture(name)).expect("the plan"), tempfile::tempdir().expect("a directory"));
-    let copy = folder.path().join(name);
+    let copy = folder.path().join("copy");
     plan.write(&copy).expect("it is written");
     assert_eq!(
         fs::read_to_string(copy).expect("the copy"),
@@ -58,6 +58,16 @@ fn a_plan_and_a_collection_keep_their_readings() {
         assert_eq!(positions.collect::<Vec<_>>(), [Some(2); 3]);
         assert_eq!(review.loss.to_string(), "unknown");
     }
+}
+
+#[test]
+fn a_plan_keeps_its_marks_and_counts_from_those_that_are_newer_than_the_readings() {
+    let plan = read("../recovery-3/marks.plan");
+    let review = plan.declarations()[0].review(plan.charter()).unwrap();
+    let positions = review.positions.iter().map(|line| Some(line.last_known?.0));
+    assert_eq!(positions.collect::<Vec<_>>(), [40, 45, 44].map(Some));
+    assert_eq!(review.loss.to_string(), "5+unknown");
+    assert_eq!(review.extent.unwrap().to_string(), "since:1798517223000");
 }
 
 #[test]
