@@ -79,6 +79,10 @@ fn counts(proposal: &Proposal, served: LogTime) -> Vec<String> {
     }
     let (older, kept, [own, ..]) =
         (read([("a", 20); 3], proposal, served), data("a", 20), members());
+    let backup = data(&format!("{}1-20", weigh::BACKUP_HISTORY), 20);
+    if weigh::replacement(&older, &own, &backup, true).extent != Some(Extent::Unbounded) {
+        violations.push("honest-outcome: a backup without a known fork is misjudged".to_owned());
+    }
     for found in
         [weigh::promotion(&older, &kept, Some(&own)), weigh::replacement(&older, &own, &kept, true)]
     {

@@ -364,7 +364,11 @@ impl Judge<'_> {
             self.isolation(member).is_some_and(|it| it.succession == Succession::Replaced)
         };
         counted.retain(|member| self.ended.contains(member) || !is_replaced(member));
-        let marked = weigh::by_damage(&counted, &kept.reading);
+        // The new writer's mark moves on with its writes, and may arrive before its reading does.
+        let has_finding = all.known_data(writer).is_some_and(|it| it.finding.is_some());
+        let mut former = counted.clone();
+        former.retain(|member| member != writer || has_finding);
+        let marked = weigh::by_damage(&former, &kept.reading);
         // One that follows the new writer holds nothing beyond it, even if it was read a moment later. The
         // new writer counts as such too, because the former one's number of copies applies.
         for (member, note) in all.current() {

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use quorate_attest::reading::weigh::BACKUP_HISTORY;
 use quorate_attest::reading::{Fork, Reading, Role};
 
 use super::EtcdAdapter;
@@ -58,7 +59,7 @@ fn since(mut data: Reading, taken: u64, forks: &[Fork], declared: Option<u64>) -
         }
         Some(_) | None => return data,
     }
-    data.history = format!("backup-{taken}-{}", data.position.unwrap_or(0)).parse().ok();
+    data.history = format!("{BACKUP_HISTORY}{taken}-{}", data.position.unwrap_or(0)).parse().ok();
     data
 }
 

@@ -14,6 +14,10 @@ use crate::preflight::{Extent, Loss};
 use crate::proposal::Param;
 use crate::start::{START_PARAM, StartKind};
 
+/// The prefix of a history that stands in for that of a backup from before a declaration. Such a backup
+/// is the cluster's own, even if no reading shows its fork.
+pub const BACKUP_HISTORY: &str = "backup-";
+
 /// The loss of one action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Weighed {
@@ -169,10 +173,10 @@ pub fn are_unrelated(one: &Reading, other: &Reading, cluster: &ClusterId) -> boo
         && !mutant::is("unrelated-is-unknown")
 }
 
-/// Returns whether there is data, and its history outlasts a restart.
+/// Returns whether there is data, and its history tells which cluster it is of.
 fn is_identified(data: &Reading) -> bool {
-    data.position > Some(0)
-        && data.history.as_ref().is_some_and(|it| !it.as_str().starts_with(RUN_HISTORY))
+    let is_name = |it: &str| !it.starts_with(RUN_HISTORY) && !it.starts_with(BACKUP_HISTORY);
+    data.position > Some(0) && data.history.as_ref().is_some_and(|it| is_name(it.as_str()))
 }
 
 /// Returns whether `data` is unrelated to the history that the agent of `member` remembers.
