@@ -52,7 +52,10 @@ fn each_file_has_at_most_30_lines_of_settings_and_is_accepted_by_init() {
         let system = ["--system", name, "--members=n1=10.0.0.1,n2=10.0.0.2,n3=10.0.0.3"];
         drop(binary::stdout_of(&[&init[..], &system].concat(), None));
         let copy = std::fs::read_to_string(folder.join("agent-n1/system-file.toml"));
-        assert_eq!(copy.expect("the agent's copy"), shipped(name));
+        let copy = copy.expect("the agent's copy");
+        assert_eq!(copy.replace("\n# ", "\n"), shipped(name).replace("\n# ", "\n"));
+        assert_eq!(settings(&copy), settings(&shipped(name)));
+        assert!(!copy.contains("\ndelete = "), "older agents refuse that key");
     }
 }
 
