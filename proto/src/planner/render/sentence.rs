@@ -238,7 +238,7 @@ impl Renderer {
             Reason::PrimaryRestored { is_held } => format!(
                 "Only if the data of {name} was restored or upgraded on purpose: stop each standby \
                  with `quorate agent hold`{}, and adopt that data. Every write that it lacks is \
-                 lost, and the standbys need new copies:",
+                 lost, and the standbys need new copies. Agents abstain, so operators must vote:",
                 if *is_held { ", end the primary's own hold" } else { "" }
             ),
             Reason::NoCopy => String::from(
