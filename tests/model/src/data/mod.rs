@@ -1,8 +1,7 @@
 //! Starts on disks that come back emptied, rolled back, foreign or unreadable.
 //!
-//! `quorate_attest::reading::data` implements these rules, with three differences. Only a member's
-//! own flushed position makes it rolled back, not a fork. A finding outlasts a start that rule 6 has
-//! not allowed. The evidence of rule 6 is that half of all members participate on intact data.
+//! `quorate_attest::reading::data` implements these rules. It also watches members that are started
+//! past their gates, which the model omits.
 //!
 //! Any majority of the running members elects the one with the highest position, copies its data
 //! and acknowledges writes. A member may lose power at any step, and its disk may change while it
@@ -20,7 +19,7 @@
 //! 4. A gate that reaches the coordinators raises its agent's stored mark to theirs before it
 //!    decides. A gate that does not reach them decides on the agent's mark alone.
 //! 5. The agent stores that it found the disk emptied, rolled back or foreign. That finding ends
-//!    when it reads the disk as intact, or when the member starts.
+//!    when it reads the disk as intact, or when the member has caught up with a majority.
 //!
 //! # Classes and starts
 //!
@@ -31,13 +30,14 @@
 //! | unread | cannot be read | allowed, never as a bootstrap, unless a finding of rule 5 stands |
 //! | emptied | holds no data, whatever is remembered of this member | by rule 6 |
 //! | foreign | is neither of this history, nor of its ancestor up to the fork | refused |
-//! | rolled back | is below this member's own mark, or below the fork | by rule 6 |
+//! | rolled back | is below this member's own mark | by rule 6 |
 //! | intact | is anything else, however far it lags | allowed |
 //!
-//! 6. An emptied or rolled-back member starts once a majority of **all** members, without it, has
-//!    committed something that was proposed **after** the finding. That majority then holds every
-//!    write that the member ever acknowledged. The evidence ends with the finding. Gates need no
-//!    lock, because a member has caught up if it counts towards another's evidence.
+//! 6. An emptied or rolled-back member starts on evidence from **after** the finding: half of **all**
+//!    members run without a finding, and as many reach the highest position among them. They then
+//!    hold every write that the member ever acknowledged. A commit by a majority without the member
+//!    shows the same. The evidence serves one start. Gates need no lock, because a member has caught
+//!    up if it counts towards another's evidence.
 //! 7. A gate waits without a deadline, and classifies the disk again right before the start.
 //! 8. Everything else needs a vote. A declaration adopts any disk that holds data, and the other
 //!    members stay tombstoned until they have copied it. A member whose foreign data is set aside
@@ -62,6 +62,8 @@
 //!   is rolled back with its agent's memory while no coordinator answers; and a rolled-back or
 //!   foreign one that is unreadable with no finding. The search omits these starts. After the first
 //!   kind, even a count that stands alone can miss writes since T, but no earlier ones.
+//!   A disk from before a declaration is of the first kind until its member has a new mark.
+//! * In a system that shows no flushed position, a member participates only if it is in such a commit.
 //! * A reader can tell histories apart, also the two sides of a fork. A cluster id that a forced
 //!   start keeps is not enough.
 //! * A stopped, undamaged disk never reads lower than its running member did.
@@ -131,8 +133,8 @@ pub enum Guard {
     EmptyNeedsNoMark,
     /// An ancestor beyond the fork is foreign.
     PastForkIsForeign,
-    /// An ancestor below a declaration's fork is rolled back.
-    ForkIsFloor,
+    /// Fewer than half of the members are no evidence.
+    HalfAreWitnesses,
     /// An emptied member waits.
     EmptiedWaits,
     /// A rolled-back member waits.
@@ -222,6 +224,7 @@ impl Model for Disks {
                 continue;
             }
             actions.extend([A::Forget(id), A::Remount(id), A::Delay(id)]);
+            actions.extend(member.has_finding.then_some(A::Witness(id)));
             actions.extend(self.may_declare.then_some(A::Declare(id)));
             actions.extend(View::ALL.map(|view| A::Gate(id, view)));
             if state.faults < self.faults {

@@ -67,8 +67,10 @@ pub(super) struct Member {
     pub coordinators: Memory,
     /// The agent has found the disk emptied, rolled back or foreign.
     pub has_finding: bool,
-    /// The gate knows of a commit without this member.
+    /// The gate has the evidence of rule 6.
     pub has_evidence: bool,
+    /// The position that the witnesses of rule 6 must reach.
+    pub goal: Option<u8>,
     pub has_given_up: bool,
     /// For the oracle: the disk as the member last wrote it.
     pub written: Disk,
@@ -93,6 +95,7 @@ impl Member {
             coordinators,
             has_finding,
             has_evidence,
+            goal,
             has_given_up,
             written,
             was_shown_damage,
@@ -114,6 +117,7 @@ impl Member {
         bytes[..4].copy_from_slice(disks.as_flattened());
         bytes[4..8].copy_from_slice(memories.as_flattened());
         bytes[8..15].copy_from_slice(&flags.map(u8::from));
+        bytes[15] = goal.map_or(0, |goal| goal + 1);
         u128::from_le_bytes(bytes)
     }
 }
@@ -217,6 +221,8 @@ pub enum Action {
     Read(usize),
     /// The coordinators receive its agent's mark.
     Report(usize),
+    /// Its agent reads the running members' positions.
+    Witness(usize),
     /// Its gate waits for a late host, for longer than any deadline.
     Delay(usize),
     /// Its gate decides, for the service manager or for an automatic restart.

@@ -35,6 +35,7 @@ impl Disks {
             }
             Action::Read(id) => self.read(state, id, View::Offline),
             Action::Report(id) => self.report(state, id),
+            Action::Witness(id) => self.witness(state, id)?,
             Action::Delay(id) => {
                 state.members_mut()[id].has_given_up = !self.has(Guard::KeepWaiting)
             }
@@ -46,6 +47,25 @@ impl Disks {
                 state.members_mut()[id] = Member::running(data);
             }
         }
+        for member in state.members_mut() {
+            if !member.has_finding || member.has_evidence {
+                member.goal = None;
+            }
+        }
+        Some(())
+    }
+
+    fn witness(self, state: &mut System, id: usize) -> Option<()> {
+        let voters = state.members().iter().filter(|member| !member.is_tombstoned);
+        let half = voters.clone().count().div_ceil(2);
+        let needed = if self.has(Guard::HalfAreWitnesses) { half } else { 1 };
+        let positions = voters.filter(|it| it.runs && !it.has_finding).map(|it| it.disk.position());
+        let highest = positions.clone().max().filter(|_| positions.clone().count() >= needed)?;
+        let goal = state.members()[id].goal.map_or(highest, |goal| goal.min(highest));
+        let is_reached = positions.filter(|position| *position >= goal).count() >= needed;
+        let member = &mut state.members_mut()[id];
+        member.goal = Some(goal);
+        member.has_evidence |= is_reached;
         Some(())
     }
 
@@ -60,9 +80,11 @@ impl Disks {
         let data = Disk { history: Some(state.history), writes: leader.writes | write };
         for (id, member) in state.members_mut().iter_mut().enumerate() {
             if set & (1 << id) == 0 {
-                member.has_evidence |= member.has_finding || !self.has(Guard::CommitAfterFinding);
+                member.has_evidence |=
+                    member.has_finding && !member.runs || !self.has(Guard::CommitAfterFinding);
             } else {
                 (member.disk, member.written, member.has_tail) = (data, data, false);
+                (member.has_finding, member.was_shown_damage) = (false, false);
             }
         }
         Some(())
@@ -123,7 +145,7 @@ impl Disks {
         }
         if opens {
             let member = &mut state.members_mut()[id];
-            (member.runs, member.has_finding, member.was_shown_damage) = (true, false, false);
+            member.runs = true;
             member.has_evidence &= !self.has(Guard::EvidenceOnce);
         }
         Some(())
