@@ -1,7 +1,7 @@
 //! The agents' newest readings, marks and reports on backups, kept in this coordinator's memory.
 //!
 //! Nothing here enters the Raft log. The readings are saved to a local file when one can no longer be
-//! had from its agent, when there is no quorum, and at a shutdown. The marks are saved whenever one has
+//! had from its agent, when there is no quorum, and at a shutdown. The marks are saved soon after one has
 //! changed, because they must outlast a power cut.
 
 use std::{collections::BTreeMap, path::Path, sync::Arc, time::Duration};
@@ -20,6 +20,8 @@ use crate::{replica::handle::Handle, storage::readings};
 
 /// A reading is saved after this time without a newer one. Agents renew theirs within 7 s.
 const SAVE_AFTER: Duration = Duration::from_secs(10);
+/// The marks of a busy cluster always change, and their file shares its disk with the Raft log.
+const MARKS_EVERY: Duration = Duration::from_secs(5);
 /// An agent has no store after this time without a report. One that starts sends none at first.
 const NO_STORE_AFTER: Duration = Duration::from_secs(60);
 /// A failure counts anew after this time without a reading: the member may have recovered meanwhile.
@@ -91,6 +93,7 @@ struct Memory {
     marks: BTreeMap<KeyName, Signed<DataNote>>,
     /// The number of changes of the marks, and the number of those that are saved.
     mark_changes: (u64, u64),
+    marks_saved: Option<Instant>,
     have_marks_failed: bool,
 }
 
@@ -186,9 +189,11 @@ impl HeldReadings {
     }
 
     /// Saves the marks if one has changed.
-    async fn save_marks(&self) {
+    async fn save_marks(&self, is_urgent: bool) {
         let (changes, saved) = self.memory.borrow().mark_changes;
-        if changes == saved {
+        let is_early =
+            self.memory.borrow().marks_saved.is_some_and(|at| at.elapsed() < MARKS_EVERY);
+        if changes == saved || is_early && !is_urgent {
             return;
         }
         let all: Vec<_> = self.memory.borrow().marks.values().cloned().collect();
@@ -201,6 +206,7 @@ impl HeldReadings {
                 Err(_) if memory.have_marks_failed => {}
                 Err(error) => tracing::warn!(%error, "cannot save the members' marks"),
             }
+            memory.marks_saved = Some(Instant::now());
             memory.have_marks_failed = result.is_err();
         });
     }
@@ -238,7 +244,7 @@ impl HeldReadings {
 
     /// Saves the marks, and all readings if an unsaved one is no longer renewed, or if there is one and `is_urgent`.
     pub(crate) async fn save(&self, handle: &Handle, is_urgent: bool) {
-        self.save_marks().await;
+        self.save_marks(is_urgent).await;
         let is_due = |held: &HeldReading| {
             !held.is_saved && (is_urgent || held.arrived.elapsed() >= SAVE_AFTER)
         };

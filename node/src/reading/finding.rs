@@ -46,6 +46,10 @@ pub(crate) fn check_disk(
     let mut known = memory.known().clone();
     let class = known.classify(cluster, disk);
     known.record_class(class, LogTime::MAX);
+    // The member may have been stopped and wiped again since the agent's last reading.
+    if disk.is_some() && memory.was_running() && known.start() == Start::Joins {
+        known.renew_finding(LogTime::MAX);
+    }
     if disk.is_some() && known.finding != memory.known().finding {
         let text = format!("{HEADER}{number} {class}\n");
         if let Err(why) = durable::replace(&data_dir.join(FILE), text.as_bytes()) {

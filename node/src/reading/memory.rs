@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::reading::data::{DiskClass, Era, Finding, KnownData, Mark, Replication};
+use quorate_attest::reading::data::{DiskClass, Era, KnownData, Mark, Replication};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
@@ -298,15 +298,13 @@ impl Memory {
 
     /// Updates the mark and the finding.
     fn record_data(&mut self, attempt: &Attempt, cluster: &ClusterId, now: LogTime) {
-        let took_part = self.note.as_ref().is_some_and(|it| it.reading.participating == Some(true));
+        if self.was_running() && !matches!(attempt, Attempt::Running(_)) {
+            self.renew_finding(now);
+        }
         let known = &mut self.known;
         if let Some(finding) = &mut known.finding {
             // The clock may have been set back.
             finding.since = finding.since.min(now);
-            // The evidence serves one start, because the member may have acknowledged writes since.
-            if finding.is_cleared && took_part && !matches!(attempt, Attempt::Running(_)) {
-                *finding = Finding::new(finding.class, now);
-            }
         }
         match attempt {
             Attempt::Running(data) => {
@@ -317,6 +315,19 @@ impl Memory {
             Attempt::Failed { .. } => known.record_class(DiskClass::Unread, now),
         }
         self.update_decided();
+    }
+
+    /// Returns whether the last reading was of a running member that may acknowledge writes.
+    pub(super) fn was_running(&self) -> bool {
+        self.note.as_ref().is_some_and(|ReadingNote { source, reading, .. }| {
+            *source == Source::Running
+                && (reading.position > Some(0) || reading.participating == Some(true))
+        })
+    }
+
+    /// Ends the evidence for the finding, which serves only one start.
+    pub(crate) fn renew_finding(&mut self, now: LogTime) {
+        self.known.renew_finding(now);
     }
 
     fn update_decided(&mut self) {
@@ -355,6 +366,7 @@ impl Memory {
         };
         self.gate_findings = number;
         self.known.record_class(class, now);
+        self.renew_finding(now);
         true
     }
 
@@ -691,6 +703,22 @@ mod tests {
         assert_eq!(start(&mut world, Attempt::Disk, "restored"), Start::Decided);
         assert_eq!(start(&mut world, Attempt::Running, "restored"), Start::Allowed);
         assert_eq!(start(&mut world, Attempt::Disk, "true"), Start::Refused);
+    }
+
+    #[test]
+    fn the_evidence_for_a_join_ends_once_the_member_has_run() {
+        let (mut memory, mut world) = (Memory::default(), World::new());
+        let mut joining = Reading::at(Some(7));
+        joining.participating = Some(false);
+        let empty = || Attempt::Disk(Reading::at(Some(0)));
+        record(&mut memory, &mut world, at(40));
+        record(&mut memory, &mut world, empty());
+        memory.clear(world.now);
+        let starts = [empty(), Attempt::Running(joining), empty()].map(|attempt| {
+            record(&mut memory, &mut world, attempt);
+            memory.known.start()
+        });
+        assert_eq!(starts, [Start::Joins, Start::Joins, Start::Waits]);
     }
 
     #[test]

@@ -75,14 +75,13 @@ impl Readings {
 
     /// Fetches the readings of all members.
     pub(crate) async fn fetch(&self, history: &History) -> Result<ClusterReadings, Asked> {
-        let (listed, data) = tokio::join!(
+        let ((notes, positions), data) = tokio::try_join!(
             self.quorum.readings(&self.cluster),
             self.quorum.data_notes(&self.cluster, None)
-        );
-        let (notes, positions) = listed?;
+        )?;
         let (charter, now) = (history.charter(), self.clock.now());
         let mut all = ClusterReadings::verified((charter, &self.cluster), &notes, &positions, now);
-        all.add_data((charter, &self.cluster), &data?);
+        all.add_data((charter, &self.cluster), &data);
         if let Some(line) = charter.agent(&self.name) {
             let mut known = self.known_data();
             if let Some(held) = all.known_data(&line.member) {

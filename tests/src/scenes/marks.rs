@@ -2,7 +2,7 @@
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::{LogTime, Span};
-use quorate_attest::reading::data::{DiskClass, Era, KnownData, Replication, Start};
+use quorate_attest::reading::data::{DiskClass, Era, Finding, KnownData, Replication, Start};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote};
 
 use crate::seed::Seed;
@@ -35,20 +35,21 @@ fn stops(mut known: KnownData, disk: &Reading) -> KnownData {
     known
 }
 
-/// Returns whether n1 may join after a finding at `since`. The others serve at second 5.
+/// Returns whether n1 may join after a finding at `since`. The others serve at second 5, at their marks.
 fn may_join(others: [&KnownData; 2], since: LogTime) -> bool {
     let members: [MemberId; 3] = ["n1", "n2", "n3"].map(|it| it.parse().expect("a member"));
     let mut all = ClusterReadings::new(members.clone(), at(10));
     for (member, known) in members[1..].iter().zip(others) {
         let origin = "q.org/kv/1-0f0e0d0c0b0a09080706050403020100".parse().expect("an origin");
         let agent = format!("q.org/agent/{member}").parse().expect("a name");
+        let position = known.mark.as_ref().and_then(|it| it.data.position).expect("a mark");
         all.insert(
             member,
-            ReadingNote::new((origin, cluster(), agent), at(5), data("a", FULL + 1)),
+            ReadingNote::new((origin, cluster(), agent), at(5), data("a", position)),
         );
         all.insert_data(member, known.clone());
     }
-    all.serves_without(&members[0], since, Replication::Quorum)
+    all.serves_without(&members[0], since, Replication::Quorum, &mut None)
 }
 
 pub(super) fn play(_: Seed) -> Vec<String> {
@@ -60,6 +61,14 @@ pub(super) fn play(_: Seed) -> Vec<String> {
     let mut forgetful = KnownData::default();
     forgetful.recall(&full);
 
+    let lagging = runs(KnownData::default(), &data("a", 20));
+    let mut wiped_twice = emptied.clone();
+    wiped_twice.finding = emptied.finding.map(|it| Finding { is_cleared: true, ..it });
+    wiped_twice.renew_finding(at(9));
+    let mut anew = data("b", 5);
+    anew.forks.push("a-before-1 120".parse().expect("a fork"));
+    let declared = runs(KnownData::default(), &anew);
+
     // One agent claims that a decision has given the cluster another history.
     let mut lie = runs(KnownData::default(), &data("b", FULL)).mark.expect("a mark");
     lie.era = Era(1, 1);
@@ -70,6 +79,15 @@ pub(super) fn play(_: Seed) -> Vec<String> {
         stops(known.clone(), &data("a", position)).start() == Start::Allowed
     };
     let checks = [
+        (starts(&declared, 20), "a disk from before a declaration starts"),
+        (
+            wiped_twice.start() == Start::Joins,
+            "a member that is wiped again starts on the old evidence",
+        ),
+        (
+            may_join([&full, &lagging], at(2)),
+            "an emptied member and a lagging one outvote the last copy",
+        ),
         (starts(&full, 20), "a disk starts without writes that it had flushed"),
         (starts(&forgetful, 20), "an older disk starts once its agent has lost its directory"),
         (

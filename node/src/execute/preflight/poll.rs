@@ -105,6 +105,8 @@ impl Poller {
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let (mut disk, mut was_acting) = (Disk::Unread, false);
         let mut doubt = Doubt::default();
+        // The member may have run while this agent was down.
+        self.memory.send_modify(|it| it.renew_finding(clock.now()));
         loop {
             tick.tick().await;
             // Taken before the reading, so that no decision is dated before data that precedes it.
@@ -153,6 +155,9 @@ impl Poller {
 
     /// Takes up a new finding of the gate, and returns whether there was one.
     async fn take_finding(&self) -> bool {
+        if self.memory.borrow().known().replication == Replication::Unguarded {
+            return false;
+        }
         let folder = self.data_dir.clone();
         let found = quorate_proto::blocking::run(move || gate_finding(&folder)).await;
         let now = self.readings.clock.now();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_attest::history::History;
 use quorate_attest::id::CharterId;
 use quorate_attest::key::NoteSigner;
-use quorate_attest::log_time::Span;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::ClusterReadings;
 use quorate_attest::reading::data::{DataNote, Replication};
 use tokio::sync::watch;
@@ -18,6 +18,8 @@ use crate::reading::{Memory, Readings};
 const SAVE_AFTER: Span = Span::from_secs(5);
 /// A mark that only moves, or that a coordinator lacks, is sent after this time.
 const SEND_AFTER: Duration = Duration::from_secs(5);
+/// The longest pause before an unchanged mark is offered again to a coordinator that is down or older.
+const REPEAT_MAX: Duration = Duration::from_secs(60);
 const LOOK_EVERY: Duration = Duration::from_secs(1);
 
 /// Saves `memory` whenever it has changed. Runs for ever.
@@ -57,19 +59,69 @@ pub(super) async fn share(
     readings: &Readings,
     signer: &NoteSigner,
 ) {
-    let mut sent: Option<Sent> = None;
+    // A gate waits for the first exchange.
+    drop(readings.view.clone().wait_for(|view| view.history().is_some()).await);
+    let mut sharing = Sharing::default();
     loop {
-        let (view, own) = (readings.view.borrow().clone(), memory.borrow().clone());
+        let view = readings.view.borrow().clone();
         if let Some(history) = view.history() {
-            let charter = history.charter_id();
-            if sent.as_ref().is_none_or(|last| last.charter != charter || last.is_outdated_by(&own))
-                && let Some(is_kept) = exchange(memory, (readings, history), signer).await
-            {
-                sent = Some(Sent { memory: own, charter, at: Instant::now(), is_kept });
-            }
-            clear(memory, readings, history).await;
+            sharing.send(memory, (readings, history), signer).await;
+            sharing.clear(memory, readings, history).await;
         }
         tokio::time::sleep(LOOK_EVERY).await;
+    }
+}
+
+/// The state between two rounds of [`share`].
+#[derive(Default)]
+struct Sharing {
+    sent: Option<Sent>,
+    /// The time of a finding, and the position that the other members must reach to clear it.
+    goal: Option<(LogTime, u64)>,
+}
+
+impl Sharing {
+    /// Makes an exchange if one is due.
+    async fn send(
+        &mut self,
+        memory: &watch::Sender<Memory>,
+        (readings, history): (&Readings, &History),
+        signer: &NoteSigner,
+    ) {
+        let (own, charter) = (memory.borrow().clone(), history.charter_id());
+        let last = self.sent.as_ref().filter(|it| it.charter == charter && own.is_like(&it.memory));
+        if last.is_some_and(|last| !last.is_outdated_by(&own)) {
+            return;
+        }
+        let repeated = last.filter(|it| it.memory.marked() == own.marked()).and_then(|it| it.retry);
+        let retry = match exchange(memory, (readings, history), signer).await {
+            Some(true) => None,
+            Some(false) => Some(repeated.map_or(SEND_AFTER, |pause| REPEAT_MAX.min(pause * 2))),
+            None if readings.has_heard() => Some(SEND_AFTER),
+            None => Some(Duration::ZERO),
+        };
+        self.sent = Some(Sent { memory: own, charter, at: Instant::now(), retry });
+    }
+
+    /// Clears the finding if the cluster has served without the member since it.
+    async fn clear(
+        &mut self,
+        memory: &watch::Sender<Memory>,
+        readings: &Readings,
+        history: &History,
+    ) {
+        let (known, charter) = (readings.known_data(), history.charter());
+        let Some(finding) = known.finding.filter(|it| it.awaits_evidence()) else { return };
+        let Some(line) = charter.agent(&readings.name) else { return };
+        let Ok(mut all) = readings.fetch(history).await else { return };
+        all.retain(|it| *it == line.member || !history.is_given_up(&readings.cluster, it));
+        // The others date their readings by their own clocks.
+        let since = finding.since.saturating_add(charter.skew);
+        let mut goal = self.goal.filter(|it| it.0 == since).map(|it| it.1);
+        if all.serves_without(&line.member, since, known.replication, &mut goal) {
+            memory.send_modify(|it| it.clear(finding.since));
+        }
+        self.goal = goal.map(|goal| (since, goal));
     }
 }
 
@@ -78,17 +130,17 @@ struct Sent {
     memory: Memory,
     charter: CharterId,
     at: Instant,
-    /// Whether every coordinator has kept the note.
-    is_kept: bool,
+    /// The pause before it is repeated, unless every coordinator has kept the note.
+    retry: Option<Duration>,
 }
 
 impl Sent {
     fn is_outdated_by(&self, own: &Memory) -> bool {
-        let known = own.known();
+        let (known, age) = (own.known(), self.at.elapsed());
         let needs_others = known.finding.is_some()
             || known.mark.is_none() && known.replication != Replication::Unguarded;
-        let is_open = !self.is_kept || needs_others || own.marked() != self.memory.marked();
-        !own.is_like(&self.memory) || is_open && self.at.elapsed() >= SEND_AFTER
+        (needs_others || own.marked() != self.memory.marked()) && age >= SEND_AFTER
+            || self.retry.is_some_and(|pause| age >= pause)
     }
 }
 
@@ -114,7 +166,11 @@ async fn exchange(
             later: Vec::new(),
         })
     });
-    let notes = quorum.data_notes(cluster, own.as_ref()).await.ok()?;
+    let mut notes = quorum.data_notes(cluster, own.as_ref()).await.ok()?;
+    // A chain has many members, and their marks decide nothing here.
+    if readings.has_heard() && readings.known_data().replication == Replication::Unguarded {
+        notes.retain(|note| note.statement.agent == *name);
+    }
     let members = charter.members(cluster).map(|it| it.member.clone());
     let mut all = ClusterReadings::new(members, clock.now());
     all.add_data((charter, cluster), &notes);
@@ -125,16 +181,5 @@ async fn exchange(
     Some(kept >= charter.coordinator.len())
 }
 
-/// Clears the finding if the cluster has served without the member since it.
-async fn clear(memory: &watch::Sender<Memory>, readings: &Readings, history: &History) {
-    let (known, charter) = (readings.known_data(), history.charter());
-    let Some(finding) = known.finding.filter(|it| it.awaits_evidence()) else { return };
-    let Some(line) = charter.agent(&readings.name) else { return };
-    let Ok(mut all) = readings.fetch(history).await else { return };
-    all.retain(|it| *it == line.member || !history.is_given_up(&readings.cluster, it));
-    // The others date their readings by their own clocks.
-    let since = finding.since.saturating_add(charter.skew);
-    if all.serves_without(&line.member, since, known.replication) {
-        memory.send_modify(|it| it.clear(finding.since));
-    }
-}
+#[cfg(test)]
+mod tests;

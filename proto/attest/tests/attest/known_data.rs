@@ -86,6 +86,17 @@ fn a_finding_ends_with_the_true_disk_or_a_cleared_resync() {
 }
 
 #[test]
+fn only_a_writers_reading_covers_the_writes_up_to_its_own_time() {
+    let lags = [Some(Role::Writer), None, Some(Role::Follower)].map(|role| {
+        let (mut known, mut reading) = (KnownData::default(), data("100 a"));
+        (reading.role, reading.serving) = (role, Some(true));
+        run(&mut known, &reading);
+        known.mark.unwrap().served.map(|served| at(1).since(served).get())
+    });
+    assert_eq!(lags, [Some(0), Some(15_000), None]);
+}
+
+#[test]
 fn a_majority_stands_in_for_a_missing_mark_but_never_displaces_one() {
     let other = marked("7 b").mark.unwrap();
     let (mut new, mut old) = (KnownData::default(), marked("100 a"));

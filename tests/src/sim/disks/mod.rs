@@ -210,7 +210,8 @@ impl World {
         let host = &mut self.hosts[at];
         let replication = host.known.replication;
         if let Some(finding) = host.known.finding.as_mut().filter(|it| it.awaits_evidence()) {
-            finding.is_cleared = all.serves_without(&host.member, finding.since, replication);
+            finding.is_cleared =
+                all.serves_without(&host.member, finding.since, replication, &mut None);
         }
         let (is_intact, is_foreign) = (host.displaced.is_none(), host.disk.is_foreign);
         if !matches!(host.known.start(), Start::Waits | Start::Refused) {

@@ -1,7 +1,7 @@
 //! The classes and marks of a whole cluster, and the evidence that it serves without a member.
 
 use super::known::{KnownData, Replication};
-use super::mark::{DiskClass, is_newest};
+use super::mark::{DiskClass, covers_until};
 use super::note::DataNote;
 use crate::charter::Charter;
 use crate::id::{ClusterId, MemberId};
@@ -91,18 +91,26 @@ impl ClusterReadings {
     pub fn complete_until(&self) -> Option<LogTime> {
         let moments = self.voters().filter_map(|member| {
             let mark = self.known_data(member).and_then(|known| known.mark.as_ref());
-            let read = self
-                .running_intact(member)
-                .filter(|it| is_newest(&it.reading) && it.highest.is_none());
-            mark.and_then(|it| it.served).max(read.map(|it| it.measured))
+            let read = self.running_intact(member).filter(|it| it.highest.is_none());
+            mark.and_then(|it| it.served)
+                .max(read.and_then(|it| covers_until(&it.reading, it.measured)))
         });
         moments.max().map(|moment| moment.min(self.now()))
     }
 
     /// Returns whether the cluster has served without `member` after `since`, and so holds every write
     /// that the member has acknowledged.
+    ///
+    /// `goal` is the position that the others must reach. The caller keeps it while `since` is the
+    /// same, because the members of a busy cluster are never read at one position.
     #[doc(hidden)]
-    pub fn serves_without(&self, member: &MemberId, since: LogTime, how: Replication) -> bool {
+    pub fn serves_without(
+        &self,
+        member: &MemberId,
+        since: LogTime,
+        how: Replication,
+        goal: &mut Option<u64>,
+    ) -> bool {
         let others = self.voters().filter(|other| *other != member);
         let mut witnesses = others.filter_map(|other| self.running_intact(other)).filter(|note| {
             note.is_fresh(self.now()) && (note.measured > since || mutant::is("old-commit-counts"))
@@ -111,7 +119,19 @@ impl ClusterReadings {
             // Half of the members meet every majority.
             Replication::Quorum => {
                 let serving = witnesses.filter(|note| note.reading.participating == Some(true));
-                serving.count() * 2 >= self.voters().count()
+                let mut positions: Vec<_> = serving.map(|note| note.reading.position).collect();
+                let half = self.voters().count().div_ceil(2);
+                // A member may know a leader and still lag. Without flushes, even idle members may differ.
+                let mut marks = self.data.values().filter_map(|known| known.mark.as_ref());
+                if positions.len() >= half
+                    && marks.any(|mark| mark.data.flushed.is_some())
+                    && !mutant::is("lagging-member-is-evidence")
+                {
+                    let highest = positions.iter().flatten().max().copied();
+                    *goal = [*goal, highest].into_iter().flatten().min();
+                    positions.retain(|position| *position >= *goal);
+                }
+                positions.len() >= half
             }
             // A primary that waits for a synchronous standby serves only once that has started.
             Replication::Primary => witnesses.any(|note| note.reading.role == Some(Role::Writer)),

@@ -136,7 +136,8 @@ impl KnownData {
             return if has_moved { DiskClass::Intact } else { DiskClass::Foreign };
         }
         let may_lead = self.replication == Replication::Quorum || data.role != Some(Role::Follower);
-        if may_lead && self.mark.as_ref().is_some_and(|mark| mark.is_flushed_beyond(data)) {
+        let is_newer = |mark: &Mark| mark.is_flushed_beyond(data) || mark.has_left(cluster, data);
+        if may_lead && self.mark.as_ref().is_some_and(is_newer) {
             return DiskClass::RolledBack;
         }
         DiskClass::Intact
@@ -183,6 +184,14 @@ impl KnownData {
         }
     }
 
+    /// Lets only evidence from `now` on clear the finding, because the member may have acknowledged writes.
+    pub fn renew_finding(&mut self, now: LogTime) {
+        if let Some(finding) = self.finding.as_mut().filter(|_| !mutant::is("evidence-reused")) {
+            let strayed = finding.strayed.filter(|_| !finding.is_cleared);
+            *finding = Finding { strayed, ..Finding::new(finding.class, now) };
+        }
+    }
+
     /// Records a reading of the running member.
     ///
     /// `era` is that of the newest completed decision on its data. One that is newer than the mark
@@ -206,6 +215,7 @@ impl KnownData {
             let strays = finding.class == DiskClass::Emptied
                 || finding.class == DiskClass::RolledBack && now.since(finding.since) >= REPLAY;
             if strays
+                && !finding.is_cleared
                 && self.replication == Replication::Quorum
                 && !mutant::is("stray-run-forgotten")
             {

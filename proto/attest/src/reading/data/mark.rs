@@ -1,7 +1,7 @@
 //! A member's highest position, and the comparison of data with it.
 
 use crate::id::{ClusterId, Word};
-use crate::log_time::LogTime;
+use crate::log_time::{LogTime, Span};
 use crate::mutant;
 use crate::number::FencingToken;
 use crate::reading::declared::ended;
@@ -10,6 +10,9 @@ use crate::text::words;
 
 /// The prefix of a history that lasts for one run of a server, and so does not identify its data.
 pub const RUN_HISTORY: &str = "run:";
+
+/// A member that is not the writer may trail, or believe in a lost leader, for this long.
+const TRAIL: Span = Span::from_secs(15);
 
 /// The state of a member's data, compared with the memory of it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -72,9 +75,14 @@ fn fork_from(data: &Reading, history: &Word) -> Option<u64> {
     data.forks.iter().filter(leaves).map(|fork| fork.position).max()
 }
 
-/// Returns whether the position of a running member covers every acknowledged write.
-pub(super) fn is_newest(data: &Reading) -> bool {
-    data.position.is_some() && data.serving == Some(true) && data.role != Some(Role::Follower)
+/// Returns the moment up to which the position of a running member covers every acknowledged write.
+pub(super) fn covers_until(data: &Reading, read: LogTime) -> Option<LogTime> {
+    let moment = match data.role {
+        Some(Role::Writer) => read,
+        Some(Role::Follower) => return None,
+        Some(Role::NotApplicable) | None => read.saturating_sub(TRAIL),
+    };
+    (data.position.is_some() && data.serving == Some(true)).then_some(moment)
 }
 
 impl Mark {
@@ -85,6 +93,18 @@ impl Mark {
             own != other
                 && fork_from(data, own).is_none()
                 && fork_from(&self.data, other).is_none_or(|end| data.position > Some(end))
+        })
+    }
+
+    /// Returns whether `data` is of a history that a declaration has replaced by this one. No crash
+    /// brings that back, and its positions may not compare.
+    pub(super) fn has_left(&self, cluster: &ClusterId, data: &Reading) -> bool {
+        let both = identity(&self.data, cluster).zip(identity(data, cluster));
+        both.is_some_and(|(own, other)| {
+            own != other
+                && fork_from(data, own).is_none()
+                && self.data.forks.iter().filter_map(ended).any(|it| it.0 == *other)
+                && !mutant::is("ended-history-is-intact")
         })
     }
 
@@ -109,9 +129,7 @@ impl Mark {
         self.data.position = data.position;
         self.data.flushed = self.data.flushed.max(data.flushed);
         self.read = Some(now);
-        if is_newest(data) {
-            self.served = Some(now);
-        }
+        self.served = covers_until(data, now).or(self.served);
     }
 
     /// Returns whether this mark may take the place of `held`, an earlier one of the same member.
