@@ -492,6 +492,8 @@ pub const ALL: &[Mutant] = &[
         "a reading from before the finding lets an emptied member start"),
     mutant("lagging-member-is-evidence", "known-data", "marks",
         "a member that lags counts towards the majority that an emptied one joins"),
+    mutant("joins-without-agent", "known-data", "gated-disks",
+        "a gate without its agent starts an emptied member on evidence of any age"),
     mutant("evidence-reused", "known-data", "marks",
         "the evidence for one start of an emptied member also allows the next"),
     mutant("ended-history-is-intact", "known-data", "marks",

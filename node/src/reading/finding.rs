@@ -80,5 +80,11 @@ mod tests {
         let mut memory = Memory::load(folder).unwrap();
         let taken = [(); 2].map(|()| memory.take_finding(gate_finding(folder), LogTime::MIN));
         assert_eq!((taken, memory.known().start()), ([true, false], Start::Waits));
+
+        memory.clear(LogTime::MIN);
+        memory.save(folder).unwrap();
+        assert_eq!(start(Some(10)), Start::Waits, "it was last read running");
+        memory.take_finding(gate_finding(folder), LogTime::MIN);
+        assert_eq!(memory.known().start(), Start::Waits);
     }
 }

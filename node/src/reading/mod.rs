@@ -39,6 +39,10 @@ pub(crate) struct Readings {
     pub(crate) memory: watch::Receiver<Memory>,
 }
 
+fn unverified() -> Unanswered {
+    Unanswered { why: "no log head is verified yet".to_owned() }
+}
+
 impl Readings {
     /// Returns the newest reading of this agent's member.
     pub(crate) fn own(&self) -> Option<ReadingNote> {
@@ -75,12 +79,11 @@ impl Readings {
 
     /// Fetches the readings of all members.
     pub(crate) async fn fetch(&self, history: &History) -> Result<ClusterReadings, Asked> {
-        let ((notes, positions), data) = tokio::try_join!(
-            self.quorum.readings(&self.cluster),
+        let (mut all, data) = tokio::try_join!(
+            self.fetch_notes(history),
             self.quorum.data_notes(&self.cluster, None)
         )?;
-        let (charter, now) = (history.charter(), self.clock.now());
-        let mut all = ClusterReadings::verified((charter, &self.cluster), &notes, &positions, now);
+        let charter = history.charter();
         all.add_data((charter, &self.cluster), &data);
         if let Some(line) = charter.agent(&self.name) {
             let mut known = self.known_data();
@@ -89,6 +92,14 @@ impl Readings {
             }
             all.insert_data(&line.member, known);
         }
+        Ok(all)
+    }
+
+    /// Fetches them without the marks.
+    async fn fetch_notes(&self, history: &History) -> Result<ClusterReadings, Asked> {
+        let (notes, positions) = self.quorum.readings(&self.cluster).await?;
+        let (charter, now) = (history.charter(), self.clock.now());
+        let mut all = ClusterReadings::verified((charter, &self.cluster), &notes, &positions, now);
         // The decision numbers in a note of another incarnation do not compare with the others.
         let own = self.own().filter(|own| own.origin == charter.origin);
         if let Some((own, line)) = own.zip(charter.agent(&self.name))
@@ -102,8 +113,15 @@ impl Readings {
     /// Fetches the readings of every member whose data no vote has given up.
     pub(crate) async fn of_cluster(&self) -> Result<ClusterReadings, Asked> {
         let view = self.view.borrow().clone();
-        let unverified = || Unanswered { why: "no log head is verified yet".to_owned() };
         let mut all = self.fetch(view.history().ok_or_else(unverified)?).await?;
+        self.drop_given_up(&mut all);
+        Ok(all)
+    }
+
+    /// Does the same without the marks. All agents of a stalled chain ask at once, and need only heights.
+    async fn of_chain(&self) -> Result<ClusterReadings, Asked> {
+        let view = self.view.borrow().clone();
+        let mut all = self.fetch_notes(view.history().ok_or_else(unverified)?).await?;
         self.drop_given_up(&mut all);
         Ok(all)
     }

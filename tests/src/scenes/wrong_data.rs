@@ -8,7 +8,7 @@ use quorate_attest::log_time::Span;
 use quorate_attest::reading::data::DiskClass::{self, Emptied, Foreign, RolledBack};
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
-use quorate_node::gate::{Closed, Gate, Means, join_only};
+use quorate_node::gate::{Awaited, Closed, Gate, Means, join_only};
 use quorate_node::host::launch::Launch;
 use tokio::net::TcpSocket;
 
@@ -26,6 +26,8 @@ struct Host {
     config: Config,
     clock: Clock,
     violations: Vec<String>,
+    /// The event that the last refusal waits for.
+    awaited: Option<Awaited>,
     /// The member's port, which stays closed.
     _port: TcpSocket,
 }
@@ -44,12 +46,19 @@ impl Host {
         );
         write(&file, text.as_bytes());
         let (config, now) = (Config::load(&file).expect("a configuration"), replicas.now);
-        Self { config, clock: Clock::new(move || now), violations: Vec::new(), _port: port }
+        Self {
+            config,
+            clock: Clock::new(move || now),
+            violations: Vec::new(),
+            awaited: None,
+            _port: port,
+        }
     }
 
     /// Gives the agent a memory with this flushed position, and these further `lines`.
     fn remember(&self, position: u64, lines: &str) {
         let text = MEMORY
+            .replace("source running", "source memory")
             .replace("900 890", &format!("{position} {position}"))
             .replace("mark-history 7001\n", &format!("mark-history {CLUSTER_ID}\n{lines}"));
         write(&self.config.data_dir.join("reading.state"), text.as_bytes());
@@ -80,7 +89,10 @@ impl Host {
         let gate = Gate::of(&self.config, self.clock.clone()).expect("a gate").before(launch);
         let refused = match gate.decide_with_cause(Means::Ordinary) {
             Ok(_) => None,
-            Err(Closed::Data(refused)) => Some(refused.class),
+            Err(Closed::Data(refused)) => {
+                self.awaited = Some(refused.awaited);
+                Some(refused.class)
+            }
             Err(other) => panic!("the gate is closed for another cause: {other:?}"),
         };
         if refused != wrong {
@@ -111,10 +123,14 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     host.remember(900, "");
     host.start(Some(KILLED), "existing", Some(RolledBack));
 
-    // The cluster has served without it.
+    // The cluster has served without it, but it may have run since its agent saw that.
     host.remember(900, "finding emptied 1790000006000 true -\n");
-    host.start(None, "new", Some(Emptied));
-    host.start(None, "existing", None);
+    for (state, awaited) in [("new", Awaited::Rejoin), ("existing", Awaited::Cluster)] {
+        host.start(None, state, Some(Emptied));
+        if host.awaited != Some(awaited) {
+            host.violations.push(format!("known-data: the gate does not wait for {awaited:?}"));
+        }
+    }
 
     host.remember(4, "");
     host.start(Some(KILLED), "new", None);

@@ -52,16 +52,29 @@ impl DiskGuard {
             if !known.has_run() || known.replication == Replication::Unguarded {
                 return None;
             }
-            self.read_here()
+            self.read_here().map(|report| self.unwatched(report))
         };
         Some(match report {
             Some(report) if began.elapsed() < read::READ_MAX => report,
             Some(late) => self.unless_empty(late),
             None => {
                 let remembered = check_disk(data_dir, cluster, None);
-                self.unless_empty(DiskReport::of(&remembered, &Err("no agent answered".to_owned())))
+                let report = DiskReport::of(&remembered, &Err("no agent answered".to_owned()));
+                self.unless_empty(self.unwatched(report))
             }
         })
+    }
+
+    /// Makes a join wait for the agent, which alone knows whether a start has used up its evidence.
+    fn unwatched(&self, mut report: DiskReport) -> DiskReport {
+        // A start that would found a cluster gets a more useful refusal.
+        if report.start == Start::Joins
+            && !(report.class == DiskClass::Emptied && self.would_found())
+            && !mutant::is("joins-without-agent")
+        {
+            report.start = Start::Waits;
+        }
+        report
     }
 
     fn read_here(&self) -> Option<DiskReport> {

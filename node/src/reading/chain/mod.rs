@@ -153,7 +153,7 @@ impl Readings {
         &self,
         except: Option<&MemberId>,
     ) -> Result<Option<OtherNodes>, Asked> {
-        let mut all = self.of_cluster().await?;
+        let mut all = self.of_chain().await?;
         all.current_since(all.now().saturating_sub(LIVE));
         let others = all.current().filter(|(member, note)| {
             note.source == Source::Running && note.agent != self.name && Some(*member) != except

@@ -101,7 +101,7 @@ impl Readings {
     }
 
     async fn live(&self) -> Option<ClusterReadings> {
-        let mut all = timeout(DEADLINE, self.of_cluster()).await.ok()?.ok()?;
+        let mut all = timeout(DEADLINE, self.of_chain()).await.ok()?.ok()?;
         all.current_since(all.now().saturating_sub(LIVE));
         Some(all)
     }
