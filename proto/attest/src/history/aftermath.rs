@@ -154,7 +154,8 @@ impl History {
     }
 
     /// Returns whether a declaration that has started, or may still start, has tombstoned `member`.
-    pub(crate) fn is_given_up(&self, cluster: &ClusterId, member: &MemberId) -> bool {
+    #[doc(hidden)]
+    pub fn is_given_up(&self, cluster: &ClusterId, member: &MemberId) -> bool {
         let is_dead = self.cluster(cluster).is_some_and(|known| known.is_dead(member, None));
         is_dead && self.revivable(cluster, member).is_none()
     }
