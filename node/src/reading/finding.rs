@@ -27,7 +27,7 @@ pub(crate) struct DiskCheck {
 
 /// Reads the number and class of the last finding at the gate. This call blocks.
 pub(crate) fn gate_finding(data_dir: &Path) -> Option<(u64, DiskClass)> {
-    let bytes = file::read_optional(&data_dir.join(FILE), file::TEXT_BYTES_MAX).ok()??;
+    let bytes = file::read_optional(data_dir.join(FILE), file::TEXT_BYTES_MAX).ok()??;
     let line = std::str::from_utf8(&bytes).ok()?.strip_prefix(HEADER)?.strip_suffix('\n')?;
     let (number, class) = line.split_once(' ')?;
     number.parse().ok().zip(class.parse().ok())
