@@ -85,7 +85,7 @@ fn read_stat(pid: i32) -> Option<Stat> {
     let text = file::read(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
     let text = String::from_utf8_lossy(&text);
     // The command's name is in brackets and may contain anything: read after the last bracket.
-    let mut fields = text.rsplit_once(')')?.1.split_whitespace();
+    let mut fields = text.rsplit_once(')')?.1.split_ascii_whitespace();
     let state = fields.next()?;
     let (parent, group) = (fields.next()?.parse().ok()?, fields.next()?.parse().ok()?);
     // The first thread becomes a zombie before the others have ended and released ports and locks.
@@ -116,7 +116,9 @@ pub(crate) fn all() -> impl Iterator<Item = Stat> {
 /// Returns whether the environment of `pid` contains `entry`, written `NAME=value`.
 pub(crate) fn carries(pid: i32, entry: &str) -> bool {
     let bytes = read_after_exec(pid, "environ", |image| image.has_environment || !image.is_loaded);
-    bytes.split(|byte| *byte == 0).any(|var| var == entry.as_bytes())
+    // A scan asks this of every process on the host, so it avoids a loop over single bytes.
+    let delimited = |text: &[u8]| [&[0], text, &[0]].concat();
+    memchr::memmem::find(&delimited(&bytes), &delimited(entry.as_bytes())).is_some()
 }
 
 /// Returns the command line of `pid`, or the title that the process has put in its place.
@@ -137,7 +139,7 @@ struct Image {
 fn image(pid: i32) -> Option<Image> {
     let text = file::read(format!("/proc/{pid}/stat"), file::LINE_BYTES_MAX).ok()?;
     let text = String::from_utf8_lossy(&text);
-    let fields: Vec<&str> = text.rsplit_once(')')?.1.split_whitespace().collect();
+    let fields: Vec<&str> = text.rsplit_once(')')?.1.split_ascii_whitespace().collect();
     // By its number in proc_pid_stat(5).
     let field = |number: usize| fields.get(number - 3).copied();
     let (size, code, environment) = (field(23)?, field(26)?, (field(50)?, field(51)?));

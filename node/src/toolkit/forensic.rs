@@ -8,7 +8,7 @@
 
 use std::fmt::Write as _;
 use std::fs::{self, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, FileExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -16,8 +16,8 @@ use std::time::Duration;
 use glob::Pattern;
 use quorate_attest::id::Digest;
 use quorate_proto::file;
+use ring::digest::{Context, SHA256};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
-use sha2::{Digest as _, Sha256};
 use thiserror::Error;
 
 use super::copies::CallerInterest;
@@ -29,6 +29,7 @@ pub(crate) const STAGING: &str = ".quorate-restoring-";
 /// The prefix of a directory inside a data directory that keeps the contents that a rollback replaced.
 pub(crate) const REFUTED: &str = ".quorate-refuted-";
 const LOST_AND_FOUND: &str = "lost+found";
+const READ_BYTES: usize = 64 << 10;
 
 /// The reason why a copy or its restoration failed. The source is unchanged.
 #[derive(Debug, Error)]
@@ -164,15 +165,43 @@ fn copy_into(
     copy_all_but(directory, omitted, &partial.join("data"), awaited)?;
     let manifest = manifest(&partial.join("data"), &[])?;
     // Compare the copy with the source, to detect a disk that corrupts writes.
-    let wanted = Digest::of(self::manifest(directory, omitted)?.as_bytes());
     let found = Digest::of(manifest.as_bytes());
-    if found != wanted {
+    if !is_copy_of(&partial.join("data"), directory, omitted)? {
+        let wanted = Digest::of(self::manifest(directory, omitted)?.as_bytes());
         return Err(ForensicError::Differs { path: partial.to_owned(), found, wanted });
     }
     write_synced(&partial.join("manifest"), manifest.as_bytes())?;
     sync(partial)?;
     awaited.step(|| fs::rename(partial, kept).map_err(disk(kept)))?;
     Ok(found)
+}
+
+/// Compares the files' names and bytes, which costs far less than hashing the source too.
+fn is_copy_of(copy: &Path, source: &Path, omitted: &[Pattern]) -> Result<bool, ForensicError> {
+    let (copies, sources) = (files(copy, &[])?, files(source, omitted)?);
+    for ((copy, name), (source, wanted)) in copies.iter().zip(&sources) {
+        if name != wanted || !have_same_bytes(copy, source)? {
+            return Ok(false);
+        }
+    }
+    Ok(copies.len() == sources.len())
+}
+
+fn have_same_bytes(one: &Path, other: &Path) -> Result<bool, ForensicError> {
+    let open = |path: &Path| {
+        File::open(path).map(|file| BufReader::with_capacity(READ_BYTES, file)).map_err(disk(path))
+    };
+    let (mut first, mut second) = (open(one)?, open(other)?);
+    loop {
+        let left = first.fill_buf().map_err(disk(one))?;
+        let right = second.fill_buf().map_err(disk(other))?;
+        let common = left.len().min(right.len());
+        if common == 0 || left[..common] != right[..common] {
+            return Ok(left.is_empty() && right.is_empty());
+        }
+        first.consume(common);
+        second.consume(common);
+    }
 }
 
 /// Replaces `directory` with the copy `<into>/<name>`. The directory is moved aside, not deleted. A retry completes the
@@ -402,11 +431,14 @@ fn files(directory: &Path, omitted: &[Pattern]) -> Result<Vec<(PathBuf, PathBuf)
 /// Returns a file's SHA-256 and its length.
 pub(crate) fn digest_file(path: &Path) -> Result<(Digest, u64), ForensicError> {
     let mut file = File::open(path).map_err(disk(path))?;
-    let (mut hasher, mut length, mut buffer) = (Sha256::new(), 0, vec![0; 65_536]);
+    // On a processor without SHA instructions, ring has vector code and `sha2` has none.
+    let (mut hasher, mut length, mut buffer) = (Context::new(&SHA256), 0, vec![0; READ_BYTES]);
     loop {
         let read = file.read(&mut buffer).map_err(disk(path))?;
         if read == 0 {
-            return Ok((Digest::from_bytes(hasher.finalize().into()), length));
+            let mut digest = [0; 32];
+            digest.copy_from_slice(hasher.finish().as_ref());
+            return Ok((Digest::from_bytes(digest), length));
         }
         hasher.update(&buffer[..read]);
         length += read as u64;
@@ -493,6 +525,21 @@ mod tests {
         fs::write(root.path().join("d/member/snap/db"), b"all keys").unwrap();
         fs::write(root.path().join("d/member/wal"), b"entries").unwrap();
         root
+    }
+
+    #[test]
+    fn a_copy_differs_by_any_byte_length_or_name() {
+        let (source, copy, long) = (tree(), tree(), vec![7; READ_BYTES * 2]);
+        let is_same = || is_copy_of(copy.path(), source.path(), &[]).unwrap();
+        fs::write(source.path().join("z"), &long).unwrap();
+        assert!(!is_same());
+        for end in [&[][..], &[8], &[7, 7], &[7]] {
+            fs::write(copy.path().join("z"), [&long[1..], end].concat()).unwrap();
+            assert_eq!(is_same(), end == [7]);
+        }
+        assert_eq!(digest_file(&copy.path().join("z")).unwrap().0, Digest::of(&long));
+        fs::rename(copy.path().join("z"), copy.path().join("y")).unwrap();
+        assert!(!is_same());
     }
 
     #[test]
