@@ -34,6 +34,9 @@ pub(super) const REST: Duration = Duration::from_secs(5);
 /// The interval at which an adapter's progress is published.
 const PROGRESS_EVERY: Duration = Duration::from_secs(1);
 
+/// The time for verifying a declaration that failed before its start alone. No effect is awaited.
+const VERIFY_UNSTARTED: Duration = Duration::from_secs(5);
+
 /// The witness's deadline of a forensic copy. It is journaled, so it is known after a reboot.
 const COPY_MS: &str = "copy-ms";
 
@@ -241,11 +244,16 @@ impl Executor {
             kill_orphans(&under.proposal);
             Execution::unknown("no answer within the deadline")
         });
+        if matches!(execution.answer, Answer::Failed | Answer::Unknown) {
+            let (token, detail) = (order.token(), &execution.detail);
+            tracing::warn!(%token, %detail, "the action did not complete; verifying its effect");
+        }
         match execution.answer {
             Answer::RefusedPrecondition | Answer::RefusedStaleFence => (execution, None),
             Answer::Applied | Answer::AlreadyApplied | Answer::Failed | Answer::Unknown => {
                 self.quorum.explain(order.token().number, "verifying the effect");
-                let verdict = self.measure(order, prepared).await;
+                let has_failed = execution.answer == Answer::Failed;
+                let verdict = self.measure_after(order, prepared, has_failed).await;
                 (execution, Some(verdict))
             }
         }
@@ -295,10 +303,20 @@ impl Executor {
 
     /// Verifies the effect against the witness taken before.
     pub(super) async fn measure(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {
+        self.measure_after(order, prepared, false).await
+    }
+
+    /// Like [`Self::measure`]. `has_failed` says that this process saw the execution end in failure.
+    async fn measure_after(
+        &self,
+        order: &VerifiedDecision,
+        prepared: &Prepared,
+        has_failed: bool,
+    ) -> Verdict {
         let (ended, began) = (self.clock.now(), Instant::now());
         let verdict = tokio::select! {
             biased;
-            verdict = self.ask_adapter(order, prepared) => verdict,
+            verdict = self.ask_adapter(order, prepared, has_failed) => verdict,
             verdict = Box::pin(self.make_way(order)) => verdict,
         };
         let verdict =
@@ -309,7 +327,12 @@ impl Executor {
         Box::pin(self.judge_ban((order, &prepared.witness), verdict, window)).await
     }
 
-    async fn ask_adapter(&self, order: &VerifiedDecision, prepared: &Prepared) -> Verdict {
+    async fn ask_adapter(
+        &self,
+        order: &VerifiedDecision,
+        prepared: &Prepared,
+        has_failed: bool,
+    ) -> Verdict {
         let mut measured = prepared.clone();
         if let (Orders::Rollback, Some(undo)) = (order.orders, undo_of(prepared.action.kind)) {
             measured.action.kind = undo;
@@ -318,7 +341,11 @@ impl Executor {
             Ok(adapter) => adapter,
             Err(refused) => return Verdict::unmeasured(refused),
         };
+        let declares = order.orders == Orders::Action && measured.action.kind == Kind::DeclareDead;
+        let alone = declares && adapter.starts_alone();
+        let is_unstarted = alone && has_failed && !self.was_permitted(order).await;
         let limit = self.deadlines.verify;
+        let limit = if is_unstarted { limit.min(VERIFY_UNSTARTED) } else { limit };
         let proposal = order.decision().proposal.id();
         let verifying = async {
             match order.orders {
@@ -327,8 +354,16 @@ impl Executor {
             }
         };
         let verdict = verdict_within(limit, verifying).await;
-        let declares = order.orders == Orders::Action && measured.action.kind == Kind::DeclareDead;
-        let alone = declares && adapter.starts_alone();
+        // A member without a quorum may never answer. The journal shows that this declaration did not
+        // start it alone, and the permission is not offered again (*one-survivor*).
+        if is_unstarted && verdict.effect == Effect::Inconclusive {
+            let difference = format!(
+                "{}; the permission to start alone was not used, so remove the cause of the failure \
+                 and run `quorate declare-dead {}` again",
+                verdict.difference, self.cluster
+            );
+            return Verdict { effect: Effect::Ineffective, difference, ..verdict };
+        }
         if alone && verdict.effect == Effect::Effective && !self.was_permitted(order).await {
             let why = "no gate here took the permission to start alone: the member was started in another way";
             return Verdict { effect: Effect::Inconclusive, difference: why.into(), ..verdict };

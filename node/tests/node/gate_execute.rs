@@ -32,6 +32,14 @@ struct SurvivorAdapter {
     starts: Arc<std::sync::atomic::AtomicUsize>,
     /// Somebody starts it alone without asking any gate, as soon as it is to be executed.
     by_hand: bool,
+    /// The execution ends at this step with this answer, and the member cannot be measured.
+    fault: Option<(Step, Answer)>,
+}
+
+#[derive(Debug, Clone, Copy)]
+enum Step {
+    Copy,
+    Repair,
 }
 
 #[async_trait]
@@ -68,6 +76,9 @@ impl Adapter for SurvivorAdapter {
             self.starts.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
             return Execution::new(Answer::Unknown, "somebody was faster");
         }
+        if let Some((Step::Copy, answer)) = self.fault {
+            return Execution::new(answer, "too slow");
+        }
         let permission = match self.permits.offer(order.token, order.deadline) {
             Ok(permission) => permission,
             Err(refused) => {
@@ -77,6 +88,9 @@ impl Adapter for SurvivorAdapter {
         let decided = self.gate.decide(GateMode::Alone).await;
         if matches!(decided, Ok(Allowed { start: Start::Alone(_), .. })) {
             self.starts.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+        }
+        if let Some((Step::Repair, answer)) = self.fault {
+            return Execution::new(answer, "too slow");
         }
         if permission.withdraw() {
             Execution::new(Answer::Applied, "it starts alone")
@@ -88,6 +102,7 @@ impl Adapter for SurvivorAdapter {
     async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
         let started = self.starts.load(std::sync::atomic::Ordering::SeqCst) == 1;
         let effect = if started { Effect::Effective } else { Effect::Ineffective };
+        let effect = if self.fault.is_some() { Effect::Inconclusive } else { effect };
         Verdict { effect, after: Witness::default(), difference: String::new() }
     }
 
@@ -129,6 +144,7 @@ impl Machine {
             gate,
             starts: Arc::clone(&starts),
             by_hand: false,
+            fault: None,
         };
         stage.executor.adapters = Adapters::none().with(Arc::new(adapter.clone()));
         Self { stage, starts, stop, adapter }
@@ -170,6 +186,30 @@ async fn a_declaration_starts_its_survivor_alone_and_never_a_clone_of_its_disk()
     assert_eq!(cloned.count(), 0);
     machine.stop.cancel();
     cloned.stop.cancel();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_declaration_with_a_silent_survivor_ends_only_if_its_permission_is_unused() {
+    for (step, answer, effect) in [
+        (Step::Copy, Answer::Failed, Effect::Ineffective),
+        (Step::Copy, Answer::Unknown, Effect::Inconclusive),
+        (Step::Repair, Answer::Failed, Effect::Inconclusive),
+    ] {
+        let (world, index) = declared("n1", "n1");
+        let stand_in = StandIn::default();
+        let directory = tempfile::tempdir().expect("directory");
+        let mut machine = Machine::new(directory.path(), &world, &stand_in).await;
+        let faulty = SurvivorAdapter { fault: Some((step, answer)), ..machine.adapter.clone() };
+        machine.stage.executor.adapters = Adapters::none().with(Arc::new(faulty));
+        let certificate = world.certificate(index);
+        let settled = machine.stage.executor.carry_out(&certificate).await.expect("no halt");
+        let Settled::Reported(outcome) = settled else { panic!("it reports: {settled:?}") };
+        assert_eq!((outcome.answer, outcome.effect), (answer, effect), "{step:?}");
+        let notes = outcome.told.notes.join("; ");
+        assert!(notes.contains("too slow"), "{notes}");
+        assert_eq!(notes.contains("quorate declare-dead"), effect == Effect::Ineffective);
+        machine.stop.cancel();
+    }
 }
 
 /// What can be measured of a survivor that somebody started by hand is what a declaration looks like. Only the
