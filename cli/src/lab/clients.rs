@@ -52,6 +52,8 @@ pub(super) struct Clients {
     is_running: AtomicBool,
     /// The clients that have looked at `is_running`, and may be writing.
     busy: AtomicUsize,
+    /// The hosts whose disks are being prepared for a boot. A server that runs there is no member.
+    pub(super) unready: Mutex<BTreeSet<Host>>,
     keys: AtomicU64,
     /// The overwrites and deletes by their numbers, with those that are under way.
     changes: Mutex<BTreeMap<u64, Change>>,
@@ -169,9 +171,10 @@ impl Site {
 
     fn client(&self, host: Host) {
         let (mut due, mut round) = (Instant::now(), Vec::new());
+        let is_ready = || self.is_on(host) && !self.clients.unready.blocking_lock().contains(&host);
         while !self.is_closed() {
             self.clients.busy.fetch_add(1, SeqCst);
-            if self.clients.is_running.load(SeqCst) && Instant::now() >= due && self.is_on(host) {
+            if self.clients.is_running.load(SeqCst) && Instant::now() >= due && is_ready() {
                 due = Instant::now() + INTERVAL;
                 self.continue_round(host, &mut round);
             }

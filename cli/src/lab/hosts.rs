@@ -159,15 +159,18 @@ impl Site {
         self.boot_after(host, &|| Ok(()))
     }
 
-    /// Boots a host like [`Self::boot`], and calls `first` before anything starts on it.
+    /// Boots a host like [`Self::boot`], and calls `first` before its client or anything else starts.
     pub(super) fn boot_after(&self, host: Host, first: &dyn Fn() -> Result<()>) -> Result<()> {
         let mut rack = self.rack.blocking_lock();
         if rack.machines[host.index()].power.is_some() {
             return Ok(());
         }
         self.switch_on(&mut rack, host)?;
+        self.clients.unready.blocking_lock().insert(host);
         drop(rack);
-        first()?;
+        let prepared = first();
+        self.clients.unready.blocking_lock().remove(&host);
+        prepared?;
         self.start_daemons(host)?;
         if self.has(host, Daemon::Agent) {
             let start = "setsid -f quorate agent start-member >>/var/log/quorate/start.log 2>&1";
