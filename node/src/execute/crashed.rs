@@ -17,7 +17,7 @@ const POLL: Duration = Duration::from_millis(250);
 
 impl Executor {
     fn starts_crashed(&self, order: &VerifiedDecision) -> bool {
-        let view = self.view.borrow();
+        let view = self.view.borrow().clone();
         view.history().is_some_and(|it| it.charter().starts_crashed(&order.decision().proposal))
     }
 
