@@ -73,7 +73,7 @@ impl ClusterState {
     }
 
     /// Compares a stopped member with those that take writes, or else with all other voters. Lost hosts
-    /// alone prove nothing, because they may have been emptied and have founded their history.
+    /// count, as they do in the preflight, which lets such a member survive only by an adoption.
     fn seems_foreign(&self, member: &Member) -> bool {
         if self.is_remembered(member) || member.is_up() || !member.has_readable_data() {
             return false;
@@ -84,11 +84,10 @@ impl ClusterState {
             let (own, theirs) = (&member.data, &other.data);
             theirs.is_related_to(&others[0].data) && is_apart(own, theirs) && is_apart(theirs, own)
         };
-        let has_witnesses = others.len() > 1 && others.iter().any(|other| other.has_agent());
         member.is_voter()
             && !others.iter().any(|other| other.is_unrelated())
             && (self.beside_each_writer(member, is_apart)
-                || has_witnesses && others.iter().all(agrees))
+                || others.len() > 1 && others.iter().all(agrees))
     }
 
     /// Returns the writes that a declaration has given up, once the disk of a dead member shows them.

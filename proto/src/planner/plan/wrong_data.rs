@@ -35,7 +35,11 @@ impl ClusterState {
         }
         let report = self.report();
         let strays = report.strays();
-        let strays = self.select(|member| strays.iter().any(|it| it.name == member.id));
+        let strays = self.select(|member| {
+            // A reading outlasts the process, and an older agent's member is compared only once it is down.
+            let may_run = member.is_up() || !member.is_held && self.is_remembered(member);
+            may_run && strays.iter().any(|it| it.name == member.id)
+        });
         let hold = |member: &&Member| {
             let reason = Reason::RunsOnWrongData(member.damage?.class);
             Some(Operation::Hold(member.id.clone(), Symptom::WrongData).because(reason))

@@ -217,7 +217,7 @@ impl Renderer {
                  its host:"
             ),
             Reason::WrongDisk { class, starts, is_held } => format!(
-                "The disk of {name} is {}. If its own volume still exists, nothing is lost: mount \
+                "The disk of {name} is {}. If its own volume is intact, nothing is lost: mount \
                  it{}{}:",
                 class.as_str().replace('-', " "),
                 match (starts, is_held) {
