@@ -52,7 +52,7 @@ pub(super) struct Clients {
     is_running: AtomicBool,
     /// The clients that have looked at `is_running`, and may be writing.
     busy: AtomicUsize,
-    /// The hosts whose disks are being prepared for a boot. A server that runs there is no member.
+    /// The hosts whose disks are being prepared. A server that runs there is no member.
     pub(super) unready: Mutex<BTreeSet<Host>>,
     keys: AtomicU64,
     /// The overwrites and deletes by their numbers, with those that are under way.

@@ -97,7 +97,9 @@ impl Site {
     /// prepared by `[test] create`.
     pub(crate) fn add_host(&self, member: Option<&str>, address_of: Option<Host>) -> Result<Host> {
         let host = self.add_machine(member, address_of)?;
+        self.clients.unready.blocking_lock().insert(host);
         self.prepare(host)?;
+        self.clients.unready.blocking_lock().remove(&host);
         Ok(host)
     }
 
