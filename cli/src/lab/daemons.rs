@@ -3,6 +3,7 @@
 use std::fmt;
 use std::fs::File;
 use std::io;
+use std::sync::atomic::Ordering::SeqCst;
 
 use quorate_proto::{file, shell};
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
@@ -102,7 +103,11 @@ impl Site {
 
     /// Shortens the daemon's timers and starts it, unless it runs. It is restarted after a failure.
     pub(crate) fn start_daemon(&self, host: Host, daemon: Daemon) -> Result<()> {
-        let shorten = if daemon == Daemon::Agent { timers::agent } else { timers::coordinator };
+        let shorten = match daemon {
+            Daemon::Agent if self.expires_early.load(SeqCst) => timers::early_agent,
+            Daemon::Agent => timers::agent,
+            Daemon::Coordinator => timers::coordinator,
+        };
         let config = self.edit(host, &daemon.config(), shorten)?;
         if let Some(name) = config.get("include").and_then(toml::Value::as_str) {
             self.edit(host, &format!("/etc/quorate/{daemon}/{name}"), timers::member)?;

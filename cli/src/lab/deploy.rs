@@ -1,6 +1,7 @@
 //! The installation of a deployment on the hosts, by the commands that a user would run.
 
 use std::fmt::Display;
+use std::sync::atomic::Ordering::SeqCst;
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -106,6 +107,7 @@ impl Site {
         flags: &[String],
         expires_early: bool,
     ) -> Result<()> {
+        self.expires_early.store(expires_early, SeqCst);
         self.init(members, coordinators, flags, expires_early)?;
         for (id, host) in (1..).zip(coordinators) {
             self.must(

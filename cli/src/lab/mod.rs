@@ -73,6 +73,8 @@ pub(crate) struct Site {
     rack: Mutex<Rack>,
     clients: Clients,
     logs: Logs,
+    /// Whether the charter lets decisions expire early.
+    expires_early: AtomicBool,
     is_closed: AtomicBool,
     sandbox: Sandbox,
 }
@@ -137,6 +139,7 @@ impl Lab {
                 rack: Mutex::default(),
                 clients: Clients::default(),
                 logs: Logs::create(&sandbox)?,
+                expires_early: AtomicBool::new(false),
                 is_closed: AtomicBool::new(false),
                 sandbox,
             });

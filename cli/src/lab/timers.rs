@@ -7,7 +7,9 @@ const MAX_AGE_MS: u64 = 8_000;
 /// The grace period, the veto window, and the quiet time after a storm.
 const WAIT_MS: u64 = 2_000;
 /// The start window of a decision that expires early.
-const START_MS: u64 = 45_000;
+const START_MS: u64 = 60_000;
+/// The deadline of an action in such a window. Only the rest of the window is left for a forensic copy.
+const EXECUTE_MS: u32 = 30_000;
 const FRESHNESS_MS: u32 = 8_000;
 /// How much sooner budgets recover. That of irreversible actions stays, because a second disaster on one
 /// day must be able to override it.
@@ -65,6 +67,13 @@ pub(super) fn agent(config: &mut Table) {
     member(config);
 }
 
+/// Changes `agent.toml` further, for decisions that expire early.
+pub(super) fn early_agent(config: &mut Table) {
+    agent(config);
+    config.entry("action").or_insert_with(|| Table::new().into());
+    set(config, "action", &[("execute_ms", EXECUTE_MS)]);
+}
+
 /// Changes the file that describes an agent's member.
 pub(super) fn member(config: &mut Table) {
     set(config, "member_process", &[("stable_ms", 2_000)]);
@@ -94,8 +103,8 @@ mod tests {
             assert_eq!(super::charter(before, false), format!("{after}\n"));
         }
         assert_eq!(
-            super::charter("class * local 1/3 2 0 0 60000", true),
-            "class * local 1/3 2 0 0 45000\n"
+            super::charter("class * local 1/3 2 0 0 600000", true),
+            "class * local 1/3 2 0 0 60000\n"
         );
     }
 }
