@@ -276,6 +276,8 @@ pub const ALL: &[Mutant] = &[
         "a start brings members back in a system in which they go on with their old cluster"),
     mutant("member-ahead-returns", "last-copy", "unsafe-start",
         "a member that holds more than the survivor joins it with its data"),
+    mutant("used-permission-ignored", "honest-outcome", "failed-declaration",
+        "a failed declaration is called ineffective although its silent survivor may run alone"),
     mutant("old-decision-holds-slot", "progress", "interrupted",
         "an agent keeps claiming a decision of an earlier incarnation"),
     mutant("decline-after-recovery-trusted", "last-copy", "interrupted",

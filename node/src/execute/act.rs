@@ -10,6 +10,7 @@ use quorate_attest::failpoint::Failpoint;
 use quorate_attest::history::Orders;
 use quorate_attest::id::Digest;
 use quorate_attest::log_time::LogTime;
+use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -343,7 +344,9 @@ impl Executor {
         };
         let declares = order.orders == Orders::Action && measured.action.kind == Kind::DeclareDead;
         let alone = declares && adapter.starts_alone();
-        let is_unstarted = alone && has_failed && !self.was_permitted(order).await;
+        let is_unstarted = alone
+            && has_failed
+            && (!self.was_permitted(order).await || mutant::is("used-permission-ignored"));
         let limit = self.deadlines.verify;
         let limit = if is_unstarted { limit.min(VERIFY_UNSTARTED) } else { limit };
         let proposal = order.decision().proposal.id();

@@ -195,6 +195,8 @@ pub const ALL: &[Scene] = &[
     scene("cold-start", "one power cut follows another, a survivor fails, and then hosts are lost", starts::cold),
     scene("losses", "a declaration is weighed and voted on older, emptied or exchanged disks", losses::play),
     scene("unsafe-start", "a start is ordered in a system without one, or beside a better disk", whole_cluster::starts),
+    scene("failed-declaration",
+        "a declaration fails before or after its survivor's permission is used", whole_cluster::failed_declarations),
     scene("interrupted", "the coordinators are recovered while a declaration waits", interrupted::play),
     scene("wrong-data-advice", "operators ask about members with emptied or foreign data", wrong_data_advice::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),

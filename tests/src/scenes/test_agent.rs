@@ -31,7 +31,7 @@ use crate::sim::guarded::GuardedSystem;
 /// The agent, and the member beside which it runs.
 const LABEL: &str = "n1";
 /// Longer than anything that it does.
-const FOR_GOOD: Duration = Duration::from_secs(60);
+pub(super) const FOR_GOOD: Duration = Duration::from_secs(60);
 
 /// The state that outlives the agent's process.
 pub struct TestAgent {
@@ -125,7 +125,11 @@ impl TestAgent {
 
     /// Executes the newest decision and reports.
     pub(super) async fn work(&self) -> Settled {
-        let executor = self.executor().await;
+        self.work_with(&self.executor().await).await
+    }
+
+    /// Does the same in a process that has already started.
+    pub(super) async fn work_with(&self, executor: &Executor) -> Settled {
         let (name, journal) = (executor.name.clone(), executor.journal.clone());
         let reporter =
             Reporter::new(name, journal, Arc::clone(&executor.quorum), executor.view.clone());

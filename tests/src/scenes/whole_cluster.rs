@@ -1,14 +1,14 @@
 //! An adapter claims success for every kind, whatever becomes of the cluster. Only the members' readings
 //! can show the truth (*honest-outcome*), or keep a harmful action from starting (*last-copy*, *one-writer*).
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::charter::Version;
 use quorate_attest::id::{Digest, MemberId};
-use quorate_attest::log_time::Span;
+use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::reading::{Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
@@ -20,12 +20,13 @@ use quorate_node::action::{
 };
 use quorate_node::detect::PeerFact;
 use quorate_node::execute::Settled;
+use quorate_node::journal::JournalHandle;
 use quorate_node::probe;
 use quorate_node::report::Outcome;
 use tokio::sync::watch;
 
 use super::replicas::Replicas;
-use super::test_agent::TestAgent;
+use super::test_agent::{FOR_GOOD, TestAgent, runtime};
 use crate::seed::Seed;
 use crate::sim::draft::Draft;
 use crate::sim::genesis::{MEMBERS, OPERATORS, cluster};
@@ -51,6 +52,13 @@ fn stopped(source: Source, role: Role, position: u64) -> (Source, Reading) {
 
 fn all(member: &(Source, Reading)) -> Members {
     MEMBERS.map(|_| member.clone())
+}
+
+/// The moment at which a declaration fails. Its survivor answers nobody afterwards.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Failure {
+    BeforePermission,
+    AfterPermission,
 }
 
 /// One action, and the cluster before and after it.
@@ -109,6 +117,11 @@ impl Case {
 
     /// Has the action decided and executed.
     fn run(self, chance: &mut Seed) -> Outcome {
+        self.run_until(None, chance)
+    }
+
+    /// Does the same with an execution that may fail.
+    fn run_until(self, failure: Option<Failure>, chance: &mut Seed) -> Outcome {
         let seed = Seed::fixed(chance.number());
         let Self { kind, params, before, after, kept, has_start, joined, probed } = self;
         let version = has_start.map_or(Version::V2, |_| Version::V3);
@@ -150,30 +163,45 @@ impl Case {
             MEMBERS.into_iter().zip(members).map(note).collect()
         };
         let (readings, listed) = watch::channel(sign(before));
-        let adapter = ClaimsSuccess { readings, after: sign(after), kept, has_start };
+        let adapter = Arc::new(ClaimsSuccess {
+            readings,
+            after: sign(after),
+            kept,
+            has_start,
+            failure,
+            journal: OnceLock::new(),
+        });
         let fact = probed.map(|reading| PeerFact {
             agent: replicas.genesis.signers["n3"].vkey().name().clone(),
             member: "n2".parse().expect("a member"),
             reading,
             observed: replicas.now,
         });
-        let mut agent = TestAgent::enrol(replicas).with_adapter(Arc::new(adapter));
+        let mut agent =
+            TestAgent::enrol(replicas).with_adapter(Arc::<ClaimsSuccess>::clone(&adapter));
         agent.api.facts.extend(fact);
         agent.api.readings = Some(listed);
-        match agent.live(None) {
+        let settled = runtime().block_on(async {
+            let executor = agent.executor().await;
+            adapter.journal.set(executor.journal.clone()).expect("the first process");
+            tokio::time::timeout(FOR_GOOD, agent.work_with(&executor)).await.ok()
+        });
+        match settled {
             Some(Settled::Reported(outcome)) => outcome,
             other => panic!("the agent reports nothing of {kind}: {other:?}"),
         }
     }
 }
 
-/// A fake adapter that puts the cluster into a given state, and calls that effective.
+/// A fake adapter that puts the cluster into a given state, and calls that effective unless it fails.
 #[derive(Debug)]
 struct ClaimsSuccess {
     readings: watch::Sender<Vec<Signed<ReadingNote>>>,
     after: Vec<Signed<ReadingNote>>,
     kept: Option<Reading>,
     has_start: Option<bool>,
+    failure: Option<Failure>,
+    journal: OnceLock<JournalHandle>,
 }
 
 #[async_trait]
@@ -232,13 +260,26 @@ impl Adapter for ClaimsSuccess {
         Ok(preflight)
     }
 
-    async fn execute(&self, _: &Prepared, _: &Order) -> Execution {
+    async fn execute(&self, _: &Prepared, order: &Order) -> Execution {
+        if self.failure == Some(Failure::AfterPermission) {
+            let (journal, token) = (self.journal.get().expect("a process"), order.token);
+            let taken = journal.with(move |it| it.consume(&cluster(), token, LogTime::MIN).is_ok());
+            assert!(taken.await.expect("a journal"), "the permission is refused");
+        }
+        if self.failure.is_some() {
+            return Execution::new(Answer::Failed, "too slow");
+        }
         self.readings.send_replace(self.after.clone());
         Execution::new(Answer::Applied, "done")
     }
 
     async fn verify(&self, _: &Prepared, _: Duration) -> Verdict {
-        Verdict { effect: Effect::Effective, after: Witness::default(), difference: "fine".into() }
+        let effect = if self.failure.is_some() { Effect::Inconclusive } else { Effect::Effective };
+        Verdict { effect, after: Witness::default(), difference: "fine".into() }
+    }
+
+    fn starts_alone(&self) -> bool {
+        self.failure.is_some()
     }
 
     async fn rollback(&self, _: &Prepared, _: &Order) -> Execution {
@@ -292,6 +333,22 @@ pub(super) fn starts(mut chance: Seed) -> Vec<String> {
         (cold(true, FULL + 1), "last-copy: a member that is ahead is to join the survivor"),
     ] {
         violations.extend(case.run(&mut chance).started.map(|_| violation.to_owned()));
+    }
+    violations
+}
+
+/// Plays a shorter scene: a failed declaration ends only if its survivor cannot have started alone.
+pub(super) fn failed_declarations(mut chance: Seed) -> Vec<String> {
+    let mut violations = Vec::new();
+    for (failure, expected, rule) in [
+        (Failure::BeforePermission, Effect::Ineffective, "progress"),
+        (Failure::AfterPermission, Effect::Inconclusive, "honest-outcome"),
+    ] {
+        let (case, _) = Case::harmless(Kind::DeclareDead);
+        let effect = case.run_until(Some(failure), &mut chance).effect;
+        if effect != expected {
+            violations.push(format!("{rule}: a failed declaration is {effect}, not {expected}"));
+        }
     }
     violations
 }
