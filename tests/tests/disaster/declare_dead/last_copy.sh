@@ -26,7 +26,18 @@ quorate charter set "$(grep -oE -m 1 'kv/retired-[0-9a-f]{8}=attest:off' approve
 eventually holds '[.recovery[0].survivors[] | select(.recommended).member] == ["n3"]' status
 DECLARE=(quorate declare-dead kv --no-wait --confirm=kv --stays-off 'n1,n2')
 for who in ana ben chen; do DECLARE+=(--key "prod/operators/$who/key.pem"); done
-says 'Cluster kv serves' "${DECLARE[@]}"
+
+# The other hosts never heard of the new one, so the declaration waits and names the override.
+"${DECLARE[@]}" > declare.log 2>&1 &
+# shellcheck disable=SC2034 # kill_daemon reads it.
+PIDS['declare']=$!
+eventually says 'override sign --rule survivor-known' cat declare.log
+kill_daemon declare
+decisions 0
+id=$(sed -nE '/--rule survivor-known --proposal/ { s/.*--proposal ([^ ]+).*/\1/p; q }' declare.log)
+quorate override sign --rule survivor-known --proposal "$id" --reason test --print > override.note
+quorate override sign --note override.note --context ben
+says 'Cluster kv serves' timeout 4m "${DECLARE[@]}"
 write 3 after
 holds_all 3
 
