@@ -2,16 +2,23 @@
 //!
 //! A killed process must find its port free again, so ports come from below the range that the
 //! kernel hands out to outgoing connections. No two blocks of a process overlap, and each process
-//! starts at a port that depends on its id.
+//! starts at a port that depends on its id. Processes also reserve their ports against each other, because
+//! those of a deployment in a power cut look free.
 
+use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
+use std::os::linux::net::SocketAddrExt as _;
+use std::os::unix::net::{SocketAddr, UnixDatagram};
+use std::sync::Mutex;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The first port that is tried.
 const LOWEST: u16 = 20_000;
 /// Below the kernel's range for outgoing connections, 32768.
 const HIGHEST: u16 = 32_000;
+/// The ports in one reservation, which costs a file descriptor.
+const GROUP: u16 = 100;
 
 /// The number of ports that this process has tried so far.
 static TAKEN: AtomicU32 = AtomicU32::new(0);
@@ -21,9 +28,14 @@ static TAKEN: AtomicU32 = AtomicU32::new(0);
 pub fn block(count: u16) -> u16 {
     let start = std::process::id().wrapping_mul(64);
     let next = || start.wrapping_add(TAKEN.fetch_add(count.into(), Ordering::Relaxed));
-    (0..(HIGHEST - LOWEST) / count)
-        .map(|_| ports_at(next(), count))
-        .find(|ports| ports.end <= HIGHEST && ports.clone().all(is_free))
+    let find = |is_usable: fn(u16) -> bool| {
+        (0..(HIGHEST - LOWEST) / count)
+            .map(|_| ports_at(next(), count))
+            .find(|ports| ports.end <= HIGHEST && ports.clone().all(is_usable))
+    };
+    find(|port| reserve(port) && is_free(port))
+        // A long run of tests may have reserved every group.
+        .or_else(|| find(is_free))
         .unwrap_or_else(|| panic!("no {count} free ports in a row between {LOWEST} and {HIGHEST}"))
         .start
 }
@@ -36,8 +48,28 @@ fn ports_at(position: u32, count: u16) -> Range<u16> {
     first..first + count
 }
 
+/// Reserves the group of `port` until this process ends. Returns false if another process has it.
+fn reserve(port: u16) -> bool {
+    static HELD: Mutex<BTreeMap<u16, UnixDatagram>> = Mutex::new(BTreeMap::new());
+    let (mut held, group) = (HELD.lock().expect("the reservations"), port / GROUP);
+    held.extend(lock(group).map(|socket| (group, socket)));
+    held.contains_key(&group)
+}
+
+/// An abstract socket's name belongs to one network namespace, as a port does.
+fn lock(group: u16) -> Option<UnixDatagram> {
+    let name = SocketAddr::from_abstract_name(format!("quorate-test-ports-{group}")).ok()?;
+    UnixDatagram::bind_addr(&name).ok()
+}
+
 fn is_free(port: u16) -> bool {
     TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()
+}
+
+#[test]
+fn a_block_stays_reserved_while_nothing_listens() {
+    let first = block(3);
+    assert!(lock(first / GROUP).is_none() && lock((first + 2) / GROUP).is_none());
 }
 
 #[test]
