@@ -5,12 +5,11 @@
 //! starts at a port that depends on its id. Processes also reserve their ports against each other, because
 //! those of a deployment in a power cut look free.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, TcpListener};
 use std::ops::Range;
 use std::os::linux::net::SocketAddrExt as _;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
-use std::sync::Mutex;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, Ordering};
 
 /// The first port that is tried.
@@ -48,12 +47,11 @@ fn ports_at(position: u32, count: u16) -> Range<u16> {
     first..first + count
 }
 
-/// Reserves the group of `port` until this process ends. Returns false if another process has it.
+/// Reserves the group of `port` until this process ends. Returns false if another process came first.
 fn reserve(port: u16) -> bool {
-    static HELD: Mutex<BTreeMap<u16, UnixDatagram>> = Mutex::new(BTreeMap::new());
-    let (mut held, group) = (HELD.lock().expect("the reservations"), port / GROUP);
-    held.extend(lock(group).map(|socket| (group, socket)));
-    held.contains_key(&group)
+    static HELD: [OnceLock<Option<UnixDatagram>>; (HIGHEST / GROUP) as usize] =
+        [const { OnceLock::new() }; _];
+    HELD[usize::from(port / GROUP)].get_or_init(|| lock(port / GROUP)).is_some()
 }
 
 /// An abstract socket's name belongs to one network namespace, as a port does.
