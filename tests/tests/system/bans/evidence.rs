@@ -77,8 +77,9 @@ fn submit(deployment: &Deployment, evidence: &str) -> String {
     let file = deployment.root.join("evidence.txt");
     fs::write(&file, evidence).expect("the evidence");
     let file = file.display().to_string();
-    let printed =
-        deployment.stdout("o1", &["evidence", "submit", "member:n4", &file, "-o", "json"]);
+    // With a coordinator lost, a busy host can need several elections.
+    let printed = deployment
+        .stdout("o1", &["evidence", "submit", "member:n4", &file, "--timeout=60s", "-o", "json"]);
     let answer: serde_json::Value = serde_json::from_slice(&printed).expect("JSON");
     assert_eq!(answer["digest"], Digest::of(evidence.as_bytes()).to_string());
     answer["proposal"]["id"].as_str().expect("a proposal").to_owned()

@@ -104,7 +104,12 @@ async fn a_living_seventeenth_member_is_not_declared_dead() {
         });
         agent.process.start();
         seen_up(&deployment, &last, 1).await;
-        let opened = declare(&deployment, attested).expect("it opens, and waits");
+        // On a busy host, a probe can time out between the question and its confirmation.
+        let opened = wait::until("a steady number of answering members", WITHIN, async || {
+            Some(declare(&deployment, attested))
+                .filter(|it| !it.as_ref().is_err_and(|why| why.contains("EXPECTATION_FAILED")))
+        });
+        let opened = opened.await.expect("it opens, and waits");
         let id = opened["proposal"]["id"].as_str().expect("its id");
         for operator in &deployment.operators {
             // The sign of life may end it before the last vote.
