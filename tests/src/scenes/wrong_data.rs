@@ -20,6 +20,16 @@ use crate::sim::gates::configure;
 
 const MEMORY: &str = include_str!("../../fixtures/reading-state-2/reading.state");
 const UNREADABLE: [&[u8]; 2] = [b"damaged", b"damaged"];
+/// The files of n2, which joined the cluster of [`KILLED`] at revision 9.
+const SECOND: [&[u8]; 2] = [
+    include_bytes!("../../../node/tests/fixtures/etcd/second.db"),
+    include_bytes!("../../../node/tests/fixtures/etcd/second.wal"),
+];
+/// The files of n1 after `force-new-cluster` has removed n2 again.
+const FORCED: [&[u8]; 2] = [
+    include_bytes!("../../../node/tests/fixtures/etcd/forced.db"),
+    include_bytes!("../../../node/tests/fixtures/etcd/forced.wal"),
+];
 
 /// The host of n1.
 struct Host {
@@ -28,6 +38,8 @@ struct Host {
     violations: Vec<String>,
     /// The event that the last refusal waits for.
     awaited: Option<Awaited>,
+    /// The term and index of a Raft snapshot that lies beside the store at the next start.
+    snapshot: Option<(u64, u64)>,
     /// The member's port, which stays closed.
     _port: TcpSocket,
 }
@@ -51,6 +63,7 @@ impl Host {
             clock: Clock::new(move || now),
             violations: Vec::new(),
             awaited: None,
+            snapshot: None,
             _port: port,
         }
     }
@@ -83,6 +96,9 @@ impl Host {
         if let Some([store, log]) = files {
             write(&data.join("member/snap/db"), store);
             write(&data.join("member/wal/0000000000000000-0000000000000000.wal"), log);
+        }
+        if let Some((term, index)) = self.snapshot.take() {
+            write(&data.join(format!("member/snap/{term:016x}-{index:016x}.snap")), b"");
         }
         let flag = format!("--data-dir={}", data.display());
         let launch = Launch::new(["etcd", &flag, "--initial-cluster-state", state], [], None);
@@ -119,6 +135,20 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         (Some(KILLED), None),
     ] {
         host.start(files, "existing", wrong);
+    }
+    // Without a record of its peers, a forced member is the survivor of a declaration.
+    host.start(Some(FORCED), "existing", None);
+    write(&host.config.data_dir.join("etcd-has-peers"), b"");
+    for (files, snapshot, flushed, wrong) in [
+        (FORCED, None, 4, Foreign),
+        (SECOND, None, 4, Foreign),
+        (KILLED, Some((2, 100)), 4, Foreign),
+        ([RESTORED[0], KILLED[1]], Some((1, 1)), 4, Foreign),
+        ([FORCED[0], KILLED[1]], None, 9, RolledBack),
+    ] {
+        host.remember(flushed, "");
+        host.snapshot = snapshot;
+        host.start(Some(files), "existing", Some(wrong));
     }
     host.remember(900, "");
     host.start(Some(KILLED), "existing", Some(RolledBack));

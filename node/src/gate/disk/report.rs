@@ -67,18 +67,18 @@ impl DiskReport {
 /// Describes a disk of this `class`, with the figures that are known.
 pub(super) fn fault(class: DiskClass, known: &KnownData, disk: Option<&Reading>) -> String {
     let held = known.mark.as_ref().and_then(|mark| mark.data.position);
+    let problem = disk.and_then(|disk| disk.problem.as_ref());
+    let detail = problem.map(|it| format!(" ({it})")).unwrap_or_default();
     match (class, held, disk.and_then(|disk| disk.position)) {
         (DiskClass::Emptied, Some(held), _) => {
             format!("its data is gone, although it had reached position {held}")
         }
         (DiskClass::Emptied, None, _) => "it has no data, and its cluster has run".to_owned(),
         (DiskClass::RolledBack, Some(held), Some(now)) if now < held => {
-            format!("its data is rolled back from position {held} to {now}")
+            format!("its data is rolled back from position {held} to {now}{detail}")
         }
         (DiskClass::RolledBack, ..) => "its data is rolled back".to_owned(),
         (DiskClass::Foreign, ..) => {
-            let problem = disk.and_then(|disk| disk.problem.as_ref());
-            let detail = problem.map(|it| format!(" ({it})")).unwrap_or_default();
             format!("its data is of another history than the cluster's{detail}")
         }
         (DiskClass::Intact | DiskClass::Unread, ..) => format!("its data is {class}"),

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
+use quorate_attest::mutant;
 use quorate_proto::foreign::etcd::Member;
 use quorate_proto::{blocking, file};
 
@@ -15,7 +16,7 @@ use super::{EtcdAdapter, wal};
 use crate::host::durable;
 
 /// An empty file in the agent's directory. It says that the member has served with others, and that no
-/// declaration has started it alone since.
+/// declaration or rejoin has started it since.
 const HAS_PEERS: &str = "etcd-has-peers";
 
 /// The reason why a disk counts as another history.
@@ -66,6 +67,7 @@ impl EtcdAdapter {
             // A running etcd may have taken the snapshot after the store was read.
             if stored.applied < index
                 && !received.exists()
+                && !mutant::is("stale-store-starts")
                 && self.store.summary().await.is_ok_and(|now| now.applied < index)
             {
                 return Some(STALE);
@@ -73,6 +75,7 @@ impl EtcdAdapter {
             // Only a restore has keys before the first leader.
             let is_restored = term == 1 && stored.applied == index && stored.revision > 1;
             if is_restored
+                && !mutant::is("mixed-disk-starts")
                 && (wal::start(folder).is_some_and(|start| !start.is_restored)
                     || log.writes > 0 && self.has_flushed_beyond(stored.revision))
             {
@@ -82,7 +85,10 @@ impl EtcdAdapter {
         // A joining member replays old changes of members before it is listed itself.
         let id = wal::member_id(folder)?;
         let owner = stored.members.iter().find(|member| member.id == id)?;
-        if log.is_forced && self.peers_file().is_some_and(|path| path.exists()) {
+        if log.is_forced
+            && !mutant::is("forced-disk-starts")
+            && self.peers_file().is_some_and(|path| path.exists())
+        {
             return Some(FORCED);
         }
         self.is_another(owner, &stored.members).await.then_some(COPIED)
@@ -96,7 +102,7 @@ impl EtcdAdapter {
 
     /// Returns whether this member is one of `members`, but not `owner`.
     async fn is_another(&self, owner: &Member, members: &[Member]) -> bool {
-        if owner.name == self.member {
+        if owner.name == self.member || mutant::is("copied-disk-starts") {
             return false;
         }
         let settings = self.settings().await;
@@ -134,7 +140,7 @@ impl EtcdAdapter {
         }
     }
 
-    /// Accepts the removal of the other members, which a declaration is about to force.
+    /// Accepts a forced removal of members: a declaration is about to write one, or a join to replay one.
     pub(super) fn forget_peers(&self) -> Result<(), String> {
         let Some(path) = self.peers_file().filter(|path| path.exists()) else { return Ok(()) };
         fs::remove_file(&path)

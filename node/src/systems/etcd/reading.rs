@@ -19,6 +19,7 @@ use tokio::time::Instant;
 use super::client::{CallFailed, Contact};
 use super::fault::Fault;
 use super::store::Summary;
+use super::wal::Unapplied;
 use super::{EtcdAdapter, POSITION, wal};
 use crate::action::{MemberReader, Preflight};
 
@@ -92,12 +93,16 @@ impl MemberReader for EtcdAdapter {
     }
 }
 
+const SHORT_LOG: &str = "its write-ahead log ends before its store; put its newest log back, rejoin \
+                         it, or rebuild it with `snapshot restore --skip-hash-check`";
+
 /// The result of reading the store and the write-ahead log.
 #[derive(Default)]
 struct DiskReading {
     reading: Reading,
     is_log_unreadable: bool,
-    fault: Option<Fault>,
+    /// The reason why the member cannot start alone on this disk.
+    fatal: Option<&'static str>,
 }
 
 impl EtcdAdapter {
@@ -105,7 +110,7 @@ impl EtcdAdapter {
         let Some(stored) = self.stored_data().await? else {
             let mut empty = Reading::at(Some(0));
             empty.role = Some(Role::Follower);
-            return Ok(DiskReading { reading: empty, is_log_unreadable: false, fault: None });
+            return Ok(DiskReading { reading: empty, is_log_unreadable: false, fatal: None });
         };
         let folder = self.wal_dir().await;
         let (path, applied) = (folder.clone(), stored.applied);
@@ -118,7 +123,17 @@ impl EtcdAdapter {
             Ok(log) => Box::pin(self.fault(&stored, &folder, log)).await,
             Err(_) => None,
         };
+        let mut fatal = None;
         match log {
+            // A member votes with its log, so it protects only the writes that the log holds.
+            Ok(Unapplied { missing: missing @ 1.., .. })
+                if fault.is_none() && !mutant::is("older-log-starts") =>
+            {
+                reading.position = reading.position.map(|at| at.saturating_sub(missing).max(1));
+                reading.problem = Some(SHORT_LOG.to_owned());
+                // After a start alone, the store would skip the entries that reuse those indexes.
+                fatal = Some(SHORT_LOG);
+            }
             Ok(log) => {
                 // A permission or an alarm can make etcd refuse a committed write.
                 let all_apply = stored.administrators.is_none() && stored.alarms.is_empty();
@@ -145,15 +160,16 @@ impl EtcdAdapter {
             reading.forks.clear();
             reading.problem = Some(text.to_owned());
             if !can_survive {
+                fatal = Some(text);
                 reading.position = u64::try_from(stored.revision).ok();
             }
         }
-        Ok(DiskReading { reading, is_log_unreadable, fault })
+        Ok(DiskReading { reading, is_log_unreadable, fatal })
     }
 
     /// Returns the fault that rules out a start alone on this disk, if it has one.
-    pub(super) async fn fatal_fault(&self) -> Option<Fault> {
-        self.disk_reading().await.ok()?.fault.filter(|fault| !fault.can_survive)
+    pub(super) async fn fatal_fault(&self) -> Option<&'static str> {
+        self.disk_reading().await.ok()?.fatal
     }
 
     /// Reads how the running member's log began.

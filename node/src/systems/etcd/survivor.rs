@@ -347,7 +347,7 @@ impl EtcdAdapter {
         if own.served.is_err()
             && let Some(fault) = Box::pin(self.fatal_fault()).await
         {
-            return Err(format!("{} cannot be the survivor: {}", self.member, fault.text));
+            return Err(format!("{} cannot be the survivor: {fault}", self.member));
         }
         let id = super::wal::member_id(&self.wal_dir().await);
         match (&own.stored, &own.served) {

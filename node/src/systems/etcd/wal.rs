@@ -124,7 +124,7 @@ enum Change {
     LeaseGrant,
 }
 
-/// The writes in a log that its member's store lacks.
+/// The difference between a log and its member's store.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub(super) struct Unapplied {
     /// The entries that may add a revision.
@@ -133,6 +133,8 @@ pub(super) struct Unapplied {
     pub(super) committed_puts: u64,
     /// Whether `force-new-cluster` made the last change of members, applied or not.
     pub(super) is_forced: bool,
+    /// The entries that the store has applied and the log lacks.
+    pub(super) missing: u64,
 }
 
 #[derive(Clone, Copy, PartialEq, prost::Message)]
@@ -266,6 +268,7 @@ pub(super) fn beyond(folder: &Path, applied: u64) -> io::Result<Unapplied> {
         writes: first_index.saturating_sub(next),
         committed_puts: 0,
         is_forced: tail.is_forced,
+        missing: applied.saturating_sub(tail.last_index),
     };
     for (index, change) in tail.changes.range(next..) {
         found.writes = found.writes.saturating_add((*change != Change::LeaseGrant).into());
@@ -434,7 +437,11 @@ mod tests {
         let log = log(&[]);
         for (applied, writes, committed_puts) in [(2, 5, 1), (4, 3, 1), (5, 2, 0), (7, 0, 0)] {
             let found = beyond(log.path(), applied).expect("a log");
-            assert_eq!(found, Unapplied { writes, committed_puts, is_forced: false }, "{applied}");
+            assert_eq!(
+                found,
+                Unapplied { writes, committed_puts, ..Unapplied::default() },
+                "{applied}"
+            );
         }
     }
 

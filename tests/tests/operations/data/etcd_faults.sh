@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Four disks with the cluster's own id on which a member must not start, and the ways on from them.
+# Five disks with the cluster's own id on which a member must not start, and the ways on from them.
 
 DATA=prod/agent-n3/member/member
 DECLARATION=(declare-dead --survivor n3 --dead n1=stop --dead n2=stop --accept-loss unrelated)
@@ -18,16 +18,23 @@ etcd_at 1 snapshot save snapshot.db
 eventually test -e prod/agent-n3/data/etcd-has-peers
 kill_member 3
 cp "$DATA/snap/db" old.db
+cp -a "$DATA/wal" old.wal
 write 1 later
 by_hand --snapshot-count=5
 for n in 1 2 3 4 5 6 7; do write 3 "more/$n"; done
 eventually has_snapshot
+eventually grep -qE '^mark( [0-9]+){4} [0-9]{2,} ' prod/agent-n3/data/reading.state
 for n in 1 2 3; do kill_member "$n"; done
 for n in 1 2; do quorate agent hold --config "$(config "$n")" --reason test --wait; done
 cp -a "$DATA" own
 
 put_in prod/agent-n2/member/member
 refused "another member's data" start_member 3
+
+put_in own
+cp old.wal/*.wal "$DATA/wal"
+refused 'log ends before its store' start_member 3
+eventually refused 'cannot be the survivor' quorate proposal create "${DECLARATION[@]}" --reason test
 
 put_in own
 cp old.db "$DATA/snap/db"

@@ -62,6 +62,7 @@ impl Joiner {
         end: Instant,
     ) -> Result<(), String> {
         self.clear(site).await?;
+        self.etcd.forget_peers()?;
         open_gate(&self.gate, &prepared.action, order.token)
             .map_err(|error| site.failed(&error))?;
         for Member { id, .. } in stale {
