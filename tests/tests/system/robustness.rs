@@ -52,7 +52,9 @@ fn a_released_binary_knows_no_failpoint() {
     if !binary::is_optimised() {
         return eprintln!("robustness: LEFT OUT, {} names no optimised quorate", binary::VARIABLE);
     }
-    let names = Failpoint::ALL.iter().map(|point| format!("{point:?}"));
+    // openraft has a notification of the same name.
+    let own = Failpoint::ALL.iter().filter(|point| **point != Failpoint::LogPurged);
+    let names = own.map(|point| format!("{point:?}"));
     let names: Vec<String> = names.chain(["QUORATE_FAILPOINTS".to_owned()]).collect();
     let text = |path: &Path| {
         let bytes = std::fs::read(path).expect("the binary");

@@ -7,7 +7,7 @@ use std::path::Path;
 use quorate_proto::pb::v1::{DecisionState, ListFactsRequest};
 use quorate_tests::deployment::{Adapter, Options, SafetyWaits};
 use quorate_tests::etcd_stage::{Stage, WITHIN};
-use quorate_tests::process::code_of;
+use quorate_tests::process::{Process, code_of};
 use quorate_tests::{binary, etcd, settings, wait};
 
 fn words(line: &str) -> Vec<String> {
@@ -102,9 +102,16 @@ async fn a_failed_join_is_undone_and_a_new_host_replaces_the_lost_one() {
     let declines = || agent.log_text().contains("has-data");
     wait::until_true("the automatic restart is declined", WITHIN, declines).await;
     assert!(!seat.data.exists(), "automation has started nothing");
-    // Its service manager runs the first start command. The cluster turns that start away, which
-    // leaves an empty database behind.
-    let member = &mut stage.deployment.members.get_mut("n3").expect("n3").process;
+    // Its service manager runs the first start command, which the gate holds back.
+    let gated = &mut stage.deployment.members.get_mut("n3").expect("n3").process;
+    gated.start();
+    let is_held = || gated.log_text().contains("could found a second cluster");
+    wait::until_true("the gate's refusal", WITHIN, is_held).await;
+    gated.kill();
+    // Outside the gate, the cluster turns that start away, which leaves an empty database behind.
+    let seats = ["n1", "n2", "n3"].map(|name| stage.deployment.seat(name));
+    let log = stage.deployment.root.join("by-hand.log");
+    let mut member = Process::of("n3 by hand", &seat.command(&seats, "new"), log);
     wait::until("etcd has tried to start", WITHIN, async || {
         member.start();
         member.ended(WITHIN).await;
