@@ -31,6 +31,8 @@ write_key saved
 redis_at 1 save
 write_key unsaved
 written=$(offset)
+# A write that no reading shows yet would count as unknown.
+eventually member 1 "(.position | tonumber) >= $written"
 back_up 1
 [ "$(awk '$1 == "position" { print $2 }' said)" -lt "$written" ]
 says 'loss [1-9]' quorate proposal create restore-backup member:n1 --param "backup=$BACKUP" --reason test --dry-run
