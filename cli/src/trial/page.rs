@@ -147,9 +147,14 @@ impl Page {
 
     /// Returns whether the page says that the data of `member` is not intact.
     pub(super) fn shows_wrong_data(&self, member: &str) -> bool {
-        let mut classes = self.recovery.iter().filter_map(|it| it.disks.get(member));
         self.shows_no_data(member)
-            || classes.any(|class| ["emptied", "rolled-back", "foreign"].contains(&class.as_str()))
+            || self.shows_disk(member, &["emptied", "rolled-back", "foreign"])
+    }
+
+    /// Returns whether the page gives the disk of `member` one of `classes`.
+    pub(super) fn shows_disk(&self, member: &str, classes: &[&str]) -> bool {
+        let mut shown = self.recovery.iter().filter_map(|it| it.disks.get(member));
+        shown.any(|class| classes.contains(&class.as_str()))
     }
 
     /// Returns whether the page describes the present data of `member`.

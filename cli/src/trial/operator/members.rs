@@ -32,6 +32,8 @@ pub(super) struct Notes {
     pub is_held: bool,
     first_start: Option<Instant>,
     failing_since: Option<Instant>,
+    /// The number of accepted proposals to end its isolation. Each one tries a start.
+    unisolations: u32,
 }
 
 impl Notes {
@@ -47,8 +49,12 @@ impl Notes {
 
     /// Returns whether the data of `member` seems lost or damaged, and has not been replaced yet.
     pub(super) fn needs_copy(self, page: &Page, member: &str) -> bool {
+        // A readable disk must come back without a copy, or a broken rewind would pass.
+        let stays_isolated = self.unisolations > 1 && page.shows_disk(member, &["unread"]);
         self.lacks_data(page, member)
-            || (self.has_data.is_none() && self.is_given_up() && !self.was_running)
+            || (self.has_data.is_none()
+                && (self.is_given_up() || stays_isolated)
+                && !self.was_running)
     }
 }
 
@@ -127,7 +133,10 @@ impl Operator<'_, '_> {
             // Its agent moves the data, which no longer counts as a copy.
             self.note_blank(host);
         }
-        self.attempt(Host::WORKSTATION, &step.command, Some(Part::Join))?;
+        let accepted = self.attempt(Host::WORKSTATION, &step.command, Some(Part::Join))?;
+        if accepted.is_some() && step.operation == Operation::Unisolate {
+            self.notes.entry(host).or_default().unisolations += 1;
+        }
         Ok(true)
     }
 
