@@ -303,10 +303,21 @@ fn automation_does_not_restart_a_standby_without_data() {
     let site = Site::start();
     // The server ends by itself within a minute, once it misses its lock file.
     std::fs::remove_dir_all(site.path("quorate/agent-n3/member")).expect("the data directory");
-    site.wait("the restart is declined", || {
-        site.guarded.deployment.agent_log("n3").contains("holds no data")
+    site.wait("status names the cause and the copy", || {
+        let said = site.quorate("status").1;
+        ["✖ down", "The disk of n3 is emptied", "setup-member.sh"]
+            .iter()
+            .all(|it| said.contains(it))
     });
-    site.wait("status names the copy", || site.quorate("status").1.contains("setup-member.sh"));
+    // Automation restarts a crashed member in half of this time.
+    std::thread::sleep(std::time::Duration::from_secs(30));
+    let list = site.guarded.deployment.json(&["decision", "list"]);
+    // Nobody proposes a restart if the agent remembers the data. Otherwise its executor declines.
+    for decision in list["decisions"].as_array().expect("decisions") {
+        assert_eq!(decision["state"], "DECISION_STATE_NONE", "{decision}");
+        assert!(decision["cause"].to_string().contains("holds no data"), "{decision}");
+    }
+    assert!(!site.path("quorate/agent-n3/member").exists());
 }
 
 #[test]
