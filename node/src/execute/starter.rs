@@ -40,6 +40,11 @@ const LINGER: Duration = Duration::from_secs(10);
 const FOLLOW_PAUSE: Duration = Duration::from_secs(5);
 /// The most such attempts. Automatic restarts and operators take over from there.
 const FOLLOW_ATTEMPTS: u32 = 12;
+/// The most members that join at once. A third may get a donor that entered the cluster together with
+/// it, and on Galera that transfer fails.
+const JOINING_MAX: usize = 2;
+/// The longest wait for earlier members, which may never join.
+const TURN_MAX: Duration = Duration::from_secs(60);
 
 /// The task that holds, releases and starts the member around a first or cold start.
 pub(crate) struct Starter {
@@ -60,6 +65,8 @@ struct Following {
     start: Option<ProposalId>,
     /// The leaf of its decision, once that was needed and fetched.
     leaf: Option<LeafIndex>,
+    /// The time at which the cluster was first seen to serve.
+    serving_since: Option<Instant>,
     attempts: u32,
     /// The end of the last attempt, and whether it succeeded.
     last: Option<(Instant, bool)>,
@@ -212,6 +219,17 @@ impl Starter {
         Ok(self.journal.with(write).await??)
     }
 
+    /// Returns whether the cluster serves and it is the member's turn to join, by the order of the names.
+    async fn is_due(&mut self, history: &History, start: &ClusterStart) -> bool {
+        let all = self.readings.fetch(history).await.ok();
+        let Some(all) = all.filter(|all| all.serves() == Some(true)) else { return false };
+        let earlier = start.returning.iter().filter(|member| **member < self.member);
+        let notes = earlier.filter_map(|member| all.renewed(member));
+        let joining = notes.filter(|note| note.reading.participating != Some(true)).count();
+        let since = self.following.serving_since.get_or_insert_with(Instant::now);
+        joining < JOINING_MAX || since.elapsed() >= TURN_MAX
+    }
+
     /// Starts the member if an effective start has brought it back, and it has not participated since.
     async fn follow(&mut self, history: &History) {
         let Readings { name, cluster, .. } = &self.readings;
@@ -244,7 +262,7 @@ impl Starter {
             || slot.is_some_and(|slot| slot.executors.contains(name));
         if waits
             || last.is_some_and(|(_, is_ok)| is_ok) && !self.adapters.is_member_stopped().await
-            || self.cluster_serves(history).await != Some(true)
+            || !self.is_due(history, start).await
         {
             return;
         }

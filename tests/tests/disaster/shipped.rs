@@ -118,6 +118,13 @@ fn galera_keeps_every_write_when_operators_follow_the_page_for_two_lost_hosts() 
 
 #[test]
 #[ignore = "needs MariaDB and Galera"]
+fn five_galera_members_found_their_cluster() {
+    let (code, report) = test(&["galera", "--steps", "shared-five, doctor"]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
+}
+
+#[test]
+#[ignore = "needs MariaDB and Galera"]
 fn galera_loses_no_write_to_a_majority_of_older_disks() {
     let (code, report) = test(&["galera", "--steps", "dedicated, older n1 n2, recover"]);
     assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
