@@ -312,7 +312,7 @@ fn automation_does_not_restart_a_standby_without_data() {
     // Automation restarts a crashed member in half of this time.
     std::thread::sleep(std::time::Duration::from_secs(30));
     let list = site.guarded.deployment.json(&["decision", "list"]);
-    // Nobody proposes a restart if the agent remembers the data. Otherwise its executor declines.
+    // Agents propose no restart if n3 has a recorded position. Without one, the agent of n3 declines it.
     for decision in list["decisions"].as_array().expect("decisions") {
         assert_eq!(decision["state"], "DECISION_STATE_NONE", "{decision}");
         assert!(decision["cause"].to_string().contains("holds no data"), "{decision}");
