@@ -91,6 +91,13 @@ impl Sample {
             })
     }
 
+    /// Returns whether the member has neither worked nor been seen waiting since `before`. One whose
+    /// processes are hidden may be waiting. This call blocks.
+    pub(crate) fn is_idle_since(&self, before: &Self) -> bool {
+        let rests = |it: &Self| !it.processes.is_empty() && !it.is_waiting;
+        rests(self) && rests(before) && !self.has_worked_since(before)
+    }
+
     /// Returns whether a process that is younger than `age` listens on a port besides the `probed` ones.
     pub(crate) fn listens_elsewhere(&self, age: Duration, probed: &[u16]) -> bool {
         let is_open = |it: &Running| procfs::listens_at(it.pid, &|at| probed.contains(&at.port()));
@@ -214,6 +221,16 @@ mod tests {
             fs::write(path, content).unwrap();
             assert_eq!(take().has_worked_since(&before), is_work, "{name}");
         }
+    }
+
+    #[test]
+    fn a_member_that_waits_for_its_disk_or_is_hidden_is_not_idle() {
+        let own = procfs::alive(i32::try_from(std::process::id()).unwrap()).unwrap();
+        let fake = |is_waiting| Sample { processes: vec![own], is_waiting, ..Sample::default() };
+        assert!(fake(false).is_idle_since(&fake(false)));
+        assert!(!fake(true).is_idle_since(&fake(false)));
+        assert!(!fake(false).is_idle_since(&fake(true)));
+        assert!(!Sample::default().is_idle_since(&Sample::default()));
     }
 
     #[tokio::test]

@@ -49,6 +49,8 @@ struct StandIn {
     believes: ClusterView,
     /// How many keys it lost since it was first asked.
     lost: Arc<AtomicI64>,
+    /// Whether a status waits for ever, as it does behind a locked store.
+    is_blocked: bool,
 }
 
 fn header() -> Option<pb::ResponseHeader> {
@@ -120,7 +122,15 @@ impl Maintenance for StandIn {
         Ok(Response::new(pb::AlarmResponse { header: header(), alarms: Vec::new() }))
     }
 
-    async fn status(&self, _: Request<pb::StatusRequest>) -> RpcResult<pb::StatusResponse> {
+    async fn status(&self, request: Request<pb::StatusRequest>) -> RpcResult<pb::StatusResponse> {
+        if self.is_blocked {
+            if self.believes == ClusterView::NoLeader
+                && request.metadata().contains_key("hasleader")
+            {
+                return Err(Status::unavailable("etcdserver: no leader"));
+            }
+            std::future::pending::<()>().await;
+        }
         let status = pb::StatusResponse {
             header: header(),
             leader: u64::from(self.believes != ClusterView::NoLeader),
@@ -212,6 +222,49 @@ async fn a_removal_that_changes_nothing_is_ineffective_and_lost_keys_are_harmful
     stand_in.lost.store(1, Ordering::SeqCst);
     let verdict = adapter.verify(&prepared, Duration::ZERO).await;
     assert_eq!(verdict.effect, Effect::Harmful, "{verdict:?}");
+}
+
+/// The member's process is a fake too: a `sleep` that locks a real store.
+#[tokio::test]
+async fn a_blocked_store_is_fatal_only_with_peers_and_an_idle_disk() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let snap = dir.path().join("member/snap");
+    std::fs::create_dir_all(&snap).expect("a folder");
+    std::fs::write(snap.join("db"), include_bytes!("../fixtures/etcd/killed.db")).expect("a store");
+    let blocked = async |believes: ClusterView| {
+        let address = serve(StandIn { believes, is_blocked: true, ..StandIn::default() }).await;
+        let config = EtcdConfig {
+            url: format!("http://{address}"),
+            data_dir: dir.path().to_owned(),
+            forensic_dir: "/nonexistent/forensic".into(),
+            peers: BTreeMap::new(),
+        };
+        EtcdAdapter::new("n1", config, None, Permits::default()).expect("an adapter")
+    };
+    let cause = async |adapter: &EtcdAdapter| {
+        let reading = adapter.roles().reader.expect("a reader").read_running(SOON / 2).await;
+        let trouble = reading.expect("a reading").trouble.expect("a trouble");
+        assert_eq!(trouble.is_fatal, trouble.cause.as_str() == "deadlocked");
+        trouble.cause.to_string()
+    };
+    let mut flock = tokio::process::Command::new("flock");
+    flock.arg("--no-fork").arg(snap.join("db")).args(["sleep", "300"]).kill_on_drop(true);
+    flock.stdout(std::process::Stdio::null()).stderr(std::process::Stdio::null());
+    let _member = flock.spawn().expect("flock runs");
+
+    let without_peers = blocked(ClusterView::NoLeader).await;
+    for _ in 0..3 {
+        assert_eq!(cause(&without_peers).await, "busy");
+    }
+    let adapter = blocked(ClusterView::Leads).await;
+    assert_eq!(cause(&adapter).await, "busy", "one sample proves nothing");
+    assert_eq!(cause(&adapter).await, "deadlocked");
+    std::fs::write(snap.join("1.snap"), [0_u8]).expect("a file");
+    assert_eq!(cause(&adapter).await, "busy");
+    std::fs::write(snap.join("db.tmp.1"), [0_u8]).expect("a file");
+    for _ in 0..2 {
+        assert_eq!(cause(&adapter).await, "defragmenting");
+    }
 }
 
 #[tokio::test]

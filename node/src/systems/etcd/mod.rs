@@ -13,7 +13,7 @@
 //!   other members join the survivor.
 //! * [`snapshot`], [`restore`]: backups, and the declaration that starts the survivor on one.
 //! * [`reading`], [`lineage`]: the member's readings, and the forks of its history. [`fault`]: wrong disks.
-//! * [`trouble`], [`etcdctl`]: why a member is out, and the cures. [`voters`]: its member list.
+//! * [`trouble`], [`idle`], [`etcdctl`]: why a member is out, and the cures. [`voters`]: its member list.
 //! * [`member`]: membership and leadership changes. [`roster`]: their calls.
 
 mod act;
@@ -23,6 +23,7 @@ mod container;
 mod declare;
 mod etcdctl;
 mod fault;
+mod idle;
 pub(super) mod init;
 mod intact;
 mod join;
@@ -128,6 +129,7 @@ pub struct EtcdAdapter {
     /// search of the log that recorded nothing.
     noting_peers: Arc<tokio::sync::Mutex<Option<std::time::Instant>>>,
     listed: Arc<watch::Sender<Option<voters::Listed>>>,
+    idle: idle::IdleWatch,
     etcdctl: etcdctl::Etcdctl,
     /// Whether the start command is checked. The caller of [`Self::new`] answers for its own.
     checks_command: bool,
@@ -182,6 +184,7 @@ impl EtcdAdapter {
             polled_log: Arc::default(),
             noting_peers: Arc::default(),
             listed: Arc::default(),
+            idle: idle::IdleWatch::default(),
             etcdctl: etcdctl::Etcdctl::default(),
             lineage: Lineage::default(),
             checks_command: false,

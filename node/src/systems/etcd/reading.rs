@@ -326,7 +326,7 @@ impl EtcdAdapter {
         let last = self.lineage.last().filter(|last| last.history == reading.history);
         reading.position = reading.position.max(last.and_then(|last| last.position));
         reading.participating = Some(false);
-        reading.trouble = self.blocked_store().await.map(Box::new);
+        reading.trouble = Box::pin(self.blocked_store()).await.map(Box::new);
         let silent = "it accepts connections and answers none; it waits for a quorum, or hangs";
         reading.problem = Some(reading.trouble.as_deref().map_or(silent.to_owned(), sentence));
         Ok(reading)

@@ -116,6 +116,14 @@ impl EtcdAdapter {
         if self.store.is_being_rewritten().await {
             return Trouble::new("defragmenting", "it is defragmenting", "wait until that ends");
         }
+        let is_idle = self.idle.is_idle(&self.copies.data_dir, self.agent_dir.as_deref(), ASK);
+        if is_idle.await && Box::pin(self.missing_peers()).await.is_none() {
+            let detail = "its store does not answer, although its disk is idle";
+            let mut trouble = Trouble::new("deadlocked", detail, "restart it if that lasts")?;
+            // It passes its probe, so it counts as hung only once a fatal trouble has lasted.
+            trouble.is_fatal = true;
+            return Some(trouble);
+        }
         let cure = "check its disk's latency, and restart it only if that disk is idle";
         Trouble::new(cause::BUSY, "it answers, but waits for its store", cure)
     }
