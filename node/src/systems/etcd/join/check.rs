@@ -17,6 +17,7 @@ use crate::action::{Action, ConditionResult, Precondition, Preflight};
 use crate::host::place::{entries, resolved};
 use crate::host::{GateConfig, Place};
 use crate::remediations::declare::readmit::place_conditions;
+use crate::toolkit::forensic;
 
 const NO_OTHER_LEARNER: &str = "no-other-learner";
 /// The usual duration of a join without its transfer, including etcd's health interval.
@@ -196,6 +197,5 @@ impl JoinChecks<'_> {
 /// Returns the free space of the volume on which the data directory lies, or will.
 fn free_bytes(gate: &GateConfig) -> Option<u64> {
     let directory = resolved(gate.directory.as_ref()?);
-    let volume = directory.ancestors().find_map(|path| rustix::fs::statvfs(path).ok())?;
-    Some(volume.f_bavail.saturating_mul(volume.f_frsize))
+    directory.ancestors().find_map(|path| forensic::free_bytes(path).ok())
 }
