@@ -9,6 +9,7 @@ use super::site::Site;
 
 const SWITCHOVER: &str = "member:n1 --playbook quorate/agent-n1/playbooks/s43-switchover.toml";
 
+/// The primary's agent still reports, so a failover begins only after 60 s.
 fn cut_off_standbys(site: &Site) {
     let links = [1, 2].map(|at| (End::Machine(0), End::Machine(at)));
     site.hosts().network.lose_all(&links).expect("nftables");
@@ -22,7 +23,7 @@ fn pause_receivers(site: &Site) -> [String; 2] {
 }
 
 #[test]
-#[ignore = "needs root, PostgreSQL, fence-agents and nftables; about 2 min"]
+#[ignore = "needs root, PostgreSQL, fence-agents and nftables; about 3 min"]
 fn an_archiver_of_wal_confirms_no_commit() {
     let site = Site::start();
     let (program, source) = (Hosts::program("pg_receivewal"), site.hosts().connection(&[0]));
@@ -38,7 +39,7 @@ fn an_archiver_of_wal_confirms_no_commit() {
 }
 
 #[test]
-#[ignore = "needs root, PostgreSQL, fence-agents and nftables; about 2 min"]
+#[ignore = "needs root, PostgreSQL, fence-agents and nftables; about 3 min"]
 fn a_set_with_a_wildcard_fails_over_unattended_while_commits_wait() {
     let site = Site::start();
     (0..3).for_each(|at| site.set(at, "synchronous_standby_names", "ANY 1 (*)"));

@@ -187,6 +187,10 @@ impl Site {
 
     /// Starts a host's agent again, but not its member.
     pub(super) fn boot(&mut self, at: u8) {
+        // A fake boot keeps the kernel's boot id, so an earlier stop by hand would still count.
+        let run = format!("quorate/agent-{}/data/member.run", MEMBERS[usize::from(at)]);
+        std::fs::write(self.path(&run), "quorate-member-run/v1\nanother boot\nrunning\n")
+            .expect("a file");
         self.sample(at);
         self.guarded.start_agent(at);
     }
