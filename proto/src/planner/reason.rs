@@ -34,6 +34,7 @@ pub enum Situation {
 pub enum Reason {
     // A member's health, and the system's own member list.
     Cure { detail: String, cure: String },
+    CureFails { to_hold: Vec<MemberId> },
     Runs,
     StoppedByHand,
     Unguarded,

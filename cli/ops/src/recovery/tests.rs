@@ -14,7 +14,7 @@ use std::fmt::Debug;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_proto::planner::plan;
+use quorate_proto::planner::{Reason, plan};
 
 use self::scene::Scene;
 
@@ -73,6 +73,21 @@ fn the_commands_conclude_what_the_golden_scripts_say() {
                 at + 1
             );
         }
+    }
+}
+
+#[test]
+fn a_step_follows_the_cures_and_stops_members_only_where_that_can_help() {
+    for (system, cause, held) in
+        [(DECLARES, "busy", 3), (DECLARES, "login-refused", 0), (RESEATS, "busy", 0)]
+    {
+        let text = format!(
+            "up no-answer 9, up no-answer 9, up no-answer 9; all is=alive cause={cause}; \
+             verdict unknown no-reports; system {system}"
+        );
+        let last = plan(&Scene::parse(&text).state()).unwrap().steps.pop().unwrap();
+        let Reason::CureFails { to_hold } = last.reason else { panic!("> {text}") };
+        assert_eq!(to_hold.len(), held, "> {text}");
     }
 }
 

@@ -5,7 +5,8 @@ use quorate_attest::reading::health::{MemberCondition, Trouble, cause};
 use super::{RecoveryPlan, look_again};
 use crate::planner::member::{Member, ids};
 use crate::planner::reason::{Caution, Reason, Situation};
-use crate::planner::state::ClusterState;
+use crate::planner::service::Service;
+use crate::planner::state::{ClusterState, Strategy};
 use crate::planner::step::{Operation, PlannedStep, When};
 
 /// Returns whether `step` stops a member, or gives up data or a host.
@@ -138,6 +139,17 @@ impl ClusterState {
             let about = step.operation.member();
             !(guesses && curable.iter().any(|(member, _)| about.is_none_or(|id| *id == member.id)))
         });
+        let has_only_cures =
+            plan.steps.is_empty() && !curable.is_empty() && self.service() != Service::Serves;
+        let way_on = has_only_cures.then(|| {
+            // A member of a system that reseats may lose its data at a stop.
+            let may_hold = matches!(self.strategy(), Some(Strategy::Declaration))
+                && !self.answers.system.reseats
+                && !lacks_access;
+            let running = curable.iter().filter(|(member, _)| may_hold && member.runs());
+            let to_hold = running.map(|(member, _)| member.id.clone()).collect();
+            look_again(None, Reason::CureFails { to_hold }).when(When::Otherwise)
+        });
         // The cure of a running member cannot make up for absent ones, and may need their quorum.
         let (later, first): (Vec<_>, Vec<_>) =
             curable.into_iter().partition(|(member, _)| needs_starts && member.runs());
@@ -149,5 +161,6 @@ impl ClusterState {
         for (at, cures) in [(drastic, later), (0, first)] {
             plan.steps.splice(at..at, cures.into_iter().map(|(member, it)| cure(member, it)));
         }
+        plan.steps.extend(way_on);
     }
 }

@@ -180,6 +180,15 @@ impl Renderer {
             Reason::Cure { detail, cure } => {
                 format!("{name}: {detail}. To cure that, {cure}. Then look again:")
             }
+            Reason::CureFails { to_hold } if to_hold.is_empty() => String::from(
+                "If that fails, keep the members running. Read their logs, run `quorate doctor` on \
+                 their hosts, and remove the cause that these name. Then look again:",
+            ),
+            Reason::CureFails { to_hold } => format!(
+                "Only if that fails, clients cannot write and the logs show no progress, stop {} \
+                 with `quorate agent hold` on each host. This then shows the further steps:",
+                names(to_hold)
+            ),
             Reason::Runs => format!(
                 "{name} runs, so give it time. Read its log, check that the other hosts reach it, \
                  and look again:"
