@@ -11,11 +11,12 @@ use quorate_attest::{
     proposal::Proposal,
     remediation::Kind,
     shell,
+    start::STARTING_FACT,
 };
 use quorate_core::{Ledger, notify::Event};
 use quorate_store::LeavesView;
 
-use super::Inputs;
+use super::{Inputs, alarms::LastReported};
 use crate::notify::{
     event::{self, Topic, with},
     outbox::GIVE_UP_AFTER,
@@ -28,6 +29,10 @@ const BYTES_MAX: usize = 8 << 20;
 const LOOK_BACK: u64 = 256;
 /// The oldest failure that the first look reports.
 const FIRST_LOOK_AGE: Span = Span::from_secs(600);
+/// The time after a member's start for its stability window, by default 30 s, and for the report.
+const SETTLES_WITHIN: Span = Span::from_secs(60);
+/// The greatest `action.verify_ms`. A member that keeps crashing may always seem to be starting.
+const START_MAX: Span = Span::from_secs(3_600);
 
 /// Returns at most `max` events of the leaves from `from` on, and the index at which to continue.
 pub(super) fn failures(
@@ -187,22 +192,53 @@ fn acknowledged(scene: &Inputs, ledger: &Ledger, new: &[Event], topic: &str) -> 
     Some(with(event, [("decision", decision.clone())]))
 }
 
+/// Returns whether `proposal` starts a member whose own agent says that it is still starting.
+fn is_starting(scene: &Inputs, ledger: &Ledger, proposal: &Proposal) -> bool {
+    let (charter, observations) = (ledger.charter(), scene.machine.state().observations());
+    let member = charter.member_named(&proposal.cluster, &proposal.target);
+    matches!(proposal.kind, Kind::Restart | Kind::Readmit)
+        && charter
+            .agents(&proposal.cluster)
+            .filter(|line| member.as_ref() == Some(&line.member))
+            .filter_map(|line| observations.latest(line.key.name()))
+            .filter(|observe| scene.presence.is_current(charter, observe, scene.now))
+            .any(|observe| observe.fact.iter().any(|fact| fact.key.as_str() == STARTING_FACT))
+}
+
+/// Returns whether an action is late. `starting` is the last time at which its member was starting.
+fn is_late(due: LogTime, starting: Option<LogTime>, now: LogTime) -> bool {
+    let is_excused = starting.is_some_and(|seen| now.distance(seen) < SETTLES_WITHIN);
+    now >= if is_excused { due.saturating_add(START_MAX) } else { due }
+}
+
 /// Returns an event for each action that holds its slot too long, or whose result is unknown.
-pub(super) fn stuck(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
+pub(super) fn stuck(scene: &Inputs, ledger: &Ledger, reported: &mut LastReported) -> Vec<Event> {
+    reported.retain(|topic, seen| {
+        !topic.starts_with("action/") || scene.now.distance(*seen) < SETTLES_WITHIN
+    });
     let mut events = Vec::new();
     for (cluster, running) in ledger.all_running() {
         let (number, proposal) = (running.newest(), running.proposal());
+        let name = format!("{}/stuck", topic_name(cluster, number));
+        // A start neither closes an open page nor extends a time that the operators have set.
+        if scene.announced(&name).is_none()
+            && ledger.charter().rule(cluster, "stuck").is_none()
+            && is_starting(scene, ledger, proposal)
+        {
+            reported.insert(name.clone(), scene.now);
+        }
+        let starting = reported.get(&name).copied();
         let mut reports = scene.machine.state().reports(cluster, number);
         let cause = if reports.any(|it| it.report.statement.effect == Effect::Inconclusive) {
             "its executor cannot tell the result"
-        } else if ledger.stuck_at(cluster).is_some_and(|at| at <= scene.now) {
+        } else if ledger.stuck_at(cluster).is_some_and(|due| is_late(due, starting, scene.now)) {
             "it has not ended in time"
         } else {
             continue;
         };
         let topic = Topic {
             origin: ledger.history().origin(),
-            name: format!("{}/stuck", topic_name(cluster, number)),
+            name,
             cluster: cluster.to_string(),
             since: running.since(),
             severity: Severity::P1,
@@ -225,6 +261,17 @@ pub(super) fn stuck(scene: &Inputs, ledger: &Ledger) -> Vec<Event> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_slow_start_delays_the_page_for_a_limited_time() {
+        let at = |seconds: u64| LogTime::new(1_790_000_000_000 + 1_000 * seconds).unwrap();
+        for (starting, first) in
+            [(None, 90), (Some(10), 90), (Some(200), 260), (Some(3_689), 3_690)]
+        {
+            assert!(!is_late(at(90), starting.map(at), at(first - 1)), "{starting:?}");
+            assert!(is_late(at(90), starting.map(at), at(first)), "{starting:?}");
+        }
+    }
 
     #[test]
     fn only_a_declined_or_refused_false_alarm_is_mere_information() {

@@ -28,7 +28,8 @@ const ALONE_PERIOD: Span = Span::from_secs(3_600);
 const REPORTED_BY: &str = "reported-by";
 
 /// For each open topic, the last time at which this leader could not rule its alarm out. For a
-/// stall that is not announced yet, the time at which this leader first saw it.
+/// stall that is not announced yet, the time at which this leader first saw it. For an action, the
+/// last time at which its member was starting.
 pub(crate) type LastReported = BTreeMap<String, LogTime>;
 
 /// Returns the event of each episode that lasts or begins.
@@ -56,7 +57,11 @@ pub(super) fn raised(scene: &Inputs, ledger: &Ledger, reported: &mut LastReporte
             }
         }
     }
-    reported.retain(|topic, _| scene.announced(topic).is_some() || new_stalls.contains(topic));
+    reported.retain(|topic, _| {
+        !topic.starts_with("alarm/")
+            || scene.announced(topic).is_some()
+            || new_stalls.contains(topic)
+    });
     for last in scene.outbox.open().values().filter(|it| it.kind == event::ALARM_RAISED) {
         // While no member of the cluster is read, nothing shows that the alarm has ended.
         let is_unknown = last.cluster.parse::<ClusterId>().is_ok_and(|cluster| {

@@ -91,7 +91,7 @@ pub(super) fn events(
     let pages = outage::pages(scene, ledger, leaves, &conditions);
     conditions.extend(votes::proposals(scene, ledger));
     conditions.extend(votes::drafts(scene, ledger));
-    conditions.extend(actions::stuck(scene, ledger));
+    conditions.extend(actions::stuck(scene, ledger, reported));
     conditions.extend(recovery::overdue(scene, ledger, |it| pages.contains_key(it.as_str())));
     conditions.extend(drills::missed(scene, ledger));
     conditions.extend(backups::failing(scene, ledger));
