@@ -70,10 +70,13 @@ pub(super) struct Step {
 }
 
 impl Step {
-    /// Returns the step in which the operator on call runs `command`, which has no quoted word.
+    /// Returns the step in which the operator on call runs `command`, which has no quoted word. One with
+    /// a coordinator's configuration runs on the survivor.
     pub(super) fn typed(command: &str) -> Self {
         let arguments = command.split(' ').map(str::to_owned).collect();
-        Self { command: command.to_owned(), arguments, ..Self::default() }
+        let on =
+            if command.ends_with(COORDINATOR_CONFIG) { Place::Survivor } else { Place::Operator };
+        Self { on, command: command.to_owned(), arguments, ..Self::default() }
     }
 
     pub(super) fn answered(self, answers: Vec<String>) -> Self {
@@ -165,7 +168,9 @@ impl<'a> Operators<'a> {
             if let Some(cluster) =
                 page.split(GUIDE).nth(1).and_then(|rest| rest.split(['`', ' ', '\n']).next())
             {
-                return Ok(format!("{GUIDE}{cluster}"));
+                let guide = format!("{GUIDE}{cluster}");
+                let on_survivor = format!("{guide} --config {COORDINATOR_CONFIG}");
+                return Ok(if page.contains(&on_survivor) { on_survivor } else { guide });
             }
             sleep(POLL).await;
         }

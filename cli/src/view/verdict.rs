@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 
 use quorate_attest::reading::Cause::{ColdStart, NoWrites, PrimaryLost, QuorumLost, Stalled};
 use quorate_attest::wording::FirstStep;
+use quorate_ops::files::COORDINATOR_CONFIG;
 use quorate_ops::recovery::{Action, Recovery, Step, in_context};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterVerdict, GetStatusResponse, ServiceState,
@@ -77,6 +78,20 @@ pub(crate) fn draw_without_quorum(
     });
 }
 
+/// Returns the verdict's command for the case that most coordinators are lost too. A declaration then
+/// begins on the survivors: on an operator's machine it would only print this step.
+fn after_loss(verdict: &ClusterVerdict, context: Option<&str>) -> Option<String> {
+    let command = own_command(verdict)?;
+    Some(if verdict.first_step() == Some(FirstStep::DeclareDead) {
+        format!(
+            "power them off, and on each surviving coordinator's host run \
+             {command} --config {COORDINATOR_CONFIG}"
+        )
+    } else {
+        in_context(command, context)
+    })
+}
+
 /// Draws what the coordinator cannot reach in place of an outage, if those hosts could serve without the
 /// rest. Returns whether they could.
 fn draw_minority(
@@ -104,7 +119,7 @@ fn draw_minority(
     let steps = recovery.iter().filter(|it| it.cluster == read.cluster).flat_map(|it| &it.next);
     let collect = steps.clone().find(|step| step.action == Action::Collect);
     let collect = collect.map(|step| format!("on a surviving host, {}", step.command));
-    let next = reach_hosts(own_command(verdict).map(|it| in_context(it, context)).or(collect));
+    let next = reach_hosts(after_loss(verdict, context).or(collect));
     let mut facts = vec![("  since", at(paper, verdict.since.as_ref())), ("  next", next)];
     let local = steps.filter(|step| !matches!(step.action, Action::Collect | Action::RunAgent));
     facts.extend(local.map(|step| ("  also", one_line(step))));
@@ -180,6 +195,15 @@ mod tests {
             "✖ kv is not serving: it has lost quorum.\n  since  2026-01-01T00:00:00Z\n  next   \
              quorate declare-dead kv --context ben\n✔ db is serving: 3 of 3 members work.\n"
         );
+    }
+
+    #[test]
+    fn without_a_quorum_a_declaration_begins_on_the_survivors() {
+        let lost = ["quorum-lost", "it has lost quorum", "quorate declare-dead kv"];
+        let verdict = reading("kv", ServiceState::NotServing, lost).verdict.unwrap();
+        let step = after_loss(&verdict, Some("ben")).unwrap();
+        let command = format!("quorate declare-dead kv --config {COORDINATOR_CONFIG}");
+        assert!(step.ends_with(&command), "{step}");
     }
 
     #[test]
