@@ -31,6 +31,18 @@ fn read_plan(reporter: &mut Reporter<'_>) -> Option<Plan> {
     Exchange::read_plan(here()).inspect_err(|failure| reporter.note_damage(failure)).ok().flatten()
 }
 
+/// Adds the next step to a failure to ask the coordinators.
+fn advise(mut failure: Failure, config: &Path, collection: &Path) -> Failure {
+    // Only full disks give this error, whose advice loses nothing.
+    if failure.kind == FailureKind::NoQuorum {
+        return failure;
+    }
+    failure.message = format!("cannot ask the coordinators: {}", failure.message);
+    let collect = shell::quorate("recover collect").option("--config", config.display());
+    let collect = collect.option("--out", collection.display());
+    failure.help(format!("if they have no quorum, run `{collect}`, then this command again"))
+}
+
 /// This machine as a surviving coordinator's host.
 pub(super) struct Survivor<'a> {
     args: &'a Options,
@@ -140,18 +152,7 @@ impl<'a> Survivor<'a> {
             Ok(session) => Quorum::ask(&session, false).await,
             Err(failure) => Err(failure),
         };
-        let quorum = asked.map_err(|mut failure| {
-            // Only full disks give this error, whose advice loses nothing.
-            if failure.kind == FailureKind::NoQuorum {
-                return failure;
-            }
-            failure.message = format!("cannot ask the coordinators: {}", failure.message);
-            let collect =
-                shell::quorate("recover collect").option("--config", self.config.display());
-            let collect = collect.option("--out", self.collection().display());
-            failure
-                .help(format!("if they have no quorum, run `{collect}`, then this command again"))
-        })?;
+        let quorum = asked.map_err(|failure| advise(failure, self.config, &self.collection()))?;
         let applied = plan.filter(|plan| self.host.has_applied(plan));
         if applied.is_some_and(|plan| quorum.answers.iter().any(|it| follows(it, plan))) {
             return Ok(quorum.answers);
@@ -231,5 +232,24 @@ impl<'a> Survivor<'a> {
         // The report of the last signature has named that step already.
         reporter.end(("applied", summary), vec![next.optional(true)], Exit::Ok)?;
         Ok(Exit::Ok)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::client::{Attempt, Attempts, CallError};
+
+    use super::*;
+
+    #[test]
+    fn full_disks_need_free_space_and_no_recovery() {
+        let help =
+            |failure| advise(failure, Path::new("c.toml"), Path::new("out")).help.take().unwrap();
+        let why = "No space left on device".to_owned();
+        let attempt = Attempt { id: 1, address: String::new(), why, answered: true };
+        let error = CallError::Unreachable { attempts: Attempts(vec![attempt]) };
+        let full = help(Quorum::check_disks(&[(1, Err(error))]).unwrap_err());
+        assert!(full.starts_with("free space") && !full.contains("recover"), "{full}");
+        assert!(help(Failure::usage("no certificate")).contains("quorate recover collect"));
     }
 }
