@@ -1,6 +1,8 @@
 //! Requests that must be refused, each with its documented status and reason, over real TLS.
 
-use quorate_attest::{proposal::Proposal, remediation::Kind, text::Statement as _, vote::Verdict};
+use quorate_attest::{
+    charter::Version, proposal::Proposal, remediation::Kind, text::Statement as _, vote::Verdict,
+};
 use quorate_proto::{
     client::{CallError, Client},
     error_code::ErrorCode,
@@ -184,8 +186,13 @@ async fn left_alone(leads: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_store_refuses_new_proposals_but_accepts_votes() {
-    let deployment = Deployment::new(3, 0);
+async fn a_full_store_refuses_new_proposals_but_accepts_votes_and_the_start_of_a_crashed_member() {
+    let deployment = Deployment::with(3, 0, |charter| {
+        let mut cap = charter.rule[0].clone();
+        (cap.rule, cap.value) = ("retry-cap".parse().unwrap(), "3/5/3600000".parse().unwrap());
+        charter.rule.push(cap);
+        charter.set_version(Version::V4);
+    });
     let mut running = deployment.start_all().await;
     let ana = deployment.client(Role::Operator, "ana");
     let before = deployment.proposal("ana", "n1", 1);
@@ -205,6 +212,13 @@ async fn a_full_store_refuses_new_proposals_but_accepts_votes() {
         ..deployment.proposal("ana", "n1", 3)
     };
     ana.open_proposal(open_request(&abandon)).await.unwrap();
+    let start = Proposal {
+        proposer: deployment.agents["n2"].vkey().name().clone(),
+        param: vec!["crashed yes".parse().unwrap()],
+        ..deployment.proposal("ana", "n2", 4)
+    };
+    let agent = deployment.client_of(Role::Agent, "n2", [1]);
+    agent.open_proposal(open_request(&start)).await.unwrap();
     let note = deployment.vote(&before, Verdict::Approve, "ana");
     ana.submit_vote(SubmitVoteRequest { note, ..Default::default() }).await.unwrap();
 }

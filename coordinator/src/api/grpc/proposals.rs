@@ -51,8 +51,10 @@ impl Proposals for Context {
             return Err(verify::wrong_origin(&proposal.origin, &in_force.charter.origin).into());
         }
         verify::proposal_reason(&self.handle, &proposal)?;
-        // An abandon is accepted even above the quota.
-        if proposal.kind != Kind::Abandon {
+        // These are accepted even above the quota. A member may have crashed on the same full disk.
+        let is_start =
+            self.handle.in_force().is_some_and(|it| it.charter.starts_crashed(&proposal));
+        if proposal.kind != Kind::Abandon && !is_start {
             self.store.admit_new().map_err(|problem| Status::from(*problem))?;
         }
         self.expect(request.expect, Some(proposal.cluster.clone())).await?;
