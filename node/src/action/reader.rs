@@ -53,6 +53,12 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Returns the exit code with which the member answers a request to stop, if it is unusual.
+    #[doc(hidden)]
+    fn stop_code(&self) -> Option<u8> {
+        None
+    }
+
     /// Returns the PEM files of the certificates that the member presents.
     #[doc(hidden)]
     async fn certificates(&self) -> Vec<PathBuf> {

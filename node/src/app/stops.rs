@@ -7,10 +7,12 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_proto::blocking;
 
+use crate::action::MemberReader;
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::last_run::{Ending, LastRun};
 use crate::host::{patience, stopped};
+use crate::toolkit::service::Manager;
 
 /// The time limit of a question to the member's manager.
 const ASK_MAX: Duration = Duration::from_secs(3);
@@ -57,7 +59,8 @@ impl Stops {
             (ending, is_new && !self.adapters.is_member_at_gate().await)
         };
         let Ok((ending, has_started)) = patience::timeout(ASK_MAX, ask).await else { return };
-        let is_stopped = ending == Ending::Stopped && last != LastRun::Rebooted;
+        let is_stopped = ending == Ending::Stopped && last != LastRun::Rebooted
+            || self.has_given_stop_code(&service.manager, last);
         if has_started {
             self.remember(LastRun::Interrupted).await;
         } else if is_stopped && !agent.is_stopped_by_hand() && self.may_be_ordered() {
@@ -65,6 +68,15 @@ impl Stops {
         } else {
             agent.set_stopped_by_hand(is_stopped);
         }
+    }
+
+    /// Returns whether a run that has answered ended with its system's code for a requested stop. A
+    /// start that fails often gives the same code.
+    fn has_given_stop_code(&self, manager: &Manager, last: LastRun) -> bool {
+        let Manager::Process(supervisor) = manager else { return false };
+        let code = self.adapters.reader().and_then(MemberReader::stop_code);
+        code.zip(last.last_answer())
+            .is_some_and(|(code, answered)| supervisor.exit_code(answered) == Some(code.into()))
     }
 
     /// Records that the member is no longer seen to answer. An agent that is killed never does this.

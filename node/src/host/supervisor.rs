@@ -192,6 +192,12 @@ impl Supervisor {
         self.find().map_or_else(|| exit_file::ending(&self.config.pid_file), |_| Ending::NotEnded)
     }
 
+    /// Returns the exit code of the process that last `answered` at that time, in microseconds.
+    pub(crate) fn exit_code(&self, answered: u64) -> Option<i32> {
+        let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(answered))?;
+        exit_file::code_of_run_at(&self.config.pid_file, time).filter(|_| self.find().is_none())
+    }
+
     /// Returns whether the process that last `answered` at that time, in microseconds, has closed its
     /// port and is still within the time for a shutdown.
     pub(crate) async fn is_shutting_down(&self, answered: u64) -> bool {

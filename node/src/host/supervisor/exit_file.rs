@@ -5,6 +5,7 @@ use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
+use std::time::SystemTime;
 
 use quorate_proto::file;
 use rustix::process::Signal;
@@ -52,14 +53,21 @@ pub(super) fn ending(pid_file: &Path) -> Ending {
     if pid_file::is_kept_by_member(pid_file) {
         return Ending::Crashed;
     }
+    status(pid_file, &named).map_or(Ending::Unknown, classify)
+}
+
+/// Returns the exit code of the process that `pid_file` names, if it had been started by `time`.
+pub(super) fn code_of_run_at(pid_file: &Path, time: SystemTime) -> Option<i32> {
+    let started = fs::metadata(pid_file).ok()?.modified().ok()?;
+    status(pid_file, &PidFile::read(pid_file)?)?.code().filter(|_| started <= time)
+}
+
+fn status(pid_file: &Path, named: &PidFile) -> Option<ExitStatus> {
     let text = file::read_text(beside(pid_file), file::LINE_BYTES_MAX).unwrap_or_default();
-    let [pid, start, status] = Vec::from_iter(text.split_whitespace())[..] else {
-        return Ending::Unknown;
-    };
+    let [pid, start, status] = Vec::from_iter(text.split_whitespace())[..] else { return None };
     let is_named =
         pid == named.pid.to_string() && named.start.is_none_or(|it| start == it.to_string());
-    let status = status.parse::<i32>().ok().filter(|_| is_named);
-    status.map(ExitStatus::from_raw).map_or(Ending::Unknown, classify)
+    status.parse::<i32>().ok().filter(|_| is_named).map(ExitStatus::from_raw)
 }
 
 fn classify(status: ExitStatus) -> Ending {
@@ -96,6 +104,9 @@ mod tests {
             assert_eq!(ending(path), Ending::Unknown);
             record.finish(std::process::Command::new("sh").args(["-c", script]).status().unwrap());
             assert_eq!(ending(path), expected, "{script}");
+            let code = script.strip_prefix("exit ").map(|it| it.parse().unwrap());
+            assert_eq!(code_of_run_at(path, SystemTime::now()), code);
+            assert_eq!(code_of_run_at(path, SystemTime::UNIX_EPOCH), None);
             fs::write(path, "7 9\n").unwrap();
             assert_eq!(ending(path), Ending::Unknown);
         }

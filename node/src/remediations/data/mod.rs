@@ -216,6 +216,10 @@ impl MemberReader for Data {
         self.system.guarded.reader()?.start_obstacle(deadline).await
     }
 
+    fn stop_code(&self) -> Option<u8> {
+        self.system.guarded.reader()?.stop_code()
+    }
+
     async fn certificates(&self) -> Vec<std::path::PathBuf> {
         let Some(reader) = self.system.guarded.reader() else { return Vec::new() };
         reader.certificates().await

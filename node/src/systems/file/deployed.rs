@@ -53,7 +53,8 @@ fn later_lines(text: &str) -> BTreeSet<usize> {
     let members = table("read").and_then(|read| read.get("members"));
     let of_test = table("test").into_iter().flatten();
     let of_test = of_test.filter(|(key, _)| !RELEASED_TEST_KEYS.contains(&&**key.get_ref()));
-    let others = [top.get("certificates"), top.get("cause"), members].into_iter().flatten();
+    let others = ["certificates", "stop_code", "cause"].map(|key| top.get(key));
+    let others = others.into_iter().flatten().chain(members);
     let mut values: Vec<&Spanned<DeValue<'_>>> = others.chain(of_test.map(|(_, it)| it)).collect();
     while let Some(value) = values.pop() {
         lines.extend(line_at(text, value.span().start)..=line_at(text, value.span().end));
@@ -75,7 +76,9 @@ mod tests {
             let deployed = file.for_deployment();
             assert_eq!(SystemFile::parse(name, &deployed).unwrap(), file);
             let older: toml::Table = deployed.parse().unwrap();
-            assert!(!older.contains_key("cause") && !older.contains_key("certificates"), "{name}");
+            for key in ["cause", "certificates", "stop_code"] {
+                assert!(!older.contains_key(key), "{name}: {key}");
+            }
             let mut test = older["test"].as_table().unwrap().keys();
             assert!(test.all(|key| RELEASED_TEST_KEYS.contains(&key.as_str())), "{name}");
         }

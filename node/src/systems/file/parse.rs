@@ -23,7 +23,7 @@ const KEYS: &[(&str, &str)] = &[
     (
         "",
         "port data has_data unit user command start_timeout probe not_copied snapshot functions \
-         certificates service read cause alone first join test",
+         certificates stop_code service read cause alone first join test",
     ),
     ("service", "start stop running command"),
     (
@@ -311,6 +311,10 @@ impl SystemFile {
             probe: probe(&top)?,
             not_copied: not_copied(&top)?,
             certificates: top.script("certificates", OF_MEMBER)?,
+            stop_code: top.value("stop_code", "a number from 1 to 255, without quotes", |value| {
+                let number = value.as_integer()?;
+                u8::from_str_radix(number.as_str(), number.radix()).ok().filter(|it| *it != 0)
+            })?,
             causes: cause::parse(&top, read.as_ref().is_none_or(|it| it.get("running").is_some()))?,
             read: readings(&top.need(
                 "[read]",
@@ -534,6 +538,7 @@ read = "store list"
     fn each_mistake_is_refused_with_its_line_and_a_remedy() {
         for (right, wrong, line, remedy) in [
             ("port = 7000", "port = \"7000\"", 1, "without quotes"),
+            ("port = 7000", "stop_code = 256", 1, "from 1 to 255"),
             ("port = 7000", "port = 70000", 1, "from 1 to 65535"),
             ("port = 7000", "not_copied = [\"../x\"]", 1, "relative to the data directory"),
             ("port = 7000", "functions = \"f() {\"", 1, "functions: the shell cannot parse it"),

@@ -88,6 +88,10 @@ impl MemberReader for FileAdapter {
         self.here.find_cause(&self.values(), deadline).await
     }
 
+    fn stop_code(&self) -> Option<u8> {
+        self.here.file.stop_code
+    }
+
     async fn certificates(&self) -> Vec<PathBuf> {
         let Some(script) = &self.here.file.certificates else { return Vec::new() };
         // The exit code is ignored, because a search fails where the member has no certificate.

@@ -55,6 +55,8 @@ pub struct SystemFile {
     pub(super) not_copied: Vec<String>,
     /// Prints the paths of the member's certificates.
     pub(super) certificates: Option<Script>,
+    /// The exit code with which the member answers a request to stop.
+    pub(super) stop_code: Option<u8>,
     pub(super) causes: Vec<Cause>,
     pub(super) read: Read,
     pub(super) alone: Alone,
