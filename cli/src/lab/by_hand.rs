@@ -3,6 +3,8 @@
 use std::fs;
 use std::io;
 use std::os::unix::fs::PermissionsExt as _;
+use std::thread;
+use std::time::{Duration, Instant};
 
 use quorate_node::systems::file::StartOccasion;
 use quorate_proto::shell;
@@ -17,6 +19,8 @@ use super::{Daemon, Host, Mode, Result, Site, failed};
 /// The file that exists from a person's stop until that person's start, or the next boot.
 const STOPPED: &str = "/run/member.stopped";
 const SUPERVISOR_PID: &str = "/run/member.supervisor";
+/// The pause between a failure and the supervisor's next start.
+const RESTART_SECS: u64 = 2;
 /// The script that runs a bare member in the foreground.
 const RUN: &str = "/etc/quorate/agent/run-member";
 
@@ -38,11 +42,11 @@ impl Site {
             self.subject.stop_signal()
         );
         let start = if self.mode == Mode::Bare {
-            // It acts like `Restart=on-failure` with `RestartSec=2`. Arguments count for one start.
+            // It acts like `Restart=on-failure`. Arguments count for one start.
             format!(
                 "member-pid >/dev/null && exit; {dismiss}\n\
                  setsid -f sh -c 'echo $$ >{SUPERVISOR_PID}\n\
-                 until sh {RUN} \"$@\" || [ $? = 143 ]; do set --; sleep 2; done\n\
+                 until sh {RUN} \"$@\" || [ $? = 143 ]; do set --; sleep {RESTART_SECS}; done\n\
                  rm {SUPERVISOR_PID}' sh \"$@\" >>{MEMBER_LOG} 2>&1"
             )
         } else {
@@ -92,6 +96,19 @@ impl Site {
     pub(crate) fn start_member(&self, host: Host) -> Result<()> {
         let started = self.must(host, "member-start").map(drop);
         if self.is_on(host) { started } else { self.boot(host) }
+    }
+
+    /// Acts as the service manager of a guarded member for `span`: starts it whenever it has ended.
+    pub(crate) fn supervise(&self, host: Host, span: Duration) -> Result<()> {
+        let began = Instant::now();
+        while began.elapsed() < span {
+            if self.is_on(host) && self.member_pid(host).is_none() {
+                thread::sleep(Duration::from_secs(RESTART_SECS));
+                self.start_member(host)?;
+            }
+            thread::sleep(Duration::from_millis(200));
+        }
+        Ok(())
     }
 
     /// Returns whether a person has stopped the member, and has not started it since.

@@ -174,14 +174,23 @@ fn blocked_peer_port(twins: &Twins, records: &mut Records) -> Checked {
 }
 
 /// Replicas hold the same data, so their disks fill together.
+///
+/// A member may take writes between its crashes. Quorate leaves such a loop to the service manager, so
+/// the guarded cluster gets the twin's here.
 fn full_disk(twins: &Twins, records: &mut Records) -> Checked {
     twins.on(All, |lab, host| lab.fill_disk(host))?;
-    let (page, _) = look(twins, records, LASTS);
-    // A system that has reserved its space goes on for a while.
-    if !page.is_whole() {
-        require_cause(&page, cause::DISK_FULL, records);
-    }
-    cure(twins, records, &page, All, |lab, host| lab.free_disk(host))
+    let play = || {
+        let (page, _) = look(twins, records, LASTS);
+        // A system that has reserved its space goes on for a while.
+        if !page.is_whole() {
+            require_cause(&page, cause::DISK_FULL, records);
+        }
+        cure(twins, records, &page, All, |lab, host| lab.free_disk(host))
+    };
+    let supervise = || twins.guarded.on(All, |lab, host| lab.supervise(host, LASTS + BOOT * 2));
+    let (played, supervised) = together(play, supervise);
+    supervised?;
+    played
 }
 
 /// The writer comes last, as the systems' manuals advise.
