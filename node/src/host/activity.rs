@@ -20,6 +20,9 @@ const ENTRIES_MAX: usize = 20_000;
 const READ_BYTES_MIN: u64 = 1 << 20;
 /// The time for which a new process with an open but silent client port may be waiting for its peers.
 const JOIN_MAX: Duration = Duration::from_secs(300);
+/// The looks at a member's threads that tell work in memory from its timers, and the pause before each.
+const GLANCES: usize = 10;
+const GLANCE_EVERY: Duration = Duration::from_millis(10);
 /// The end of a file that tells text from data.
 const TAIL_BYTES: usize = 512;
 /// Parts of the paths of text logs.
@@ -91,11 +94,17 @@ impl Sample {
             })
     }
 
-    /// Returns whether the member has neither worked nor been seen waiting since `before`. One whose
-    /// processes are hidden may be waiting. This call blocks.
+    /// Returns whether the member has not used its disk since `before`, and neither waits for it nor
+    /// computes. One whose processes or counters are hidden may be working. This call blocks.
     pub(crate) fn is_idle_since(&self, before: &Self) -> bool {
-        let rests = |it: &Self| !it.processes.is_empty() && !it.is_waiting;
-        rests(self) && rests(before) && !self.has_worked_since(before)
+        let is_visible = !self.read.is_empty() && self.read.values().all(|it| it[0] > 0);
+        let sleeps = |_: &usize| {
+            std::thread::sleep(GLANCE_EVERY);
+            self.processes.iter().flat_map(|it| procfs::thread_states(it.pid)).all(|it| it == 'S')
+        };
+        is_visible
+            && !(self.is_waiting || before.is_waiting || self.has_worked_since(before))
+            && (0..GLANCES).filter(sleeps).count() > GLANCES / 2
     }
 
     /// Returns whether a process that is younger than `age` listens on a port besides the `probed` ones.
@@ -224,13 +233,16 @@ mod tests {
     }
 
     #[test]
-    fn a_member_that_waits_for_its_disk_or_is_hidden_is_not_idle() {
+    fn a_member_that_computes_or_is_hidden_is_not_idle() {
+        // The thread that samples this process is always running.
         let own = procfs::alive(i32::try_from(std::process::id()).unwrap()).unwrap();
-        let fake = |is_waiting| Sample { processes: vec![own], is_waiting, ..Sample::default() };
-        assert!(fake(false).is_idle_since(&fake(false)));
-        assert!(!fake(true).is_idle_since(&fake(false)));
-        assert!(!fake(false).is_idle_since(&fake(true)));
-        assert!(!Sample::default().is_idle_since(&Sample::default()));
+        let fake = |processes, read| {
+            let sample = Sample { processes, read: [(1, [read, 0])].into(), ..Sample::default() };
+            sample.is_idle_since(&sample)
+        };
+        assert!(fake(Vec::new(), 1));
+        assert!(!fake(Vec::new(), 0));
+        assert!(!fake(vec![own], 1));
     }
 
     #[tokio::test]

@@ -117,7 +117,13 @@ impl EtcdAdapter {
             return Trouble::new("defragmenting", "it is defragmenting", "wait until that ends");
         }
         let is_idle = self.idle.is_idle(&self.copies.data_dir, self.agent_dir.as_deref(), ASK);
-        if is_idle.await && Box::pin(self.missing_peers()).await.is_none() {
+        if is_idle.await
+            && matches!(
+                self.own.has_leader(ASK / 2).await,
+                Err(CallFailed::Silent { contact: Contact::Stalled, .. })
+            )
+            && Box::pin(self.missing_peers()).await.is_none()
+        {
             let detail = "its store does not answer, although its disk is idle";
             let mut trouble = Trouble::new("deadlocked", detail, "restart it if that lasts")?;
             // It passes its probe, so it counts as hung only once a fatal trouble has lasted.

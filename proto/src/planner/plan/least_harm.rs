@@ -146,7 +146,10 @@ impl ClusterState {
             let may_hold = matches!(self.strategy(), Some(Strategy::Declaration))
                 && !self.answers.system.reseats
                 && !lacks_access;
-            let running = curable.iter().filter(|(member, _)| may_hold && member.runs());
+            let running = curable.iter().filter(|(member, trouble)| {
+                // A stop cures no trouble that has a more exact name.
+                may_hold && member.runs() && trouble.cause.as_str() == cause::BUSY
+            });
             let to_hold = running.map(|(member, _)| member.id.clone()).collect();
             look_again(None, Reason::CureFails { to_hold }).when(When::Otherwise)
         });
