@@ -146,8 +146,9 @@ fn setup(own: &SystemMember, all: &[SystemMember]) -> String {
     let others: Vec<_> = all.iter().filter(|one| one.name != own.name).collect();
     let hosts: Vec<_> = others.iter().map(|one| one.client.host.as_str()).collect();
     let ports: Vec<_> = others.iter().map(|one| one.client.port.to_string()).collect();
+    // The WAL receiver ignores `connect_timeout`, and would wait two minutes for a host that is off.
     let source = format!(
-        "host={} port={} target_session_attrs=read-write application_name={}",
+        "host={} port={} target_session_attrs=read-write tcp_user_timeout=3000 application_name={}",
         hosts.join(","),
         ports.join(","),
         own.name
