@@ -340,22 +340,25 @@ mod tests {
 
     /// A joining server writes its id only some time after its start.
     #[test]
-    fn a_consul_server_participates_only_if_its_own_id_is_a_voter() {
+    fn a_consul_server_participates_only_as_a_voter_that_has_an_entry_of_this_term() {
         const CONSUL: &str = "consul() { echo 'leader_addr = a:8300'; echo 'latest_configuration = \
-            [{Suffrage:Voter ID:old Address:a:8300} {Suffrage:Nonvoter ID:new Address:b:8300}]'; }";
+            [{Suffrage:Voter ID:old Address:a:8300} {Suffrage:Nonvoter ID:new Address:b:8300}]'; \
+            echo last_log_term = 9; echo last_snapshot_term = 10; echo term = TERM; }";
         let file = SystemFile::load("consul").unwrap();
         let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
-        for (id, expected) in [
-            (None, None),
-            (Some(""), Some(false)),
-            (Some("new"), Some(false)),
-            (Some("old"), Some(true)),
+        for (id, term, expected) in [
+            (None, "10", None),
+            (Some(""), "10", Some(false)),
+            (Some("new"), "10", Some(false)),
+            (Some("old"), "10", Some(true)),
+            (Some("old"), "11", Some(false)),
         ] {
             let data = tempfile::tempdir().unwrap();
             if let Some(id) = id {
                 std::fs::write(data.path().join("node-id"), id).unwrap();
             }
-            let output = run(script, CONSUL, Values::new("dc1", "n2"), data.path());
+            let fake = CONSUL.replace("TERM", term);
+            let output = run(script, &fake, Values::new("dc1", "n2"), data.path());
             let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
             assert_eq!(reading.participating, expected, "{id:?}");
         }
