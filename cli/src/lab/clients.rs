@@ -13,7 +13,7 @@ use tokio::sync::Mutex;
 
 use super::changes::{self, Change};
 use super::subject::Step;
-use super::{CLUSTER, Host, MEMBERS, Output, Result, Site, failed};
+use super::{CLUSTER, Host, MEMBERS, Mode, Output, Result, Site, failed};
 use crate::output::time::now_ms;
 
 const WRITE_LIMIT: Duration = Duration::from_secs(5);
@@ -21,6 +21,10 @@ const READ_LIMIT: Duration = Duration::from_secs(15);
 const EVENT_LIMIT: Duration = Duration::from_secs(180);
 /// The time between the starts of two writes to one host.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// The longest time by which a twin's client puts off a write, and the pause in the cluster's
+/// acknowledgements that ends this.
+const YIELD_MAX: Duration = Duration::from_secs(5);
+const TAKE_OVER_MS: u64 = 1_400;
 /// The longest pause within one round of writes, in milliseconds. No recovery is that quick.
 const ROUND_GAP_MS: u64 = 2_000;
 const POLL: Duration = Duration::from_millis(100);
@@ -196,12 +200,23 @@ impl Site {
         }
     }
 
+    /// Returns whether the client on `host` makes the write that is `due` at that time. Twins share one
+    /// machine, so their other clients slow down while one member takes writes.
+    fn is_turn(&self, host: Host, due: Instant) -> bool {
+        let Some(late) = Instant::now().checked_duration_since(due) else { return false };
+        let record = self.clients.record.blocking_lock();
+        let last = record.iter().rfind(|it| it.result == WriteResult::Acknowledged);
+        self.mode == Mode::Histories
+            || late >= YIELD_MAX
+            || last.is_none_or(|it| it.host == host || now_ms() > it.ended_ms + TAKE_OVER_MS)
+    }
+
     fn client(&self, host: Host) {
         let (mut due, mut round) = (Instant::now(), Vec::new());
         let is_ready = || self.is_on(host) && !self.clients.unready.blocking_lock().contains(&host);
         while !self.is_closed() {
             self.clients.busy.fetch_add(1, SeqCst);
-            if self.clients.is_running.load(SeqCst) && Instant::now() >= due && is_ready() {
+            if self.clients.is_running.load(SeqCst) && self.is_turn(host, due) && is_ready() {
                 due = Instant::now() + INTERVAL;
                 self.continue_round(host, &mut round);
             }

@@ -243,6 +243,7 @@ fn crash_with_host_down(twins: &Twins, records: &mut Records) -> Checked {
 
 /// No supervisor notices a hang. The twin's person gets the time that Quorate has.
 fn hang(twins: &Twins, records: &mut Records) -> Checked {
+    twins.await_calm();
     records.fault.hung = Some((twins.guarded.name(twins.guarded.writer()), now_ms()));
     twins.on(Writer, |lab, host| lab.freeze_member(host))?;
     thread::sleep(Duration::from_millis(HUNG_MS));

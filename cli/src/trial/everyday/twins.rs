@@ -23,6 +23,8 @@ const CLOSE_MAX: Duration = Duration::from_secs(30);
 const POLL: Duration = Duration::from_secs(1);
 /// The time in which the agents of a new cluster confirm their checks.
 const CONFIRM_MAX: Duration = Duration::from_secs(30);
+/// The quiet time of the shipped rule against storms.
+const STORM_QUIET: Duration = Duration::from_secs(60);
 
 pub(super) struct Twins {
     pub guarded: Cluster,
@@ -32,6 +34,7 @@ pub(super) struct Twins {
     changed: Option<EventHosts>,
     /// The time for each recovery.
     limit: Duration,
+    founded: Instant,
 }
 
 fn joined<T>(thread: ScopedJoinHandle<'_, T>) -> T {
@@ -69,7 +72,13 @@ impl Twins {
             lab.note("a check stays unconfirmed, or `status` is not content");
         }
         let changed = event.filter(|event| event.changes_members).map(|event| event.on);
-        Ok(Self { guarded, bare, changed, needs_cold_start: subject.needs_cold_start(), limit })
+        let (needs_cold_start, founded) = (subject.needs_cold_start(), Instant::now());
+        Ok(Self { guarded, bare, needs_cold_start, changed, limit, founded })
+    }
+
+    /// Waits until automation no longer holds back because all members were down before their first start.
+    pub(super) fn await_calm(&self) {
+        thread::sleep(STORM_QUIET.saturating_sub(self.founded.elapsed()));
     }
 
     /// Plays `event`, lets both clusters recover, and fills `records` even if that fails.
