@@ -53,6 +53,12 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Looks for a cause of the system's own for which the last start has failed. It prevents no start.
+    #[doc(hidden)]
+    async fn explain_failed_start(&self, _deadline: Duration) -> Option<Trouble> {
+        None
+    }
+
     /// Returns the exit code with which the member answers a request to stop, if it is unusual.
     #[doc(hidden)]
     fn stop_code(&self) -> Option<u8> {

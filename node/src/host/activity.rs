@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, Metadata};
-use std::os::unix::fs::{FileExt as _, MetadataExt as _};
+use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -23,6 +23,8 @@ const JOIN_MAX: Duration = Duration::from_secs(300);
 /// The looks at a member's threads that tell work in memory from its timers, and the pause before each.
 const GLANCES: usize = 10;
 const GLANCE_EVERY: Duration = Duration::from_millis(10);
+/// The descriptors that a server may keep from its clients. etcd keeps 150.
+const RESERVED_FILES: usize = 160;
 /// The end of a file that tells text from data.
 const TAIL_BYTES: usize = 512;
 /// Parts of the paths of text logs.
@@ -51,6 +53,8 @@ pub(crate) struct Sample {
     pub(crate) is_paused: bool,
     /// Whether a thread waits for a disk, or a tracer delays its call.
     pub(crate) is_waiting: bool,
+    /// The limit of open files of a process whose sockets have nearly reached it.
+    pub(crate) exhausted_limit: Option<usize>,
 }
 
 impl Sample {
@@ -132,16 +136,21 @@ impl Sample {
     }
 
     fn add_process(&mut self, pid: i32) {
+        let mut sockets = 0;
         for entry in fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten() {
             let path = entry.path();
             let (Ok(target), Ok(metadata)) = (fs::read_link(&path), path.metadata()) else {
                 continue;
             };
+            sockets += usize::from(metadata.file_type().is_socket());
             let is_output = matches!(entry.file_name().to_str(), Some("1" | "2"));
             let is_known = self.files.contains_key(&(metadata.dev(), metadata.ino()));
             if (is_output || !is_known) && !target.ancestors().take(2).any(is_idle) {
                 self.add_file(path, &metadata, true);
             }
+        }
+        if let Ok(limits) = file::read_text(format!("/proc/{pid}/limits"), file::SYSTEM_BYTES_MAX) {
+            self.exhausted_limit = exhausted_limit(&limits, sockets).or(self.exhausted_limit);
         }
         let counters = file::read_text(format!("/proc/{pid}/io"), file::LINE_BYTES_MAX);
         let counters = counters.unwrap_or_default();
@@ -176,6 +185,13 @@ impl Sample {
         };
         locks.lines().filter_map(holder).collect()
     }
+}
+
+/// Returns the soft limit of open files in `limits`, if `sockets` may leave no room for a client.
+fn exhausted_limit(limits: &str, sockets: usize) -> Option<usize> {
+    let values = limits.lines().find_map(|line| line.strip_prefix("Max open files"))?;
+    let limit: usize = values.split_whitespace().next()?.parse().ok()?;
+    (sockets > limit.saturating_sub(RESERVED_FILES).max(limit / 2)).then_some(limit)
 }
 
 /// Returns the living processes among `roots` and below them.
@@ -264,6 +280,16 @@ mod tests {
         for (content, is_work) in [("a line of its log\n", false), ("\0", true)] {
             fs::write(&path, content).unwrap();
             assert_eq!(take().has_worked_since(&before), is_work);
+        }
+    }
+
+    #[test]
+    fn only_sockets_near_the_soft_limit_exhaust_it() {
+        for (soft, sockets, expected) in
+            [(1024, 874, Some(1024)), (1024, 800, None), (128, 20, None), (0, 0, None)]
+        {
+            let limits = format!("Max processes  9  9\nMax open files  {soft}  4096  files\n");
+            assert_eq!(exhausted_limit(&limits, sockets), expected, "{sockets} of {soft}");
         }
     }
 }

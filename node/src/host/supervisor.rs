@@ -192,6 +192,13 @@ impl Supervisor {
         self.find().map_or_else(|| exit_file::ending(&self.config.pid_file), |_| Ending::NotEnded)
     }
 
+    /// Returns whether a process was started after the member last `answered`, in microseconds.
+    pub(crate) fn was_started_after(&self, answered: u64) -> bool {
+        let written = fs::metadata(&self.config.pid_file).and_then(|it| it.modified()).ok();
+        let written = written.and_then(|at| at.duration_since(SystemTime::UNIX_EPOCH).ok());
+        written.is_some_and(|at| at > Duration::from_micros(answered))
+    }
+
     /// Returns the exit code of the process that last `answered` at that time, in microseconds.
     pub(crate) fn exit_code(&self, answered: u64) -> Option<i32> {
         let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(answered))?;

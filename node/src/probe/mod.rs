@@ -372,21 +372,36 @@ impl Probe {
 
     /// Returns whether one of its servers presents an expired certificate.
     pub(crate) async fn meets_expired_certificate(&self) -> bool {
-        for part in self.parts() {
-            let server = match part {
-                Self::Http(address) | Self::JsonRpc(address, _) => address.server(),
-                Self::Remote(remote) => &remote.server,
-                Self::Tcp(_)
-                | Self::Grpc(..)
-                | Self::Process(_)
-                | Self::Command(_)
-                | Self::All(_) => continue,
-            };
+        for server in self.servers() {
             if server.has_expired_certificate().await {
                 return true;
             }
         }
         false
+    }
+
+    /// Returns the reason why TLS with one of its servers fails.
+    pub(crate) async fn tls_refusal(&self) -> Option<String> {
+        for server in self.servers() {
+            if server.is_secure()
+                && let Some(Failure::Tls(why)) = server.tls_mistake("").await
+            {
+                return Some(why);
+            }
+        }
+        None
+    }
+
+    /// Returns the servers of the parts that can use TLS.
+    fn servers(&self) -> Vec<&Server> {
+        let servers = self.parts().into_iter().filter_map(|part| match part {
+            Self::Http(address) | Self::JsonRpc(address, _) => Some(address.server()),
+            Self::Remote(remote) => Some(&remote.server),
+            Self::Tcp(_) | Self::Grpc(..) | Self::Process(_) | Self::Command(_) | Self::All(_) => {
+                None
+            }
+        });
+        servers.collect()
     }
 
     /// Returns the single probes that this one consists of.
@@ -693,5 +708,21 @@ mod tests {
         assert_eq!(probe.read(SOON).await, Reading::Up);
         std::fs::write(&file, format!("{} 1\n", std::process::id())).expect("write");
         assert_eq!(probe.read(SOON).await, Reading::Down, "another start time: another process");
+    }
+
+    #[tokio::test]
+    async fn an_alert_is_a_tls_refusal_and_a_hang_up_is_not() {
+        const BAD_CERTIFICATE: &[u8] = &[21, 3, 3, 0, 2, 2, 42];
+        for (answer, is_refusal) in [(BAD_CERTIFICATE, true), (b"".as_slice(), false)] {
+            let (listener, address) = listener().await;
+            let probe: Probe = format!("https://{address}/health").parse().expect("a probe");
+            let serve = tokio::time::timeout(SOON * 30, async {
+                let (mut stream, _) = listener.accept().await.expect("a client");
+                assert!(stream.read(&mut [0; 4096]).await.expect("a hello") > 0);
+                stream.write_all(answer).await.expect("an answer");
+            });
+            let (_served, refusal) = tokio::join!(serve, probe.tls_refusal());
+            assert_eq!(refusal.is_some(), is_refusal);
+        }
     }
 }

@@ -166,7 +166,7 @@ impl Server {
             Some(tls) => tls.client_config(),
             None => Tls::default().client_config(),
         }?;
-        config.alpn_protocols = vec![alpn.into()];
+        config.alpn_protocols = if alpn.is_empty() { Vec::new() } else { vec![alpn.into()] };
         Ok(config)
     }
 
@@ -187,8 +187,7 @@ impl Server {
     pub(crate) async fn has_expired_certificate(&self) -> bool {
         use rustls::CertificateError::{Expired, ExpiredContext};
         let handshake = Box::pin(async {
-            let mut config = self.client_config("").ok().filter(|_| self.secure)?;
-            config.alpn_protocols.clear();
+            let config = self.client_config("").ok().filter(|_| self.secure)?;
             let (name, tcp) = (self.name().ok()?, self.dial().await.ok()?);
             TlsConnector::from(Arc::new(config)).connect(name, tcp).await.err()
         });

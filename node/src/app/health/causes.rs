@@ -1,6 +1,7 @@
 //! The search for the cause of a member's trouble, and the causes that any system can have.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::reading::health::{Trouble, cause};
@@ -11,6 +12,7 @@ use crate::adapters::Adapters;
 use crate::host::volume::Volume;
 use crate::host::{certificate, patience};
 use crate::probe::Probe;
+use crate::toolkit::own_health::OwnRead;
 
 /// The pause between two searches. One may start programs and connect to peers.
 const SEARCH_EVERY: Duration = Duration::from_secs(4);
@@ -36,6 +38,8 @@ pub(super) struct Causes {
     pub(super) certificate: Option<Trouble>,
     /// The system's diagnosis of a running member, or its obstacle to a start.
     pub(super) system: Option<Trouble>,
+    /// The system's explanation of a failed start. It is no obstacle to the next one.
+    pub(super) start_failure: Option<Trouble>,
 }
 
 /// Keeps `found` current. It runs beside the classification, which must not wait for a stalled member.
@@ -43,6 +47,7 @@ pub(super) async fn search(
     adapters: &Adapters,
     probe: &Probe,
     mut phases: watch::Receiver<Phase>,
+    has_failed_start: &AtomicBool,
     found: &watch::Sender<Causes>,
 ) {
     loop {
@@ -52,13 +57,20 @@ pub(super) async fn search(
         let disk = disk.await.ok().flatten();
         found.send_modify(|it| {
             let system = it.system.take().filter(|_| it.phase == phase);
-            *it = Causes { phase, disk, certificate: it.certificate.take(), system };
+            let start_failure = it.start_failure.take().filter(|_| phase != Phase::Well);
+            *it = Causes { phase, disk, certificate: it.certificate.take(), system, start_failure };
         });
         let round = async {
             let certificate = patience::timeout(ASK, Box::pin(expired(adapters, probe))).await;
             found.send_modify(|it| it.certificate = certificate.ok().flatten());
-            let system = patience::timeout(ASK * 2, ask_system(adapters, phase)).await;
+            let system = patience::timeout(ASK * 2, ask_system(adapters, probe, phase)).await;
             found.send_modify(|it| it.system = system.ok().flatten());
+            if has_failed_start.load(Ordering::Relaxed)
+                && let Some(reader) = adapters.reader()
+            {
+                let failure = patience::timeout(ASK * 2, reader.explain_failed_start(ASK)).await;
+                found.send_modify(|it| it.start_failure = failure.ok().flatten());
+            }
             let has_cause = found.borrow().disk.is_some() || found.borrow().certificate.is_some();
             let is_calm = phase == Phase::Well && !has_cause;
             tokio::time::sleep(if is_calm { WELL_EVERY } else { SEARCH_EVERY }).await;
@@ -70,12 +82,27 @@ pub(super) async fn search(
     }
 }
 
-async fn ask_system(adapters: &Adapters, phase: Phase) -> Option<Trouble> {
+async fn ask_system(adapters: &Adapters, probe: &Probe, phase: Phase) -> Option<Trouble> {
     match phase {
         Phase::Well => None,
-        Phase::Unwell => adapters.reader()?.diagnose(ASK).await,
+        Phase::Unwell => match adapters.reader()?.diagnose(ASK).await {
+            None => Box::pin(refused_tls(adapters, probe)).await,
+            found @ Some(_) => found,
+        },
         Phase::Ended => adapters.reader()?.start_obstacle(ASK).await,
     }
+}
+
+/// Explains a member that cannot be read because one side refuses the other's certificate.
+async fn refused_tls(adapters: &Adapters, probe: &Probe) -> Option<Trouble> {
+    let inputs = adapters.agent().own_health().inputs().borrow().clone();
+    if inputs.read != OwnRead::Failed || !inputs.probed?.has_warning {
+        return None;
+    }
+    let detail = format!("TLS with its agent fails: {}", probe.tls_refusal().await?);
+    let cure = "give it a certificate for its address from the CA that its agent trusts, or correct \
+                the agent's `tls` table";
+    Trouble::new(cause::LOGIN_REFUSED, detail, cure)
 }
 
 fn of_volume(volume: &Volume) -> Option<Trouble> {
@@ -124,6 +151,21 @@ async fn expired(adapters: &Adapters, probe: &Probe) -> Option<Trouble> {
 pub(super) fn busy() -> Option<Trouble> {
     let cure = "let it finish, and check the disk if that takes too long";
     Trouble::new(cause::BUSY, "it works on its disk or waits for it", cure)
+}
+
+pub(super) fn too_many_connections(limit: usize) -> Option<Trouble> {
+    let detail = format!("its connections use up its limit of {limit} open files");
+    let cure = "close idle connections at the clients that `ss -tn` shows, or raise that limit";
+    Trouble::new("too-many-connections", detail, cure)
+}
+
+pub(super) fn start_failed(log: &str) -> Option<Trouble> {
+    let cure = format!("remove the cause that {log} shows, and start it again");
+    let mut trouble =
+        Trouble::new("start-failed", "its last start ended before it answered", cure)?;
+    // Only a start cures it, so the planner puts no step for it before those of a recovery.
+    trouble.is_fatal = true;
+    Some(trouble)
 }
 
 pub(super) fn no_peers() -> Option<Trouble> {

@@ -10,6 +10,7 @@ mod track;
 mod work;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::id::MemberId;
@@ -34,6 +35,7 @@ use crate::host::last_run::LastRun;
 use crate::host::patience;
 use crate::probe::{Probe, Reading};
 use crate::toolkit::own_health::{Inputs, OwnRead, Probed};
+use crate::toolkit::service::Manager;
 
 /// The longest pause between two looks. A probe that has another result ends it.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -60,6 +62,7 @@ pub(super) struct HealthWatch {
     began: Instant,
     phase: watch::Sender<Phase>,
     causes: watch::Sender<Causes>,
+    has_failed_start: AtomicBool,
 }
 
 impl HealthWatch {
@@ -82,13 +85,19 @@ impl HealthWatch {
             began: Instant::now(),
             phase: watch::Sender::default(),
             causes: watch::Sender::default(),
+            has_failed_start: AtomicBool::new(false),
         })
     }
 
     /// Runs for ever.
     pub(super) async fn run(self) {
-        let search =
-            causes::search(&self.adapters, &self.probe, self.phase.subscribe(), &self.causes);
+        let search = causes::search(
+            &self.adapters,
+            &self.probe,
+            self.phase.subscribe(),
+            &self.has_failed_start,
+            &self.causes,
+        );
         tokio::join!(Box::pin(search), Box::pin(self.follow()));
     }
 
@@ -140,9 +149,16 @@ impl HealthWatch {
             | ProcessState::Paused
             | ProcessState::Pending => Phase::Unwell,
         };
-        let Causes { disk, certificate, system, .. } = self.causes_in(phase).await;
+        let Causes { disk, certificate, system, start_failure, .. } = self.causes_in(phase).await;
         let read_trouble = reading.and_then(|it| it.trouble.as_deref()).filter(|_| !has_ended);
-        let system = read_trouble.cloned().or(system);
+        let mut system = read_trouble.cloned().or(system);
+        if let Some(limit) = track.work.exhausted_limit
+            && process == ProcessState::Runs
+            && (is_silent || !passes_probe)
+            && system.as_ref().is_none_or(is_symptom)
+        {
+            system = causes::too_many_connections(limit);
+        }
         let is_held = !passes_probe && !matches!(held::read(&self.agent_dir), Ok(HeldFile::None));
         let is_stopped = is_held || agent.is_stopped_by_hand();
         let is_shut_out = has_ended && !is_held && self.stops.is_shut_out();
@@ -172,6 +188,8 @@ impl HealthWatch {
         };
         track.follow_life(&signs);
         let mut health = Health::new(signs.condition(), self.clock.now());
+        let failed_start = self.failed_start(track.follow_answers(&signs), health.condition);
+        self.has_failed_start.store(failed_start.is_some(), Ordering::Relaxed);
         health.trouble = if process == ProcessState::AtGate || is_shut_out {
             disk.or_else(causes::gate_closed)
         } else if matches!(
@@ -179,14 +197,11 @@ impl HealthWatch {
             MemberCondition::Alive | MemberCondition::Participating
         ) {
             let is_busy = track.work.was_busy(self.timeout * 3, is_silent);
-            // These say what the member does, which an expired certificate may explain.
-            let is_symptom = |it: &Trouble| {
-                [cause::NO_PEERS, cause::BUSY, cause::LOGIN_REFUSED].contains(&it.cause.as_str())
-            };
             let named = system.clone().filter(|it| !is_symptom(it)).or(certificate).or(system);
             disk.or(named).or_else(|| self.symptom(&signs, is_busy))
         } else {
-            system.or(disk).or(certificate)
+            let failed_start = failed_start.map(|general| start_failure.unwrap_or(general));
+            system.or(disk).or(certificate).or(failed_start)
         };
         health.peers = self.identified(track.peers(reading));
         Some(health.bounded())
@@ -201,6 +216,24 @@ impl HealthWatch {
         }
         let found = self.causes.borrow().clone();
         if found.phase == phase { found } else { Causes { system: None, ..found } }
+    }
+
+    /// Returns the trouble of a crashed member that has not answered since its last start.
+    fn failed_start(&self, was_seen: bool, condition: MemberCondition) -> Option<Trouble> {
+        if condition != MemberCondition::Crashed {
+            return None;
+        }
+        let (was_started, log) = match self.adapters.service()?.manager {
+            Manager::Process(supervisor) => {
+                // A start may begin and end between two looks.
+                let answered = self.adapters.agent().last_run().last_answer();
+                let log = supervisor.config().log_file.as_ref().map(|it| it.display().to_string());
+                (was_seen || answered.is_some_and(|at| supervisor.was_started_after(at)), log)
+            }
+            Manager::Unit(unit) => (was_seen, Some(format!("`journalctl -u {}`", unit.name))),
+            Manager::Commands(_) => (was_seen, None),
+        };
+        causes::start_failed(log.as_deref().unwrap_or("its log")).filter(|_| was_started)
     }
 
     /// Returns what can be said of a living member for which no cause was found.
@@ -308,6 +341,11 @@ impl HealthWatch {
         peers::identify(&mut list, &Vec::from_iter(known));
         list
     }
+}
+
+/// Returns whether `trouble` only says what the member does, which another cause may explain.
+fn is_symptom(trouble: &Trouble) -> bool {
+    [cause::NO_PEERS, cause::BUSY, cause::LOGIN_REFUSED].contains(&trouble.cause.as_str())
 }
 
 /// Returns whether a reading leaves nothing to explain. A follower need not take writes.

@@ -22,6 +22,7 @@ pub(super) struct Track {
     ended: Option<Instant>,
     was_executing: bool,
     has_tried: bool,
+    has_unanswered_start: bool,
     /// The last member list, as the reader gave it.
     peers: Vec<Peer>,
 }
@@ -35,6 +36,7 @@ impl Track {
             ended: None,
             was_executing: false,
             has_tried: false,
+            has_unanswered_start: false,
             peers: Vec::new(),
         }
     }
@@ -73,6 +75,16 @@ impl Track {
         }
     }
 
+    /// Returns whether a start was seen, and neither an answer, a stop nor a closed gate since.
+    pub(super) fn follow_answers(&mut self, signs: &Signs) -> bool {
+        if signs.passes_probe || signs.is_stopped || signs.process == ProcessState::AtGate {
+            self.has_unanswered_start = false;
+        } else if signs.process == ProcessState::Starting {
+            self.has_unanswered_start = true;
+        }
+        self.has_unanswered_start
+    }
+
     pub(super) const fn has_tried(&self) -> bool {
         self.has_tried
     }
@@ -107,5 +119,15 @@ mod tests {
             assert_eq!(track.is_trial_due(), is_due);
             tokio::time::sleep(TRIAL_AFTER).await;
         }
+    }
+
+    #[test]
+    fn a_crash_after_an_answer_is_no_failed_start() {
+        let ended = Signs { process: ProcessState::Ended, ..Signs::default() };
+        let starting = Signs { process: ProcessState::Starting, ..ended };
+        let well = Signs { passes_probe: true, ..Signs::default() };
+        let mut track = Track::new();
+        let seen = [ended, starting, ended, well, ended].map(|it| track.follow_answers(&it));
+        assert_eq!(seen, [false, true, true, false, false]);
     }
 }

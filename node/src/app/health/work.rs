@@ -34,6 +34,7 @@ pub(super) struct Work {
     worked: Option<Instant>,
     pub(super) is_paused: bool,
     pub(super) listens_elsewhere: bool,
+    pub(super) exhausted_limit: Option<usize>,
 }
 
 impl Work {
@@ -57,6 +58,7 @@ impl Work {
             }
             self.worked = has_worked.then(Instant::now).or(self.worked);
             (self.is_paused, self.listens_elsewhere) = (sample.is_paused, listens_elsewhere);
+            self.exhausted_limit = sample.exhausted_limit;
             self.last = Some(sample);
         }
         self.waited = (self.waits >= WAITS_MIN).then(Instant::now).or(self.waited);

@@ -216,6 +216,10 @@ impl MemberReader for Data {
         self.system.guarded.reader()?.start_obstacle(deadline).await
     }
 
+    async fn explain_failed_start(&self, deadline: Duration) -> Option<Trouble> {
+        self.system.guarded.reader()?.explain_failed_start(deadline).await
+    }
+
     fn stop_code(&self) -> Option<u8> {
         self.system.guarded.reader()?.stop_code()
     }

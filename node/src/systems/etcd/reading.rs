@@ -108,6 +108,10 @@ impl MemberReader for EtcdAdapter {
         Box::pin(self.removal()).await
     }
 
+    async fn explain_failed_start(&self, _deadline: Duration) -> Option<Trouble> {
+        Box::pin(self.damaged_wal()).await
+    }
+
     async fn certificates(&self) -> Vec<PathBuf> {
         let mut files = self.settings().await.map(|it| it.certificates()).unwrap_or_default();
         files.extend(self.etcdctl.file("certificate"));

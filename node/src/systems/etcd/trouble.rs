@@ -166,6 +166,24 @@ impl EtcdAdapter {
         )
     }
 
+    /// Explains a failed start by a damaged log. The cure loses nothing only while the others have a leader.
+    pub(super) async fn damaged_wal(&self) -> Option<Trouble> {
+        let folder = self.wal_dir().await;
+        let detail = format!("its write-ahead log in {} is damaged", folder.display());
+        let read =
+            blocking::run(move || wal::is_damaged(&folder).then(|| wal::cluster_id(&folder)));
+        // The damage may hide the cluster's id.
+        let cluster = read.await.ok()??;
+        let asked = self.peers().into_values().map(|client| async move {
+            let status = client.status(ASK).await.ok()?;
+            let theirs = status.header?.cluster_id;
+            Some(status.leader != 0 && cluster.is_none_or(|own| own == theirs))
+        });
+        let has_quorum = join_all(asked).await.contains(&Some(true));
+        Trouble::new("wal-damaged", detail, "move its data aside and rejoin it")
+            .filter(|_| has_quorum)
+    }
+
     /// Explains a member that its cluster no longer lists. It exits at every start, often without
     /// having stored its own removal, so the others are asked.
     pub(super) async fn removal(&self) -> Option<Trouble> {

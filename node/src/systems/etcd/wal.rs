@@ -277,6 +277,11 @@ pub(super) fn beyond(folder: &Path, applied: u64) -> io::Result<Unapplied> {
     Ok(found)
 }
 
+/// Returns whether the last file has a wrong record. A torn one does not count, because etcd repairs it.
+pub(super) fn is_damaged(folder: &Path) -> bool {
+    beyond(folder, 0).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
+}
+
 fn last_file(folder: &Path) -> io::Result<(PathBuf, u64)> {
     let first_index = |path: &PathBuf| {
         let (_, index) = path.file_name()?.to_str()?.strip_suffix(".wal")?.split_once('-')?;
@@ -517,5 +522,12 @@ mod tests {
             assert!(error.to_string().contains(cause), "{error}");
             assert_eq!(fs::read(log.path().join(NAME)).expect("a file"), before);
         }
+    }
+
+    #[test]
+    fn a_wrong_checksum_is_damage_but_a_torn_or_missing_log_is_not() {
+        assert!(is_damaged(log(&large()).path()));
+        assert!(!is_damaged(log(&large()[..600]).path()));
+        assert!(!is_damaged(&log(&[]).path().join("missing")));
     }
 }
