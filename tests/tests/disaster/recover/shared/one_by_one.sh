@@ -22,7 +22,7 @@ for n in 1 2 3; do
 done
 
 # These versions store no names for added members. `doctor` foresees what the preflight would say.
-if etcd --version | grep -Eq '^etcd Version: 3\.5\.([1-9]|1[0-9])$'; then
+if grep -Eq '^etcd Version: 3\.5\.([1-9]|1[0-9])$' <<< "$(etcd --version)"; then
     eventually says "leaves out 2 of etcd's 3 voters.*$(peer 2).*add NAME=URL to initial-cluster" doctor
     set_cluster 1 "$cluster"
 fi
