@@ -17,9 +17,6 @@ use quorate_tests::{binary, wait};
 /// The gate's log line for a single-node start.
 const ALONE: &str = "starts alone under decision";
 
-/// How often a clone asks for votes before it counts as one that never leads.
-const TRIES: usize = 5;
-
 /// A member's disks as they were before anything happened.
 pub(crate) struct Disks {
     name: String,
@@ -110,11 +107,6 @@ pub(crate) async fn cloned(stage: &Stage, disks: &Disks, machines: &Namespaces, 
     std::fs::write(&config, text).expect("its configuration");
     let mut agent = stage.deployment.agent_process("clone", &disks.agent);
     agent.start();
-    let asked = config.display().to_string();
-    wait::until("the clone's gate opens", WITHIN, async || {
-        binary::run(&["gate", "--config", &asked], None).status.success().then_some(())
-    })
-    .await;
 
     let voters: Vec<&Seat> =
         stage.deployment.seats.iter().take(stage.deployment.members.len()).collect();
@@ -124,10 +116,10 @@ pub(crate) async fn cloned(stage: &Stage, disks: &Disks, machines: &Namespaces, 
     let mut member = Process::of(format!("clone of {name}"), &command, root.join("clone.log"));
     member.start();
     let url = seat.client_url();
-    // A member without a quorum does not respond, so its log shows what it tries.
-    let tries = || member.log_text().matches("became candidate").count();
-    wait::until_true("the clone asks for votes", WITHIN, || tries() >= TRIES).await;
-    assert!(!member.log_text().contains("became leader"), "{}", member.log_tail());
+    // Its data is from before the declaration, so it does not even get an ordinary start.
+    let is_refused = || member.log_text().contains("rolled back");
+    wait::until_true("the clone's gate refuses its data", WITHIN, is_refused).await;
+    assert!(!member.log_text().contains("etcd Version"), "{}", member.log_tail());
     assert!(!etcd::leads(&url).await, "the clone leads");
     assert!(!member.log_text().contains(ALONE), "{}", member.log_tail());
     assert!(!etcd::put(&url, "from the clone", "x").await, "the clone takes a write");
