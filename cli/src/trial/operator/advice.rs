@@ -24,6 +24,11 @@ const DISK_MAX: Duration = Duration::from_secs(15);
 /// The time by which the verdict may lag behind the advice on the same page.
 const VERDICT_MAX: Duration = Duration::from_secs(6);
 
+/// Returns whether `page` has a restart for the member of `step`.
+fn offers_restart(page: &Page, step: &Advice) -> bool {
+    page.advice().iter().any(|it| it.operation == Operation::Restart && it.member == step.member)
+}
+
 impl Operator<'_, '_> {
     /// Runs the first step on `page` whose conditions hold, and returns whether there was one.
     pub(super) fn follow(&mut self, page: &Page, goal: Goal) -> Checked<bool> {
@@ -161,6 +166,8 @@ impl Operator<'_, '_> {
                 let is_due = grows && self.has_waited(&format!("disk of {on:?}"), DISK_MAX);
                 on.filter(|_| is_due).map(|host| self.rejoin(host, step))
             }
+            // A member that hangs keeps its data, and waits for its restart.
+            Operation::Rejoin if notes.was_running && offers_restart(page, step) => None,
             Operation::Rejoin | Operation::Readmit | Operation::Unisolate => {
                 on.filter(|_| grows).map(|host| self.rejoin(host, step))
             }
