@@ -24,9 +24,10 @@ const DISK_MAX: Duration = Duration::from_secs(15);
 /// The time by which the verdict may lag behind the advice on the same page.
 const VERDICT_MAX: Duration = Duration::from_secs(6);
 
-/// Returns whether `page` has a restart for the member of `step`.
+/// Returns whether `page` advises or awaits a restart of the member of `step`.
 fn offers_restart(page: &Page, step: &Advice) -> bool {
-    page.advice().iter().any(|it| it.operation == Operation::Restart && it.member == step.member)
+    let restarts = |it: &Advice| it.operation == Operation::Restart || it.applies(When::IfHung);
+    page.advice().iter().any(|it| it.member == step.member && restarts(it))
 }
 
 impl Operator<'_, '_> {
