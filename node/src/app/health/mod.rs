@@ -19,6 +19,7 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::{Health, MemberCondition, Peer, Trouble, cause};
 use quorate_attest::reading::{self, Role};
 use quorate_attest::remediation::Kind;
+use quorate_attest::start::StartKind;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -220,7 +221,10 @@ impl HealthWatch {
 
     /// Returns the trouble of a crashed member that has not answered since its last start.
     fn failed_start(&self, was_seen: bool, condition: MemberCondition) -> Option<Trouble> {
-        if condition != MemberCondition::Crashed {
+        // Where a full stop needs a cold start, ordinary starts fail until then, and nothing needs a cure.
+        let awaits_cold_start = self.adapters.needs(StartKind::Cold)
+            && !self.configured.iter().any(|(member, _)| self.adapters.agent().answers(member));
+        if condition != MemberCondition::Crashed || awaits_cold_start {
             return None;
         }
         let (was_started, log) = match self.adapters.service()?.manager {
