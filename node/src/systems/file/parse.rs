@@ -311,10 +311,14 @@ impl SystemFile {
             probe: probe(&top)?,
             not_copied: not_copied(&top)?,
             certificates: top.script("certificates", OF_MEMBER)?,
-            stop_code: top.value("stop_code", "a number from 1 to 255, without quotes", |value| {
-                let number = value.as_integer()?;
-                u8::from_str_radix(number.as_str(), number.radix()).ok().filter(|it| *it != 0)
-            })?,
+            stop_code: top.value(
+                "stop_code",
+                "a number from 1 to 255, without quotes",
+                |value| {
+                    let number = value.as_integer()?;
+                    u8::from_str_radix(number.as_str(), number.radix()).ok().filter(|it| *it != 0)
+                },
+            )?,
             causes: cause::parse(&top, read.as_ref().is_none_or(|it| it.get("running").is_some()))?,
             read: readings(&top.need(
                 "[read]",
