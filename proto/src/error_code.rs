@@ -212,7 +212,7 @@ error_codes! {
         "The member may not start as a single-node cluster.",
         "That needs a certified, unused declaration that names it as the survivor.";
     StoreQuota = "STORE_QUOTA", ResourceExhausted, Error, Never, ["used", "quota", "command"],
-        "The store of a coordinator is nearly full, so nothing new is opened; votes, reports and abandons still pass.",
+        "The store of a coordinator is nearly full, so nothing new is opened; votes, reports, abandons and starts of crashed members still pass.",
         "Free space on the coordinator or raise `store.quota_bytes`.";
     UnknownDecision = "UNKNOWN_DECISION", NotFound, Error, Never, ["name", "nearest"],
         "There is no such decision.",
