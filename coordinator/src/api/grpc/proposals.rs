@@ -51,7 +51,7 @@ impl Proposals for Context {
             return Err(verify::wrong_origin(&proposal.origin, &in_force.charter.origin).into());
         }
         verify::proposal_reason(&self.handle, &proposal)?;
-        // These are accepted even above the quota. A member may have crashed on the same full disk.
+        // An abandon and a start pass the quota. The member may have crashed on the same full disk.
         let is_start =
             self.handle.in_force().is_some_and(|it| it.charter.starts_crashed(&proposal));
         if proposal.kind != Kind::Abandon && !is_start {
