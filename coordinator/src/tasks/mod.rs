@@ -10,5 +10,6 @@ pub mod leader;
 pub mod presence;
 pub(crate) mod readings;
 pub(crate) mod restrictions;
+pub(crate) mod slow_start;
 pub(crate) mod timers;
 pub(crate) mod verdicts;

@@ -17,7 +17,7 @@ use super::{HttpState, reading_metrics};
 use crate::{
     api::readings,
     storage::catalog::Counts,
-    tasks::{presence::Presence, verdicts::Verdicts},
+    tasks::{presence::Presence, slow_start, verdicts::Verdicts},
     telemetry,
 };
 
@@ -52,7 +52,7 @@ pub(super) async fn metrics(
         let now = state.handle.clock().now();
         // A replica that has stopped shows no replicated state.
         drop(state.handle.machine(|machine| {
-            record(machine, now);
+            record(machine, presence.as_deref(), now);
             record_agents(machine, presence.as_deref());
         }));
         if let (Some(presence), Ok(machine)) = (&presence, state.handle.machine(Machine::clone)) {
@@ -127,14 +127,19 @@ fn seconds(time: LogTime) -> f64 {
     float(time.get()) / 1_000.0
 }
 
-fn record(machine: &Machine, now: LogTime) {
+fn record(machine: &Machine, presence: Option<&Presence>, now: LogTime) {
     let Some(ledger) = machine.state().ledger() else { return };
     for line in &ledger.charter().cluster {
         let cluster = &line.name;
         let name = cluster.to_string();
         let running = ledger.running(cluster);
         let held = running.map_or(0.0, |running| seconds_since(now, running.since()));
-        let stuck = ledger.stuck_at(cluster);
+        let mut stuck = ledger.stuck_at(cluster);
+        if let Some((running, presence)) = running.zip(presence)
+            && slow_start::extends_deadline(machine, presence, running.proposal(), now)
+        {
+            stuck = stuck.map(|due| due.saturating_add(slow_start::START_MAX));
+        }
         let deadline =
             running.zip(stuck).map_or(0.0, |(running, at)| seconds_since(at, running.since()));
         gauge!("quorate_slot_held_seconds", "cluster" => name.clone()).set(held);

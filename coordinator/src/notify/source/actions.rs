@@ -11,7 +11,6 @@ use quorate_attest::{
     proposal::Proposal,
     remediation::Kind,
     shell,
-    start::STARTING_FACT,
 };
 use quorate_core::{Ledger, notify::Event};
 use quorate_store::LeavesView;
@@ -21,6 +20,7 @@ use crate::notify::{
     event::{self, Topic, with},
     outbox::GIVE_UP_AFTER,
 };
+use crate::tasks::slow_start::{self, START_MAX};
 
 /// The most leaves of one look.
 const LEAVES_MAX: u64 = 4_096;
@@ -31,8 +31,6 @@ const LOOK_BACK: u64 = 256;
 const FIRST_LOOK_AGE: Span = Span::from_secs(600);
 /// The time after a member's start for its stability window, by default 30 s, and for the report.
 const SETTLES_WITHIN: Span = Span::from_secs(60);
-/// The greatest `action.verify_ms`. A member that keeps crashing may always seem to be starting.
-const START_MAX: Span = Span::from_secs(3_600);
 
 /// Returns at most `max` events of the leaves from `from` on, and the index at which to continue.
 pub(super) fn failures(
@@ -192,19 +190,6 @@ fn acknowledged(scene: &Inputs, ledger: &Ledger, new: &[Event], topic: &str) -> 
     Some(with(event, [("decision", decision.clone())]))
 }
 
-/// Returns whether `proposal` starts a member whose own agent says that it is still starting.
-fn is_starting(scene: &Inputs, ledger: &Ledger, proposal: &Proposal) -> bool {
-    let (charter, observations) = (ledger.charter(), scene.machine.state().observations());
-    let member = charter.member_named(&proposal.cluster, &proposal.target);
-    matches!(proposal.kind, Kind::Restart | Kind::Readmit)
-        && charter
-            .agents(&proposal.cluster)
-            .filter(|line| member.as_ref() == Some(&line.member))
-            .filter_map(|line| observations.latest(line.key.name()))
-            .filter(|observe| scene.presence.is_current(charter, observe, scene.now))
-            .any(|observe| observe.fact.iter().any(|fact| fact.key.as_str() == STARTING_FACT))
-}
-
 /// Returns whether an action is late. `starting` is the last time at which its member was starting.
 fn is_late(due: LogTime, starting: Option<LogTime>, now: LogTime) -> bool {
     let is_excused = starting.is_some_and(|seen| now.distance(seen) < SETTLES_WITHIN);
@@ -220,10 +205,9 @@ pub(super) fn stuck(scene: &Inputs, ledger: &Ledger, reported: &mut LastReported
     for (cluster, running) in ledger.all_running() {
         let (number, proposal) = (running.newest(), running.proposal());
         let name = format!("{}/stuck", topic_name(cluster, number));
-        // A start neither closes an open page nor extends a time that the operators have set.
+        // A start does not close an open page.
         if scene.announced(&name).is_none()
-            && ledger.charter().rule(cluster, "stuck").is_none()
-            && is_starting(scene, ledger, proposal)
+            && slow_start::extends_deadline(&scene.machine, &scene.presence, proposal, scene.now)
         {
             reported.insert(name.clone(), scene.now);
         }
