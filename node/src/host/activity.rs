@@ -53,7 +53,7 @@ pub(crate) struct Sample {
     pub(crate) is_paused: bool,
     /// Whether a thread waits for a disk, or a tracer delays its call.
     pub(crate) is_waiting: bool,
-    /// The limit of open files of a process whose sockets have nearly reached it.
+    /// The limit of open files of a process whose live connections have nearly reached it.
     pub(crate) exhausted_limit: Option<usize>,
 }
 
@@ -150,7 +150,10 @@ impl Sample {
             }
         }
         if let Ok(limits) = file::read_text(format!("/proc/{pid}/limits"), file::SYSTEM_BYTES_MAX) {
-            self.exhausted_limit = exhausted_limit(&limits, sockets).or(self.exhausted_limit);
+            // A hung server closes nothing, so the clients that gave up on it also fill its limit.
+            self.exhausted_limit = exhausted_limit(&limits, sockets)
+                .filter(|_| procfs::abandoned_connections(pid) < sockets / 2)
+                .or(self.exhausted_limit);
         }
         let counters = file::read_text(format!("/proc/{pid}/io"), file::LINE_BYTES_MAX);
         let counters = counters.unwrap_or_default();

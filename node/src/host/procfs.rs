@@ -1,16 +1,19 @@
 //! Facts about local processes, read from `/proc`.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::io::BufReader;
 use std::net::{IpAddr, SocketAddr};
+use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
 use quorate_proto::{blocking, file, pace};
 
 /// The length of a clock tick in `/proc`, which Linux fixes at 100 Hz.
 const TICK_MS: u64 = 10;
-/// The state of a listening socket in `/proc/net/tcp`.
+/// The states of a listening and a half-closed socket in `/proc/net/tcp`.
 const LISTEN: &str = "0A";
+const CLOSE_WAIT: &str = "08";
 /// The longest wait for a process to finish an `exec`, on an idle host.
 const EXEC_MAX: Duration = Duration::from_millis(500);
 /// An environment of up to this size is read in one call, so that an `exec` cannot cut it short.
@@ -219,20 +222,34 @@ pub(crate) fn listens(pid: i32, authority: &str) -> bool {
 
 /// Returns whether `pid` holds a TCP socket that listens at an address which `is_wanted`.
 pub(crate) fn listens_at(pid: i32, is_wanted: &dyn Fn(SocketAddr) -> bool) -> bool {
+    sockets_in(pid, LISTEN, is_wanted).next().is_some()
+}
+
+/// Counts the connections that their other end has closed, and that `pid` still keeps open.
+pub(crate) fn abandoned_connections(pid: i32) -> usize {
+    sockets_in(pid, CLOSE_WAIT, &|_| true).count()
+}
+
+/// Returns the process's TCP sockets that are in `state` and have a wanted local address.
+fn sockets_in(
+    pid: i32,
+    state: &str,
+    is_wanted: &dyn Fn(SocketAddr) -> bool,
+) -> impl Iterator<Item = PathBuf> + use<> {
     let socket = |line: &str| {
         let fields: Vec<&str> = line.split_whitespace().collect();
-        let local = socket_address(fields.get(1).filter(|_| fields.get(3) == Some(&LISTEN))?)?;
+        let local = socket_address(fields.get(1).filter(|_| fields.get(3) == Some(&state))?)?;
         let inode = fields.get(9).filter(|_| is_wanted(local))?;
-        Some(format!("socket:[{inode}]"))
+        Some(PathBuf::from(format!("socket:[{inode}]")))
     };
-    let mut sockets = Vec::new();
+    let mut sockets = BTreeSet::new();
     for table in ["tcp", "tcp6"] {
         let text = file::read_text(format!("/proc/{pid}/net/{table}"), file::SYSTEM_BYTES_MAX);
         sockets.extend(text.unwrap_or_default().lines().filter_map(socket));
     }
     let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten().flatten();
-    let mut links = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
-    links.any(|link| sockets.iter().any(|socket| link.as_os_str() == socket.as_str()))
+    let links = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
+    links.filter(move |link| sockets.contains(link))
 }
 
 /// Parses an address of `/proc/net/tcp`: 32-bit words in the host's byte order, then the port.
@@ -254,6 +271,24 @@ mod tests {
     use tokio::process::Command;
 
     use super::*;
+
+    #[tokio::test]
+    async fn a_connection_is_abandoned_once_its_client_has_closed_it() {
+        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let client = std::net::TcpStream::connect(listener.local_addr().unwrap()).unwrap();
+        let accepted = listener.accept().unwrap().0;
+        let inherited = std::os::fd::OwnedFd::from(accepted.try_clone().unwrap());
+        let mut shell = Command::new("sh");
+        shell.args(["-c", "echo; exec sleep 300"]).stdout(inherited).kill_on_drop(true);
+        let server = shell.spawn().unwrap();
+        let pid = i32::try_from(server.id().unwrap()).unwrap();
+        assert_eq!(client.peek(&mut [0]).unwrap(), 1);
+        assert_eq!(abandoned_connections(pid), 0);
+        client.shutdown(std::net::Shutdown::Write).unwrap();
+        assert_eq!(accepted.peek(&mut [0]).unwrap(), 0);
+        // One reading of the table may miss a socket while other tests close theirs.
+        assert!((0..10).any(|_| abandoned_connections(pid) == 1));
+    }
 
     #[tokio::test]
     async fn a_process_keeps_its_marker_and_command_line_through_every_exec() {
