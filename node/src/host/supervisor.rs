@@ -201,8 +201,8 @@ impl Supervisor {
 
     /// Returns the exit code of the process that last `answered` at that time, in microseconds.
     pub(crate) fn exit_code(&self, answered: u64) -> Option<i32> {
-        let time = SystemTime::UNIX_EPOCH.checked_add(Duration::from_micros(answered))?;
-        exit_file::code_of_run_at(&self.config.pid_file, time).filter(|_| self.find().is_none())
+        exit_file::exit_code(&self.config.pid_file)
+            .filter(|_| !self.was_started_after(answered) && self.find().is_none())
     }
 
     /// Returns whether the process that last `answered` at that time, in microseconds, has closed its

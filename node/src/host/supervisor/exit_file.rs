@@ -5,7 +5,6 @@ use std::io::Write as _;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
-use std::time::SystemTime;
 
 use quorate_proto::file;
 use rustix::process::Signal;
@@ -56,10 +55,9 @@ pub(super) fn ending(pid_file: &Path) -> Ending {
     status(pid_file, &named).map_or(Ending::Unknown, classify)
 }
 
-/// Returns the exit code of the process that `pid_file` names, if it had been started by `time`.
-pub(super) fn code_of_run_at(pid_file: &Path, time: SystemTime) -> Option<i32> {
-    let started = fs::metadata(pid_file).ok()?.modified().ok()?;
-    status(pid_file, &PidFile::read(pid_file)?)?.code().filter(|_| started <= time)
+/// Returns the exit code of the process that `pid_file` names.
+pub(super) fn exit_code(pid_file: &Path) -> Option<i32> {
+    status(pid_file, &PidFile::read(pid_file)?)?.code()
 }
 
 fn status(pid_file: &Path, named: &PidFile) -> Option<ExitStatus> {
@@ -105,8 +103,7 @@ mod tests {
             record.finish(std::process::Command::new("sh").args(["-c", script]).status().unwrap());
             assert_eq!(ending(path), expected, "{script}");
             let code = script.strip_prefix("exit ").map(|it| it.parse().unwrap());
-            assert_eq!(code_of_run_at(path, SystemTime::now()), code);
-            assert_eq!(code_of_run_at(path, SystemTime::UNIX_EPOCH), None);
+            assert_eq!(exit_code(path), code);
             fs::write(path, "7 9\n").unwrap();
             assert_eq!(ending(path), Ending::Unknown);
         }
