@@ -163,7 +163,7 @@ pub(super) fn start_failed(log: &str) -> Option<Trouble> {
     let cure = format!("remove the cause that {log} shows, and start it again");
     let mut trouble =
         Trouble::new("start-failed", "its last start ended before it answered", cure)?;
-    // Only a start cures it, so the planner puts no step for it before those of a recovery.
+    // It ends only with a start, so its cure stands just before that step, and delays no recovery.
     trouble.is_fatal = true;
     Some(trouble)
 }

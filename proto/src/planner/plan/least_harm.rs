@@ -96,6 +96,11 @@ impl ClusterState {
             Some(MemberCondition::Stopped) if step.reason == Reason::Stopped => {
                 vec![PlannedStep { reason: Reason::StoppedByHand, ..step }]
             }
+            // A start that has failed would only fail again.
+            Some(MemberCondition::Crashed) if starts => {
+                let failure = member.trouble().filter(|trouble| trouble.is_fatal);
+                failure.map(|trouble| cure(member, trouble)).into_iter().chain([step]).collect()
+            }
             Some(_) => Vec::from_iter(starts.then_some(step)),
         }
     }

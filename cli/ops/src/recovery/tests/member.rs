@@ -102,6 +102,7 @@ fn set_health(health: &mut Option<Health>, word: &str) -> Option<()> {
             health.as_mut()?.trouble =
                 Trouble::new(cause, format!("it reports {cause}"), "repair it")
         }
+        ("fatal", "yes") => health.as_mut()?.trouble.as_mut()?.is_fatal = true,
         ("command", command) => {
             health.as_mut()?.trouble.as_mut()?.command = Some(command.to_owned())
         }
