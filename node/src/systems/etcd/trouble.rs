@@ -12,6 +12,7 @@ use super::peer_url::accept;
 use super::voters::label;
 use super::{EtcdAdapter, wal};
 use crate::host::join::join_all;
+use crate::transport::{Failure, Server};
 
 const ASK: Duration = Duration::from_secs(1);
 
@@ -146,6 +147,9 @@ impl EtcdAdapter {
             Err(CallFailed::Silent { contact: Contact::Stalled, .. }) => true,
             Ok(true) | Err(_) => return None,
         };
+        if let found @ Some(_) = Box::pin(self.misnamed_certificate(&voters)).await {
+            return found;
+        }
         let mut tried = Vec::new();
         for Member { peer_urls, .. } in voters.iter().filter(|voter| voter.name != self.member) {
             tried.push(async move { (!accept(peer_urls).await).then(|| peer_urls.join(",")) });
@@ -164,6 +168,18 @@ impl EtcdAdapter {
             format!("it has no leader and cannot reach {}", unreachable.join(", ")),
             "start those members, or open the network to them",
         )
+    }
+
+    /// Explains a member whose certificate lacks the name by which its peers call it.
+    async fn misnamed_certificate(&self, voters: &[Member]) -> Option<Trouble> {
+        let url = voters.iter().find(|voter| voter.name == self.member)?.peer_urls.first()?;
+        let server = Server::new(url, self.own.server.access()).ok().filter(Server::is_secure)?;
+        let Failure::Tls(why) = server.tls_mistake("").await? else { return None };
+        // Any other failure may only mean that peers have another CA, or clients another server name.
+        let name = why.split_once("not valid for name \"")?.1.split('"').next()?;
+        let detail = format!("its peer certificate is not valid for {name}");
+        Trouble::new("certificate-misnamed", detail, "give it a certificate for that name")
+            .filter(|_| url.contains(name))
     }
 
     /// Explains a failed start by a damaged log. The cure loses nothing only while the others have a leader.
