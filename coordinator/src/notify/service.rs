@@ -23,6 +23,8 @@ const VERDICT_BYTES_MAX: usize = 560;
 /// within which a page is due for a late reading, the next look and the delivery.
 pub(super) const PAGED_AFTER: Span = Span::from_secs(14);
 const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
+/// The time for which the verdict allows an election.
+const ELECTION: Span = Span::from_secs(10);
 
 /// The meaning of a verdict for a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -157,12 +159,39 @@ struct Streak {
     began: (Instant, LogTime),
     /// When the cluster last began to serve; `None` if it has not since this start or a halt.
     served: Option<LogTime>,
+    /// The start of a pause in the writes that began like an election, until it is known as an outage.
+    paused: Option<LogTime>,
     concerns: Concerns,
 }
 
 impl Streak {
     const fn new(began: (Instant, LogTime)) -> Self {
-        Self { condition: Condition::Unclear, began, served: None, concerns: Concerns::new() }
+        Self {
+            condition: Condition::Unclear,
+            began,
+            served: None,
+            paused: None,
+            concerns: Concerns::new(),
+        }
+    }
+
+    /// Dates a pause by its first sign. Members that notice one fault in turn would otherwise each get
+    /// the time of an election.
+    fn join_elections(&mut self, mut verdict: Verdict, now: LogTime) -> Verdict {
+        let is_electing = verdict.cause == Some(Cause::Electing);
+        let is_down = Condition::of(verdict.state, verdict.cause, true) == Condition::Down;
+        if is_electing && self.condition == Condition::Up {
+            self.paused = verdict.since.map(|since| since.max(now.saturating_sub(ELECTION)));
+        }
+        self.paused =
+            self.paused.filter(|since| is_electing || is_down && now.since(*since) <= PAGED_AFTER);
+        if let Some(since) =
+            self.paused.filter(|since| is_electing && now.since(*since) >= ELECTION)
+        {
+            (verdict.state, verdict.cause) = (ServiceState::NotServing, Some(Cause::NoWrites));
+            verdict.since = Some(since);
+        }
+        verdict
     }
 
     /// Takes the next verdict, and returns whether its condition has settled.
@@ -199,6 +228,7 @@ impl Streaks {
         let mut services = Services::new();
         for (cluster, verdict) in all {
             let streak = self.0.entry(cluster.clone()).or_insert_with(|| Streak::new(now));
+            let verdict = &streak.join_elections(verdict.clone(), time);
             let is_settled = streak.see(verdict.state, verdict.cause, now);
             let (condition, changed) = (streak.condition, streak.began.1);
             // The start determines the page's id, so no two outages may share it.
@@ -291,6 +321,28 @@ mod tests {
             let all = BTreeMap::from([(cluster.clone(), verdict.clone())]);
             assert_eq!(streaks.see(&all, at(second))[&cluster].is_out(), second >= 44, "{second}");
             tokio::time::advance(Duration::from_secs(1)).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn elections_in_a_row_are_one_outage_unless_a_write_separates_them() {
+        let at = |second| LogTime::MIN.saturating_add(Span::from_secs(second));
+        let cluster: ClusterId = "kv".parse().unwrap();
+        let mut verdict = ClusterReport::new(cluster.clone(), Vec::new(), at(0)).verdict();
+        for has_write in [false, true] {
+            let mut streaks = Streaks::default();
+            for second in 0..50 {
+                (verdict.state, verdict.cause) = if second < 30 || has_write && second == 39 {
+                    (ServiceState::Serving, None)
+                } else {
+                    (ServiceState::Degraded, Some(Cause::Electing))
+                };
+                verdict.since = Some(at(second - second % 10));
+                let all = BTreeMap::from([(cluster.clone(), verdict.clone())]);
+                let is_out = streaks.see(&all, at(second))[&cluster].is_out();
+                assert_eq!(is_out, !has_write && second >= 44, "{second}");
+                tokio::time::advance(Duration::from_secs(1)).await;
+            }
         }
     }
 
