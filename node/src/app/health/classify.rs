@@ -50,7 +50,8 @@ impl Signs {
             || self.participates
             || self.listens_elsewhere
             || self.answers && !mutant::is("error-answer-is-a-hang")
-            || self.is_busy && !mutant::is("busy-member-restarted");
+            || self.is_busy;
+        let has_sign = has_sign && !(self.is_busy && mutant::is("busy-member-restarted"));
         has_sign && !self.has_fatal_trouble && self.process != ProcessState::Paused
     }
 
