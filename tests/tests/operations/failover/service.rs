@@ -66,15 +66,16 @@ fn a_paused_standby_is_named_and_one_promoted_by_hand_does_not_return_as_a_prima
 }
 
 #[test]
-#[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
+#[ignore = "needs root, PostgreSQL and fence-agents; about 3 min"]
 fn an_idle_primary_with_slow_logins_keeps_its_power() {
     let site = Site::start();
     site.set(0, "pre_auth_delay", "8");
+    let log = || site.guarded.deployment.agent_log("n2");
+    site.wait("n2 refuses a failover", || log().contains("still receives the primary's log"));
     let silence =
         "SELECT clock_timestamp() - last_msg_receipt_time > '20 s' FROM pg_stat_wal_receiver";
     site.wait("the primary has nothing to send", || site.sql(1, silence) == "t");
     std::thread::sleep(Duration::from_secs(30));
-    assert!(site.guarded.deployment.agent_log("n2").contains("still receives the primary's log"));
     assert_eq!((site.read("n1.power"), site.newest("failover")), ("on".into(), String::new()));
 }
 
