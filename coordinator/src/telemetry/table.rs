@@ -128,7 +128,7 @@ pub const METRICS: &[Metric] = &[
     row("quorate_raft_term", Gauge, &[], Each, "Raft's present term."),
     row("quorate_raft_trails_leader_entries", Gauge, &["peer"], Leader, "Log entries a peer is behind the leader."),
     row("quorate_records_bytes", Gauge, &[], Each, "Bytes of the records of executed decisions, beside the store."),
-    row("quorate_slot_deadline_seconds", Gauge, &["cluster"], Replicated, "Seconds after which a held slot counts as stuck: the end of the start window, or the charter's rule `stuck`."),
+    row("quorate_slot_deadline_seconds", Gauge, &["cluster"], Replicated, "Seconds after which a held slot counts as stuck: the end of the start window, an hour later while the member is starting, or the charter's rule `stuck`."),
     row("quorate_slot_held_seconds", Gauge, &["cluster"], Replicated, "How long the slot of a cluster has been held."),
     row("quorate_store_bytes", Gauge, &[], Each, "Bytes of the store's three files."),
     row("quorate_store_fsync_seconds", Histogram, &[], Each, "Time of one durable commit of the Raft log."),

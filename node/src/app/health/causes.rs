@@ -160,7 +160,7 @@ pub(super) fn too_many_connections(limit: usize) -> Option<Trouble> {
 }
 
 pub(super) fn start_failed(log: &str) -> Option<Trouble> {
-    let cure = format!("remove the cause that {log} shows, and start it again");
+    let cure = format!("remove the cause that {log} shows");
     let mut trouble =
         Trouble::new("start-failed", "its last start ended before it answered", cure)?;
     // It ends only with a start, so its cure stands just before that step, and delays no recovery.

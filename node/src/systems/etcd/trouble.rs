@@ -179,7 +179,7 @@ impl EtcdAdapter {
         let name = why.split_once("not valid for name \"")?.1.split('"').next()?;
         let detail = format!("its peer certificate is not valid for {name}");
         Trouble::new("certificate-misnamed", detail, "give it a certificate for that name")
-            .filter(|_| url.contains(name))
+            .filter(|_| url.contains(&format!("//{name}:")) || url.contains(&format!("[{name}]")))
     }
 
     /// Explains a failed start by a damaged log. The cure loses nothing only while the others have a leader.

@@ -97,7 +97,7 @@ impl ClusterState {
                 vec![PlannedStep { reason: Reason::StoppedByHand, ..step }]
             }
             // A start that has failed would only fail again.
-            Some(MemberCondition::Crashed) if starts => {
+            Some(MemberCondition::Crashed) if starts && !self.is_isolated(member) => {
                 let failure = member.trouble().filter(|trouble| trouble.is_fatal);
                 failure.map(|trouble| cure(member, trouble)).into_iter().chain([step]).collect()
             }
