@@ -45,7 +45,7 @@ const QUICK: Duration = Duration::from_secs(3);
 /// partitioned from its peers but not from this agent.
 const AGE_MAX: Duration = Duration::from_secs(5);
 
-/// The time that the other coordinators get to list their positions once a majority has.
+/// The time that the other coordinators get to answer once a majority has.
 const STRAGGLERS: Duration = Duration::from_millis(250);
 
 /// Longest progress text of a check-in, in bytes.
@@ -165,6 +165,26 @@ impl Link {
         };
         Err(Asked::Unanswered(Unanswered { why }))
     }
+}
+
+/// Sends an observation to one coordinator, and returns its answer if it accepts.
+async fn send_observation(
+    client: Client,
+    id: u64,
+    request: pb::ObserveRequest,
+) -> Option<pb::ObserveResponse> {
+    let send = |channel: tonic::transport::Channel,
+                request: tonic::Request<pb::ObserveRequest>|
+     -> tonic::codegen::BoxFuture<_, _> {
+        Box::pin(
+            async move { pb::agents_client::AgentsClient::new(channel).observe(request).await },
+        )
+    };
+    let answer = client.call(Route::Only(id), "", request, send).await;
+    if let Err(error) = &answer {
+        tracing::debug!(coordinator = id, %error, "coordinator did not accept an observation");
+    }
+    answer.ok()
 }
 
 /// Asks one coordinator for its readings, or a released one for its positions.
@@ -290,18 +310,28 @@ impl Quorum for Link {
 
     async fn observe(&self, observe: &Signed<Observe>) -> Taken {
         let request = pb::ObserveRequest { note: observe.to_bytes() };
-        let answers = self.quick.observe_everywhere(request).await;
-        for (id, answer) in &answers {
-            if let Err(error) = answer {
-                tracing::debug!(coordinator = id, %error, "coordinator did not accept an observation");
+        let mut calls = JoinSet::new();
+        for id in self.coordinators() {
+            calls.spawn(send_observation(self.quick.clone(), id, request.clone()));
+        }
+        // The next observation waits for this one, so a lost host must not delay it. A release counts every answer.
+        let needed =
+            if observe.statement.withdraws_stop() { calls.len() } else { calls.len() / 2 + 1 };
+        let mut taken = Taken { held: 0, replicated: 0 };
+        loop {
+            let limit = if taken.held < needed { Duration::MAX } else { STRAGGLERS };
+            let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
+                break;
+            };
+            if let Ok(Some(answer)) = joined {
+                taken.held += 1;
+                taken.replicated += usize::from(answer.replicated);
             }
         }
-        let taken = || answers.iter().filter_map(|(_, answer)| answer.as_ref().ok());
-        self.count("observation", taken().next().is_some());
-        Taken {
-            held: taken().count(),
-            replicated: taken().filter(|answer| answer.replicated).count(),
-        }
+        // A slow coordinator must still get it, because each checks observations before it cosigns.
+        calls.detach_all();
+        self.count("observation", taken.held > 0);
+        taken
     }
 
     async fn log_sizes(&self) -> BTreeMap<u64, u64> {
