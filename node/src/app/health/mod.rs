@@ -232,7 +232,10 @@ impl HealthWatch {
                 // A start may begin and end between two looks.
                 let answered = self.adapters.agent().last_run().last_answer();
                 let log = supervisor.config().log_file.as_ref().map(|it| it.display().to_string());
-                (was_seen || answered.is_some_and(|at| supervisor.was_started_after(at)), log)
+                let was_started =
+                    was_seen || answered.is_some_and(|at| supervisor.was_started_after(at));
+                // A start that began during this look has not failed.
+                (was_started && supervisor.find().is_none(), log)
             }
             Manager::Unit(unit) => (was_seen, Some(format!("`journalctl -u {}`", unit.name))),
             Manager::Commands(_) => (was_seen, None),
