@@ -50,6 +50,7 @@ pub use self::preflight::Preflight;
 pub(crate) use self::preflight::{PREFLIGHT_MAX, measure_preflight};
 #[doc(hidden)]
 pub use self::reader::DiskOpener;
+pub(crate) use self::reader::LIMIT;
 pub use self::reader::MemberReader;
 use self::role::Roles;
 pub use self::snapshots::Snapshots;

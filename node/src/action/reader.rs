@@ -10,6 +10,10 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
+use quorate_proto::pb::v1::HostCheck;
+
+/// The name under which `doctor` reports [`MemberReader::limits`].
+pub(crate) const LIMIT: &str = "limit";
 
 /// A reader of a stopped member that may change its files, as a crash recovery does.
 #[doc(hidden)]
@@ -68,6 +72,18 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// Returns the PEM files of the certificates that the member presents.
     #[doc(hidden)]
     async fn certificates(&self) -> Vec<PathBuf> {
+        Vec::new()
+    }
+
+    /// Returns a check for each of the system's limits that applies to this member. It changes nothing.
+    #[doc(hidden)]
+    async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
+        Vec::new()
+    }
+
+    /// Returns every directory in which the member's program keeps data, if it can have several.
+    #[doc(hidden)]
+    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
         Vec::new()
     }
 

@@ -90,21 +90,16 @@ async fn inspect(
     adapters: &Adapters,
     tls: Option<&TlsMaterial>,
 ) -> Inspection {
-    let certificates = match adapters.reader() {
-        Some(reader) => reader.certificates().await,
-        None => Vec::new(),
-    };
     let owned = (config.clone(), charter.clone(), adapters.clone(), tls.cloned());
     let read = quorate_proto::blocking::run(move || {
         let (config, charter, adapters, tls) = owned;
-        let mut checks = files(&config, &charter, &adapters, tls.as_ref());
-        checks.extend(member::checks(adapters.data_directory(), &certificates));
-        Inspection::of_this_host(checks)
+        Inspection::of_this_host(files(&config, &charter, &adapters, tls.as_ref()))
     });
     let mut inspection = read.await.unwrap_or_else(|why| {
         let check = HostCheck::unknown("files", why.to_string(), "read the agent's log");
         Inspection::of_this_host(vec![check])
     });
+    inspection.checks.extend(Box::pin(member::inspect(config, adapters)).await);
     if let Some(backups) = adapters.backups() {
         inspection.checks.push(super::backups::check(backups).await);
     }

@@ -35,6 +35,7 @@ pub const CHECKS: &[&str] = &[
     "hosts",
     "inspection",
     "key",
+    "limit",
     "log",
     "losses",
     "member-backups",

@@ -1,19 +1,46 @@
-//! The checks that foresee an everyday outage of the member: a full disk, and an expired certificate.
+//! The checks of the member itself: its disks, its certificates and its system's limits.
 
 use std::path::{Path, PathBuf};
 
-use quorate_proto::inspection;
 use quorate_proto::pb::v1::HostCheck;
+use quorate_proto::{blocking, inspection};
 
+use crate::adapters::Adapters;
+use crate::config::Config;
 use crate::host::certificate;
 use crate::host::volume::Volume;
+use crate::toolkit::forensic::share_a_volume;
 
 /// A volume with a smaller share of free space or inodes is a warning.
 const FREE_WARNING_PERCENT: u64 = 10;
 
-/// Checks the volumes of the data in `directory`, and the member's `certificates`. This call blocks.
-pub(super) fn checks(directory: Option<&Path>, certificates: &[PathBuf]) -> Vec<HostCheck> {
-    let volumes = directory.map(Volume::all_of).unwrap_or_default();
+pub(super) async fn inspect(config: &Config, adapters: &Adapters) -> Vec<HostCheck> {
+    let deadline = config.probe.timeout;
+    let (certificates, further, limits) = match adapters.reader() {
+        Some(reader) => tokio::join!(
+            reader.certificates(),
+            reader.directories(deadline),
+            reader.limits(deadline)
+        ),
+        None => Default::default(),
+    };
+    let directories =
+        Vec::from_iter(adapters.data_directory().map(Path::to_owned).into_iter().chain(further));
+    let read = blocking::run(move || files(&directories, &certificates)).await;
+    let read = read.unwrap_or_else(|why| {
+        vec![HostCheck::unknown("member-disk", why.to_string(), "read the agent's log")]
+    });
+    [read, limits].concat()
+}
+
+/// Checks the volumes of the data in `directories`, and the member's `certificates`. This call blocks.
+fn files(directories: &[PathBuf], certificates: &[PathBuf]) -> Vec<HostCheck> {
+    let mut volumes: Vec<Volume> = Vec::new();
+    for volume in directories.iter().flat_map(|directory| Volume::all_of(directory)) {
+        if !volumes.iter().any(|known| share_a_volume(&known.path, &volume.path)) {
+            volumes.push(volume);
+        }
+    }
     volumes.iter().map(room).chain(certificates.iter().map(|path| expiry(path))).collect()
 }
 

@@ -229,6 +229,16 @@ impl MemberReader for Data {
         reader.certificates().await
     }
 
+    async fn limits(&self, deadline: Duration) -> Vec<quorate_proto::pb::v1::HostCheck> {
+        let Some(reader) = self.system.guarded.reader() else { return Vec::new() };
+        reader.limits(deadline).await
+    }
+
+    async fn directories(&self, deadline: Duration) -> Vec<std::path::PathBuf> {
+        let Some(reader) = self.system.guarded.reader() else { return Vec::new() };
+        reader.directories(deadline).await
+    }
+
     fn replication(&self) -> Option<Replication> {
         self.system.guarded.reader()?.replication()
     }
