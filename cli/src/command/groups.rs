@@ -2,6 +2,8 @@
 
 use clap::Command;
 
+use crate::output::wrap;
+
 /// Each heading with its commands, the most urgent first.
 const GROUPS: [(&str, &str); 4] = [
     (
@@ -36,17 +38,6 @@ pub(super) fn apply(root: Command) -> Command {
     root.mut_subcommands(|verb| verb.hide(true))
         .override_usage("quorate [OPTIONS] <COMMAND>")
         .help_template(template)
-}
-
-fn wrap(text: &str, width: usize) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in text.split(' ') {
-        match lines.last_mut().filter(|line| line.len() + word.len() < width) {
-            Some(line) => *line += &format!(" {word}"),
-            None => lines.push(word.to_owned()),
-        }
-    }
-    lines
 }
 
 #[cfg(test)]

@@ -80,7 +80,7 @@ impl Site {
         let variables = script.environment(&self.values(host));
         let output = self.execute(host, &script.text(), &variables, EVENT_LIMIT);
         let said = format!("[[test.event]] {key} {}", output.summary());
-        self.note(format_args!("{host}: {said}"));
+        self.note(format_args!("{host}: [[test.event]] {key} {}", output.in_full()));
         if output.is_success() {
             return Ok(());
         }
@@ -99,11 +99,16 @@ impl Site {
 
     /// Returns the values of the placeholders on a member's host.
     pub(super) fn values(&self, host: Host) -> Values {
+        self.values_of(host, self.member(host).unwrap_or_default())
+    }
+
+    /// Returns the values that `member` would have on `host`.
+    pub(super) fn values_of(&self, host: Host, member: &str) -> Values {
         let address = |host| self.client_address(host);
         let all =
             MEMBERS.iter().filter_map(|it| Some(((*it).to_owned(), address(self.host_of(it)?))));
-        let values = Values::new(CLUSTER, self.member(host).unwrap_or_default());
-        values.at(&address(host)).with_data(&self.data(host)).among(all)
+        let values = Values::new(CLUSTER, member);
+        values.at(&address(host)).with_data(&self.subject.data(member)).among(all)
     }
 
     /// Writes a new key to the member on `host`, and records the attempt.
@@ -111,8 +116,12 @@ impl Site {
         self.attempt(host, None).0
     }
 
+    pub(super) fn new_key(&self) -> u64 {
+        self.clients.keys.fetch_add(1, SeqCst) + 1
+    }
+
     pub(super) fn attempt(&self, host: Host, change: Option<Change>) -> (Write, Output) {
-        let key = self.clients.keys.fetch_add(1, SeqCst) + 1;
+        let key = self.new_key();
         self.clients.changes.blocking_lock().extend(change.map(|it| (key, it)));
         let (step, row) = match change {
             None => (Step::Write, key),

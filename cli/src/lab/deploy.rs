@@ -38,8 +38,6 @@ const FIRST_START: Duration = Duration::from_secs(300);
 const POLL: Duration = Duration::from_millis(500);
 /// The file to which `init` sends a member's output.
 pub(super) const MEMBER_LOG: &str = "/etc/quorate/agent/data/member.log";
-/// The shell's exit code for a program that does not exist.
-const NOT_FOUND: i32 = 127;
 
 /// Runs `job` for all hosts at once.
 pub(super) fn on_each(hosts: &[Host], job: impl Fn(Host) -> Result<()> + Sync) -> Result<()> {
@@ -81,19 +79,22 @@ impl Site {
         self.wait_until(what, || {
             let output = command();
             let said = format!("{name} {}", output.summary());
-            missing = (output.code == Some(NOT_FOUND)).then(|| said.clone());
+            missing = output.lacks_program().then(|| said.clone());
             if output.is_success() || missing.is_some() { Ok(()) } else { Err(said) }
         })?;
         missing.map_or(Ok(()), |said| Err(failed(what, said)))
     }
 
-    /// Creates the hosts, installs the deployment, and starts it.
-    pub(super) fn install(&self, shape: Shape, event: Option<&TestEvent>) -> Result<()> {
+    /// Creates the network and the workstation, and returns the new hosts of `count` members.
+    pub(super) fn add_members(&self, count: usize) -> Result<Vec<Host>> {
         self.add_bridge(0)?;
         self.add_machine(None, None)?;
-        let members =
-            MEMBERS.iter().take(shape.members).map(|member| self.add_machine(Some(member), None));
-        let members = members.collect::<Result<Vec<Host>>>()?;
+        MEMBERS.iter().take(count).map(|member| self.add_machine(Some(member), None)).collect()
+    }
+
+    /// Creates the hosts, installs the deployment, and starts it.
+    pub(super) fn install(&self, shape: Shape, event: Option<&TestEvent>) -> Result<()> {
+        let members = self.add_members(shape.members)?;
         let coordinators = match shape.layout {
             Layout::Shared => members[..3].to_vec(),
             Layout::Dedicated => {
@@ -106,7 +107,9 @@ impl Site {
         }
         let flags = event.map(|event| event.flags.as_slice()).unwrap_or_default();
         self.guard(&members, &coordinators, flags, shape.expires_early)?;
-        self.await_service(&members)
+        self.progress("waiting for the first write");
+        self.await_service(&members)?;
+        if self.mode == Mode::Histories { self.try_on_cluster(&members) } else { Ok(()) }
     }
 
     /// Installs Quorate on prepared hosts, and starts it and the members. `flags` are further ones of `init`.
@@ -133,6 +136,7 @@ impl Site {
             }
         }
         on_each(&self.hosts(), |host| self.start_daemons(host))?;
+        self.progress("starting the members");
         self.start_members(members)
     }
 
@@ -198,11 +202,8 @@ impl Site {
             if output.is_success() {
                 return Ok(());
             }
-            let log = self.read_file(host, MEMBER_LOG).unwrap_or_default();
-            let last: Vec<&str> = log.lines().rev().take(5).collect();
-            let last = last.into_iter().rev().collect::<Vec<_>>().join("\n");
-            let why = format!("`{command}` {}\n{last}", output.summary());
-            Err(failed(format_args!("start the member on {host}"), why.trim_end()))
+            let why = format!("`{command}` {}", output.summary());
+            Err(failed(format_args!("start the member on {host}"), why))
         };
         if self.subject.has_founder() {
             self.wait_until("reach the agents", || {

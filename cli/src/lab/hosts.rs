@@ -2,6 +2,7 @@
 
 use std::fmt;
 use std::net::Ipv4Addr;
+use std::process::Command;
 use std::time::Duration;
 
 use quorate_proto::shell;
@@ -9,6 +10,7 @@ use quorate_proto::shell;
 use super::process::{self, FirstProcess, Output};
 use super::sandbox::HOME;
 use super::subject::Step;
+use super::tryout::{OTHER_DATA, WRITABLE};
 use super::{DEPLOYMENT, Daemon, Mode, Result, SHARED, Site, failed, view};
 
 /// The time limit of a command that must succeed.
@@ -128,14 +130,19 @@ impl Site {
     /// Gives a blank host its folders and, if it is a member's, runs `[test] create`.
     pub(super) fn prepare(&self, host: Host) -> Result<()> {
         self.must(host, "mkdir -p /var/log/quorate")?;
-        if self.member(host).is_some() {
+        if let Some(member) = self.member(host) {
             let data = shell::command([self.data(host)]);
             self.must(host, &format!("mkdir -p {data} && chmod 700 {data}"))?;
             let output = self.step(host, Step::Create, 0, PATIENCE);
-            self.note(format_args!("{host}: [test] create {}", output.summary()));
+            self.note(format_args!("{host}: [test] create {}", output.in_full()));
             if !output.is_success() {
                 let why = format!("[test] create {}", output.summary());
                 return Err(failed(format_args!("prepare {host}"), why));
+            }
+            for name in [OTHER_DATA, WRITABLE] {
+                for directory in self.directories(host, member, name)? {
+                    self.must(host, &shell::command(["mkdir", "-p", &directory]))?;
+                }
             }
         }
         Ok(())
@@ -204,7 +211,14 @@ impl Site {
     pub(crate) fn run(&self, host: Host, script: &str, limit: Duration) -> Output {
         self.note(format_args!("{host}$ {script}"));
         let output = self.execute(host, script, &[], limit);
-        self.note(format_args!("{host}: {}", output.summary()));
+        self.note(format_args!("{host}: {}", output.in_full()));
+        output
+    }
+
+    /// Runs a command that only asks, like [`Self::run`], and keeps it out of the short transcript.
+    pub(crate) fn query(&self, host: Host, script: &str, limit: Duration) -> Output {
+        let output = self.execute(host, script, &[], limit);
+        self.note_query(host, script, &output);
         output
     }
 
@@ -215,6 +229,16 @@ impl Site {
             return Ok(output.stdout);
         }
         Err(failed(format_args!("run `{script}` on {host}"), format!("it {}", output.summary())))
+    }
+
+    /// Returns the start of a command line on the host whose first process is `pid`.
+    pub(super) fn enter(&self, host: Host, pid: i32) -> Command {
+        let mut command = self.sandbox.on(&host.to_string(), pid, SHARED);
+        command.envs([("HOME", HOME), ("USER", "lab"), ("LOGNAME", "lab"), ("LANG", "C.UTF-8")]);
+        if host == Host::WORKSTATION {
+            command.env("QUORATE_CONFIG", format!("{DEPLOYMENT}/config.toml"));
+        }
+        command
     }
 
     /// Runs shell text with more variables, and leaves it out of the transcript.
@@ -228,16 +252,12 @@ impl Site {
         let Some(pid) = self.first_process(host) else {
             return Output::unfinished(format_args!("{host} is off"));
         };
-        let mut command = self.sandbox.on(&host.to_string(), pid, SHARED);
+        let mut command = self.enter(host, pid);
         // Linux may share the processors equally among sessions, and every daemon has its own. In one
         // session, all clients would starve first on a busy machine, which would look like an outage.
         command.args((self.mode != Mode::Histories).then_some("setsid"));
         command.args(["timeout", "--signal=KILL", &format!("{:.3}", limit.as_secs_f64())]);
         command.args(["/bin/sh", "-c", script]);
-        command.envs([("HOME", HOME), ("USER", "lab"), ("LOGNAME", "lab"), ("LANG", "C.UTF-8")]);
-        if host == Host::WORKSTATION {
-            command.env("QUORATE_CONFIG", format!("{DEPLOYMENT}/config.toml"));
-        }
         command.envs(variables.iter().map(|(name, value)| (name, value)));
         let output = process::output(&mut command).unwrap_or_else(Output::unfinished);
         // After a power cut, an exit code may be that of a part of the command.

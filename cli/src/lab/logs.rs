@@ -7,13 +7,20 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
+use quorate_node::host::cause_lines;
 use rustix::fs::OFlags;
 use uuid::Uuid;
 
+use super::deploy::MEMBER_LOG;
+use super::hosts::PATIENCE;
+use super::process::{CAUSE_LINES, is_short};
 use super::sandbox::Sandbox;
-use super::{Output, Result, Site, Write, failed};
+use super::{Host, Output, Result, Site, Write, failed};
 
+/// The transcript for a person to read.
 const COMMANDS: &str = "commands.log";
+/// The same with every query, and with long entries in full.
+const DETAILS: &str = "details.log";
 const WRITES: &str = "writes.log";
 /// The folders of a host in which logs are looked for.
 const FOLDERS: [&str; 3] = ["var/log", "etc/quorate", "tmp"];
@@ -23,6 +30,7 @@ const ENDINGS: [&str; 3] = ["log", "err", "state"];
 #[derive(Debug)]
 pub(super) struct Logs {
     commands: File,
+    details: File,
     writes: File,
 }
 
@@ -36,7 +44,7 @@ fn append(mut log: &File, text: impl Display) {
 impl Logs {
     pub(super) fn create(sandbox: &Sandbox) -> io::Result<Self> {
         let open = |name| OpenOptions::new().create_new(true).append(true).open(sandbox.path(name));
-        Ok(Self { commands: open(COMMANDS)?, writes: open(WRITES)? })
+        Ok(Self { commands: open(COMMANDS)?, details: open(DETAILS)?, writes: open(WRITES)? })
     }
 
     pub(super) fn write(&self, write: &Write, act: impl Display, output: &Output) {
@@ -74,7 +82,29 @@ fn collect(from: &Path, to: &Path, name: &str) -> io::Result<()> {
 impl Site {
     /// Adds a line to the transcript.
     pub(crate) fn note(&self, text: impl Display) {
-        append(&self.logs.commands, text);
+        let text = text.to_string();
+        append(&self.logs.details, &text);
+        if is_short(&text) {
+            append(&self.logs.commands, text);
+        } else {
+            let start: String = text.chars().take_while(|it| *it != '\n').take(160).collect();
+            append(&self.logs.commands, format_args!("{start} … (the rest is in {DETAILS})"));
+        }
+    }
+
+    /// Records a query, of which a test makes several a second. Its JSON takes one line.
+    pub(super) fn note_query(&self, host: Host, script: &str, output: &Output) {
+        let said = output.in_full();
+        let said = Vec::from_iter(said.lines().map(str::trim)).join(" ");
+        append(&self.logs.details, format_args!("{host}$ {script} {said}"));
+    }
+
+    /// Returns the lines near the end of a member's output that hold the cause of a failure.
+    pub(crate) fn member_log(&self, host: Host) -> Option<String> {
+        let member = self.member(host)?;
+        let end = self.execute(host, &format!("tail -n 100 {MEMBER_LOG}"), &[], PATIENCE).stdout;
+        let lines = cause_lines(&end, CAUSE_LINES).join("\n");
+        (!lines.is_empty()).then(|| format!("the log of {member} on {host} includes:\n{lines}"))
     }
 
     /// Copies the transcript, the clients' record and every host's logs to a new temporary folder.
@@ -83,7 +113,7 @@ impl Site {
         let folder = std::env::temp_dir().join(name);
         let copy = || {
             fs::DirBuilder::new().mode(0o700).create(&folder)?;
-            for name in [COMMANDS, WRITES] {
+            for name in [COMMANDS, DETAILS, WRITES] {
                 fs::copy(self.sandbox.path(name), folder.join(name))?;
             }
             for host in self.hosts().iter().map(ToString::to_string) {

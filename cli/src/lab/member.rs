@@ -11,6 +11,7 @@ use quorate_proto::{file, shell};
 use super::hosts::PATIENCE;
 use super::sandbox::Sandbox;
 use super::subject::Step;
+use super::tryout::OTHER_DATA;
 use super::{CLUSTER, Host, Result, Site, failed};
 
 /// The pid file that `init` gives a member.
@@ -125,18 +126,26 @@ impl Site {
         self.subject.data(self.member(host).unwrap_or_default())
     }
 
-    /// Empties the data directory of a stopped member.
+    /// Returns shell text that runs `script` for each directory with the member's data. The variable
+    /// `data` holds its path.
+    pub(crate) fn for_all_data(&self, host: Host, script: &str) -> Result<String> {
+        let others = self.directories(host, self.member(host).unwrap_or_default(), OTHER_DATA)?;
+        let all = shell::command([self.data(host)].into_iter().chain(others));
+        Ok(format!(r#"for data in {all}; do [ ! -d "$data" ] || {{ {script}; }} || exit; done"#))
+    }
+
+    /// Empties the data directories of a stopped member.
     pub(crate) fn wipe_data(&self, host: Host) -> Result<()> {
-        let data = shell::command([self.data(host)]);
-        self.must(host, &format!("find {data}/ -mindepth 1 -delete")).map(drop)
+        self.must(host, &self.for_all_data(host, r#"find "$data/" -mindepth 1 -delete"#)?).map(drop)
     }
 
     /// Copies the data of a running member at one moment, as a snapshot of its volume would.
     pub(crate) fn copy_data(&self, host: Host) -> Result<()> {
-        let data = shell::command([self.data(host)]);
+        let copy =
+            format!(r#"mkdir -p "{COPY}$data" && cp -a --sparse=always "$data/." "{COPY}$data""#);
+        let copy = self.for_all_data(host, &copy)?;
         self.freeze_member(host)?;
-        let copied =
-            self.must(host, &format!("rm -rf {COPY} && cp -a --sparse=always {data}/. {COPY}"));
+        let copied = self.must(host, &format!("rm -rf {COPY} && {copy}"));
         self.signal_member(host, "CONT");
         copied.map(drop)
     }
@@ -147,25 +156,25 @@ impl Site {
             Swap::Empty => self.wipe_data(host),
             Swap::Older => {
                 self.wipe_data(host)?;
-                let data = shell::command([self.data(host)]);
-                self.must(host, &format!("cp -a {COPY}/. {data} && rm -rf {COPY}")).map(drop)
+                let restore =
+                    self.for_all_data(host, &format!(r#"cp -a "{COPY}$data/." "$data""#))?;
+                self.must(host, &format!("{restore}; rm -rf {COPY}")).map(drop)
             }
             Swap::Foreign => {
                 let output = self.step(host, Step::Foreign, 0, PATIENCE);
                 let said = format!("[test] foreign {}", output.summary());
-                self.note(format_args!("{host}: {said}"));
+                self.note(format_args!("{host}: [test] foreign {}", output.in_full()));
                 if output.is_success() { Ok(()) } else { Err(failed("make foreign data", said)) }
             }
         })
     }
 
-    /// Overwrites the first 64 KiB of every file in the data directory of a stopped member.
+    /// Overwrites the first 64 KiB of every file in the data directories of a stopped member.
     pub(crate) fn damage_data(&self, host: Host) -> Result<()> {
-        let data = shell::command([self.data(host)]);
-        let find = format!("find {data}/ -type f -size +0");
+        let find = r#"find "$data/" -type f -size +0"#;
         let overwrite = "-exec shred --force --iterations=1 --exact";
         let small = format!("{find} -size -65k {overwrite} {{}} +");
-        self.must(host, &format!("{small} && {find} -size +64k {overwrite} --size=64K {{}} +"))
-            .map(drop)
+        let both = format!("{small} && {find} -size +64k {overwrite} --size=64K {{}} +");
+        self.must(host, &self.for_all_data(host, &both)?).map(drop)
     }
 }

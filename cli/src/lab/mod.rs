@@ -10,6 +10,7 @@ mod by_hand;
 mod chain;
 mod changes;
 mod clients;
+mod console;
 mod daemons;
 mod deploy;
 mod fence;
@@ -21,6 +22,7 @@ mod process;
 mod sandbox;
 mod subject;
 mod timers;
+mod tryout;
 mod view;
 mod volume;
 
@@ -29,9 +31,10 @@ use std::fs::File;
 use std::io::Write as _;
 use std::ops::Deref;
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
 
 use quorate_node::systems::file::TestEvent;
 use quorate_ops::failure::{Failure, LocalReason};
@@ -40,6 +43,7 @@ use tokio::sync::Mutex;
 pub(crate) use self::chain::{Sentries, Topology, VALIDATORS, WireFault};
 use self::clients::Clients;
 pub(crate) use self::clients::{Write, WriteResult};
+pub(crate) use self::console::Console;
 pub(crate) use self::daemons::Daemon;
 pub(crate) use self::deploy::{Layout, Shape};
 pub(crate) use self::hosts::Host;
@@ -49,6 +53,7 @@ pub(crate) use self::member::Swap;
 pub(crate) use self::process::Output;
 use self::sandbox::{Sandbox, TOOLS};
 pub(crate) use self::subject::Subject;
+use self::tryout::Tryout;
 use self::view::View;
 
 pub(crate) const NETWORK: &str = "lab.test/trial";
@@ -85,6 +90,9 @@ pub(crate) enum Mode {
 pub(crate) struct Site {
     subject: Subject,
     mode: Mode,
+    /// Its number in the lines of progress.
+    number: OnceLock<usize>,
+    created: Instant,
     rack: Mutex<Rack>,
     clients: Clients,
     logs: Logs,
@@ -95,6 +103,10 @@ pub(crate) struct Site {
 }
 
 impl Site {
+    pub(crate) fn age(&self) -> Duration {
+        self.created.elapsed()
+    }
+
     fn is_closed(&self) -> bool {
         self.is_closed.load(SeqCst)
     }
@@ -127,7 +139,7 @@ pub(crate) fn check(subject: &Subject) -> Result<()> {
         return Err(failed(what, format!("{program} is not installed"))
             .help("install it on this host, or add its folder to the PATH"));
     }
-    let lab = Lab::create(subject, Mode::Histories)?;
+    let lab = Lab::create(subject, Mode::Histories, &[])?;
     let mut first = lab.add_bridge(0).and_then(|()| lab.add_machine(None, None));
     first = first.and_then(|host| lab.must(host, "quorate --version").map(|_| host));
     let host = first.map_err(|failure| failure.help(REQUIREMENTS))?;
@@ -144,16 +156,20 @@ const REQUIREMENTS: &str = "a test needs Linux 5.11 or later with user namespace
     kernel.apparmor_restrict_unprivileged_userns, or run it as root; a container must be privileged";
 
 impl Lab {
-    /// Creates a lab without hosts.
-    fn create(subject: &Subject, mode: Mode) -> Result<Self> {
-        let data = MEMBERS.map(|member| PathBuf::from(subject.data(member)));
+    /// Creates a lab without hosts. Like the data directories, those in `private` start empty.
+    fn create(subject: &Subject, mode: Mode, private: &[PathBuf]) -> Result<Self> {
+        let data =
+            Vec::from_iter(subject.members().iter().map(|it| PathBuf::from(subject.data(it))));
         let needed = [process::search_path(), subject.temporary_files()].concat();
         let create = || {
-            let sandbox =
-                Sandbox::create(View::survey(&data, &needed)?, subject.chain().is_some())?;
+            let mut view = View::survey(&[&data[..], private].concat(), &needed)?;
+            view.add_boot_directories();
+            let sandbox = Sandbox::create(view, subject.chain().is_some())?;
             let site = Arc::new(Site {
                 subject: subject.clone(),
                 mode,
+                number: OnceLock::new(),
+                created: Instant::now(),
                 rack: Mutex::default(),
                 clients: Clients::default(),
                 logs: Logs::create(&sandbox)?,
@@ -212,18 +228,31 @@ impl Lab {
         keeps_logs: bool,
         install: impl FnOnce(&Site) -> Result<()>,
     ) -> Result<Self> {
-        let lab = Self::create(subject, mode)?;
-        let Err(failure) = install(&lab.site) else { return Ok(lab) };
-        if !keeps_logs {
-            return Err(failure);
+        let tryout = subject.tryout.get_or_init(|| Tryout::run(subject)).clone()?;
+        let lab = Self::create(subject, mode, &tryout.private)?;
+        lab.progress("creating the hosts");
+        install(&lab.site).map_err(|failure| lab.give_up(failure, keeps_logs))?;
+        Ok(lab)
+    }
+
+    /// Adds the log of a member that has ended to a failure of the setup, and the folder with all logs.
+    fn give_up(&self, mut failure: Failure, keeps_logs: bool) -> Failure {
+        let mut ended = self.hosts().into_iter().filter(|host| !self.member_runs(*host));
+        if let Some(log) = ended.find_map(|host| self.member_log(host)) {
+            failure.message += &format!("\n{log}");
         }
-        Err(match lab.keep_logs() {
+        if !keeps_logs {
+            return failure;
+        }
+        let kept = self.keep_logs();
+        self.keep_open(&failure.message);
+        match kept {
             Ok(folder) => {
                 let folder = folder.display();
                 failure.help(format!("the logs are in {folder}")).with("logs", folder)
             }
             Err(other) => failure.help(other.message.clone()),
-        })
+        }
     }
 }
 

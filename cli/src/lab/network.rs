@@ -8,18 +8,19 @@ use super::{Host, Result, Site, failed, process};
 /// The ports on which `init` and `join` let coordinators and agents listen.
 const QUORATE_PORTS: &str = "7700-7749";
 
-/// Returns the routing rules that drop all of a host's TCP and UDP traffic but Quorate's.
+/// Returns the routing rules that drop all of a host's TCP (6) and UDP (17) traffic but Quorate's.
+/// The protocols' names would need `/etc/protocols`, which a minimal system lacks.
 fn member_rules() -> [String; 9] {
     [
-        format!("pref 10 ipproto tcp dport {QUORATE_PORTS} goto 30"),
-        format!("pref 11 ipproto tcp sport {QUORATE_PORTS} goto 30"),
-        "pref 20 iif eth0 ipproto tcp blackhole".to_owned(),
-        "pref 21 iif eth0 ipproto udp blackhole".to_owned(),
+        format!("pref 10 ipproto 6 dport {QUORATE_PORTS} goto 30"),
+        format!("pref 11 ipproto 6 sport {QUORATE_PORTS} goto 30"),
+        "pref 20 iif eth0 ipproto 6 blackhole".to_owned(),
+        "pref 21 iif eth0 ipproto 17 blackhole".to_owned(),
         "pref 30 lookup local".to_owned(),
-        format!("pref 40 ipproto tcp dport {QUORATE_PORTS} lookup main"),
-        format!("pref 41 ipproto tcp sport {QUORATE_PORTS} lookup main"),
-        "pref 50 ipproto tcp unreachable".to_owned(),
-        "pref 51 ipproto udp unreachable".to_owned(),
+        format!("pref 40 ipproto 6 dport {QUORATE_PORTS} lookup main"),
+        format!("pref 41 ipproto 6 sport {QUORATE_PORTS} lookup main"),
+        "pref 50 ipproto 6 unreachable".to_owned(),
+        "pref 51 ipproto 17 unreachable".to_owned(),
     ]
 }
 

@@ -7,6 +7,7 @@ use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 
+use quorate_node::host::cause_lines;
 use quorate_proto::file;
 use rustix::fs::{MemfdFlags, OFlags, memfd_create};
 use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
@@ -15,6 +16,15 @@ use rustix::process::{Pid, PidfdFlags, Signal, pidfd_open, pidfd_send_signal};
 const INHERITED: [&str; 3] = ["LD_LIBRARY_PATH", "QUORATE_LOG", "QUORATE_MUTANT"];
 /// The folder of `quorate` and the fence agent on a host.
 pub(super) const PROGRAMS: &str = "/lab/bin";
+/// The most lines and bytes of an output that a message shows whole.
+const SHORT_LINES: usize = 12;
+const SHORT_BYTES: usize = 1_200;
+/// The most lines that a message shows of a longer one.
+pub(super) const CAUSE_LINES: usize = 6;
+
+pub(super) fn is_short(text: &str) -> bool {
+    text.len() <= SHORT_BYTES && text.lines().count() <= SHORT_LINES
+}
 
 /// The result of a command.
 #[derive(Debug, Clone)]
@@ -40,13 +50,31 @@ impl Output {
         format!("{}{}", self.stdout, self.stderr)
     }
 
-    /// Describes how the command ended, with what it printed.
+    /// Returns whether the shell could not find or execute a program.
+    pub(super) fn lacks_program(&self) -> bool {
+        matches!(self.code, Some(126 | 127))
+    }
+
+    /// Describes how the command ended, with the lines of its output that hold the cause.
     pub(crate) fn summary(&self) -> String {
-        let end = self.code.map_or("did not finish".to_owned(), |it| format!("exited with {it}"));
-        match self.text().trim() {
-            "" => end,
-            text => format!("{end}: {text}"),
+        let text = self.text();
+        if is_short(&text) {
+            return self.in_full();
         }
+        let lines = cause_lines(&text, CAUSE_LINES).join("\n");
+        format!("{}; its output includes:\n{lines}", self.end())
+    }
+
+    /// Describes how the command ended, with all that it printed.
+    pub(super) fn in_full(&self) -> String {
+        match self.text().trim() {
+            "" => self.end(),
+            text => format!("{}: {text}", self.end()),
+        }
+    }
+
+    fn end(&self) -> String {
+        self.code.map_or("did not finish".to_owned(), |code| format!("exited with {code}"))
     }
 }
 
@@ -175,6 +203,14 @@ mod tests {
     use std::os::unix::net::UnixStream;
 
     use super::*;
+
+    #[test]
+    fn the_summary_of_a_long_output_has_the_line_with_the_cause() {
+        let chatter = "[Note] starting\n".repeat(500);
+        let stderr = format!("{chatter}[ERROR] cannot bind the socket\n{chatter}Aborting\n");
+        let summary = Output { code: Some(1), stdout: String::new(), stderr }.summary();
+        assert!(is_short(&summary) && summary.contains("cannot bind the socket"), "{summary}");
+    }
 
     #[test]
     fn closing_descriptors_runs_no_startup_file_when_the_input_is_a_socket() {

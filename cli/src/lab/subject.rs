@@ -1,14 +1,16 @@
 //! The system under test: a built-in one, or one that a file describes.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 
 use quorate_node::profile::{ChainRecipe, Profile, TestRecipe};
 use quorate_node::systems;
 use quorate_node::systems::file::{Script, SystemFile, TestCommands, TestEvent, Values};
 use quorate_ops::failure::{Failure, LocalReason};
 
+use super::tryout::Tryout;
 use super::view::TEMPORARY;
-use super::{BACKUPS, CLUSTER, MEMBERS, Result, SHARED, chain, fence};
+use super::{BACKUPS, CLUSTER, Console, MEMBERS, Result, SHARED, chain, fence};
 
 /// The port of a member whose file names none.
 const PORT_DEFAULT: u16 = 7000;
@@ -41,6 +43,11 @@ pub(crate) struct Subject {
     source: Source,
     /// A chain has no clients, and so none.
     commands: Option<TestCommands>,
+    /// Its file with the user's own lines and names of members.
+    as_written: Option<Arc<SystemFile>>,
+    /// The result of trying that file's commands, which all labs share.
+    pub(super) tryout: Arc<OnceLock<Result<Tryout>>>,
+    pub(super) console: Option<Arc<Console>>,
 }
 
 /// Makes a data directory absolute. One in the agent's folder could not be prepared before that exists.
@@ -53,18 +60,22 @@ fn invalid(why: impl ToString) -> Failure {
 }
 
 impl Subject {
+    fn new(source: Source, commands: Option<TestCommands>) -> Self {
+        Self { source, commands, as_written: None, tryout: Arc::default(), console: None }
+    }
+
     /// Loads the system file at `argument`, or else the built-in system or shipped file of that name.
     /// A chain also goes by the name of its program.
     pub(crate) fn load(argument: &str) -> Result<Self> {
         let mut chains = systems::profiles().filter_map(|it| Some((it, it.chain_test?)));
         let found = chains.find(|(it, recipe)| it.name == argument || recipe.program() == argument);
-        if let Some((profile, recipe)) = found.filter(|_| !Path::new(argument).is_file()) {
-            return Ok(Self { source: Source::Chain(profile, recipe), commands: None });
+        if let Some((profile, recipe)) = found.filter(|_| !SystemFile::is_text(argument)) {
+            return Ok(Self::new(Source::Chain(profile, recipe), None));
         }
-        let profile = systems::profile(argument).filter(|_| !Path::new(argument).is_file());
+        let profile = systems::profile(argument).filter(|_| !SystemFile::is_text(argument));
         if let Some((profile, recipe)) = profile.and_then(|it| Some((it, it.test.as_ref()?))) {
             let commands = TestCommands::parse(argument, &recipe.commands).map_err(invalid)?;
-            return Ok(Self { source: Source::BuiltIn(profile, recipe), commands: Some(commands) });
+            return Ok(Self::new(Source::BuiltIn(profile, recipe), Some(commands)));
         }
         let file = SystemFile::load(argument).map_err(|why| {
             let built_in =
@@ -75,19 +86,40 @@ impl Subject {
             failure.help = (!Path::new(argument).exists()).then_some(help);
             failure
         })?;
-        let commands = file.test.clone().ok_or_else(|| {
+        let renamed = file.with_members(&MEMBERS).unwrap_or_else(|| file.clone());
+        let commands = renamed.test.clone().ok_or_else(|| {
             invalid(format!("{argument} has no [test] table"))
                 .help("add it, with the commands create, write and read")
         })?;
-        let settings = file.for_test().and_then(|text| text.parse().ok());
+        let settings = renamed.for_test().and_then(|text| text.parse().ok());
         let mut settings: toml::Table = settings.ok_or_else(|| {
             invalid(format!("{argument} has no command that starts a throw-away member"))
                 .help("add `command` to [test]; it runs the member in the foreground")
         })?;
-        if let Some(toml::Value::String(data)) = settings.get_mut("data") {
+        let is_relative = !renamed.data(&Values::new(CLUSTER, MEMBERS[0])).starts_with('/');
+        if is_relative && let Some(toml::Value::String(data)) = settings.get_mut("data") {
             *data = anchor(data);
         }
-        Ok(Self { source: Source::File(Box::new(file), settings), commands: Some(commands) })
+        let subject = Self::new(Source::File(Box::new(renamed), settings), Some(commands));
+        Ok(Self { as_written: Some(Arc::new(file)), ..subject })
+    }
+
+    /// Lets its labs report to `console`.
+    #[must_use]
+    pub(crate) fn shown_on(self, console: Console) -> Self {
+        Self { console: Some(Arc::new(console)), ..self }
+    }
+
+    /// Returns its file for messages that name a line.
+    pub(crate) fn as_written(&self) -> Option<&SystemFile> {
+        self.as_written.as_deref()
+    }
+
+    /// Lists the parts of its file that no test of a recovery covers.
+    pub(crate) fn untested(&self) -> Vec<String> {
+        let real = self.tryout.get().and_then(|tried| tried.as_ref().ok()?.real_command.clone());
+        let settings = self.file().map(SystemFile::untested).unwrap_or_default();
+        real.into_iter().chain(settings.into_iter().map(str::to_owned)).collect()
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -116,7 +148,7 @@ impl Subject {
     /// Returns the names that its members can have.
     pub(super) fn members(&self) -> Vec<&'static str> {
         if self.chain().is_none() {
-            return MEMBERS.to_vec();
+            return MEMBERS[..if self.allows_five_members() { 5 } else { 3 }].to_vec();
         }
         chain::VALIDATORS.into_iter().chain(chain::SENTRIES).collect()
     }

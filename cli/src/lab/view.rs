@@ -23,6 +23,9 @@ const STATE: [&str; 5] = ["/run", "/var/cache", "/var/lib", "/var/log", "/var/sp
 pub(super) const TEMPORARY: [&str; 2] = ["/tmp", "/var/tmp"];
 /// The largest file that a rebuilt directory gets a copy of. A larger one is mounted read-only.
 const COPY_BYTES_MAX: u64 = 256 << 10;
+/// The folders whose files tell systemd which directories to create in `/run`.
+const BOOT_SETTINGS: [&str; 4] =
+    ["/etc/systemd/system", "/etc/tmpfiles.d", "/lib/systemd/system", "/usr/lib/tmpfiles.d"];
 
 #[derive(Debug, PartialEq, Eq)]
 enum Entry {
@@ -147,6 +150,19 @@ impl View {
         Ok(Self(survey.entries))
     }
 
+    /// Adds the directories that a boot would create in `/run`. A container or chroot lacks them.
+    pub(super) fn add_boot_directories(&mut self) {
+        for entry in BOOT_SETTINGS.iter().flat_map(fs::read_dir).flatten().flatten() {
+            let text = file::read_text(entry.path(), file::TEXT_BYTES_MAX).unwrap_or_default();
+            for name in text.lines().filter_map(boot_directory) {
+                let path = Path::new("/run").join(name);
+                if self.0.iter().all(|(known, _)| *known != path) {
+                    self.0.push((path, Entry::Directory));
+                }
+            }
+        }
+    }
+
     /// Lists the real paths that are mounted on a host, and whether each is a directory.
     pub(super) fn mounted(&self) -> impl Iterator<Item = (&Path, bool)> {
         self.0.iter().filter_map(|(path, entry)| match entry {
@@ -169,6 +185,18 @@ impl View {
         }
         Ok(())
     }
+}
+
+/// Returns the entry of `/run` that a line of `tmpfiles.d` or of a unit creates.
+fn boot_directory(line: &str) -> Option<&str> {
+    let creates = matches!(line.split_whitespace().next(), Some("d" | "D"))
+        || (line.starts_with("ExecStartPre=")
+            && (line.contains("install ") || line.contains("mkdir ")));
+    let created = line.split_once("/run/").filter(|_| creates).map(|(_, path)| path);
+    let name =
+        line.strip_prefix("RuntimeDirectory=").or(created)?.split([' ', '\t', '/']).next()?;
+    let is_plain = name.chars().all(|it| it.is_ascii_alphanumeric() || "-_".contains(it));
+    (is_plain && !name.is_empty()).then_some(name)
 }
 
 /// Copies a file if this user can still read it.
@@ -209,6 +237,20 @@ mod tests {
             ("script", &Entry::Copy),
         ];
         assert_eq!(below.collect::<Vec<_>>(), expected);
+    }
+
+    #[test]
+    fn the_directories_of_a_boot_are_read_from_tmpfiles_and_units() {
+        for (line, name) in [
+            ("d /run/mysqld 0755 mysql root -", Some("mysqld")),
+            ("ExecStartPre=/usr/bin/install -m 755 -d /var/run/mysqld", Some("mysqld")),
+            ("RuntimeDirectory=store/sockets", Some("store")),
+            ("RuntimeDirectory=store-%i", None),
+            ("f /run/nologin", None),
+            ("d /run/../etc", None),
+        ] {
+            assert_eq!(boot_directory(line), name, "{line}");
+        }
     }
 
     #[test]

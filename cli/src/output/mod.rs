@@ -69,6 +69,18 @@ pub(crate) fn items<T: Serialize>(all: &[T]) -> Option<Vec<serde_json::Value>> {
     all.iter().map(|item| serde_json::to_value(item).ok()).collect()
 }
 
+/// Breaks one line at its spaces.
+pub(crate) fn wrap(text: &str, width: usize) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for word in text.split(' ') {
+        match lines.last_mut().filter(|line| line.len() + word.len() < width) {
+            Some(line) => *line += &format!(" {word}"),
+            None => lines.push(word.to_owned()),
+        }
+    }
+    lines
+}
+
 /// A printer of results and failures in one format.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Printer {

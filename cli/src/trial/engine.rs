@@ -18,13 +18,15 @@ use super::operator::{Goal, Operator};
 use super::report::{EventKind, Gaps};
 use super::step::{History, Step, Verb};
 use super::testbed::{Disk, Fate, Testbed, until};
-use super::violation::{Checked, Requirement, Violation};
+use super::violation::{Checked, Part, Requirement, Violation};
 use super::{Engine, draw, export};
-use crate::lab::{DEPLOYMENT, Host, Subject, Swap, WriteResult};
+use crate::lab::{DEPLOYMENT, Host, Lab, Subject, Swap, WriteResult};
 use crate::output::time::{ms_of, now_ms};
 
 /// The time in which the agents of a whole cluster confirm their checks.
 const CONFIRM_MAX: Duration = Duration::from_secs(20);
+/// The time in which they read the members of a new cluster.
+const READ_MAX: Duration = Duration::from_secs(60);
 
 /// How far the deployment is from its normal state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -119,8 +121,11 @@ impl<'a> Engine<'a> for Trial<'a> {
 
     /// Runs the steps of `history`, and has the operator deal with any fault that they leave.
     fn run(&mut self, history: &History) -> Checked {
+        if self.periods.is_empty() && self.condition == Condition::Whole {
+            self.require_readings()?;
+        }
         for step in &history.0 {
-            self.testbed.lab.note(format_args!("step: {step}"));
+            self.testbed.lab.progress(format_args!("step: {step}"));
             self.step(step)
                 .inspect_err(|it| self.testbed.lab.note(format_args!("failed: {}", it.cause)))?;
         }
@@ -139,6 +144,16 @@ impl<'a> Engine<'a> for Trial<'a> {
         events.extend((self.log.disasters() > 1).then_some(Event::EarlierDisaster));
         let happened = Event::ALL.into_iter().filter(|(event, _)| events.contains(event));
         happened.map(|(_, name)| name).collect()
+    }
+
+    fn lab(&self) -> &Lab {
+        &self.testbed.lab
+    }
+
+    fn used_parts(&self) -> Vec<Part> {
+        let counts =
+            [(Part::Alone, self.log.disasters()), (Part::Join, self.log.count(Kind::Readmit))];
+        counts.into_iter().filter_map(|(part, count)| (count > 0).then_some(part)).collect()
     }
 
     fn take_gaps(&mut self) -> Gaps {
@@ -199,6 +214,28 @@ impl Trial<'_> {
             Verb::DeclareDead => self.declare_dead(step),
             Verb::Recover => self.recover(Goal::Whole),
         }
+    }
+
+    /// Requires that the agents understand the output of a file's `[read]` on the new cluster.
+    fn require_readings(&self) -> Checked {
+        if self.testbed.subject.file().is_none() {
+            return Ok(());
+        }
+        let mut unread = None;
+        until(READ_MAX, || {
+            let page = self.testbed.status().ok()?;
+            unread =
+                page.readings().find(|it| it.participating != Some(true) || it.position.is_none());
+            unread.is_none().then_some(())
+        });
+        let Some(reading) = unread else { return Ok(()) };
+        let (requirement, lack) = match reading.position {
+            None => (Requirement::Position, "has no position"),
+            Some(_) => (Requirement::Setup, "does not participate"),
+        };
+        let (member, problem) = (reading.member, reading.problem);
+        let cause = format!("{member} holds the first write, but by [read] it {lack}\n{problem}");
+        Err(Violation::new(requirement, cause))
     }
 
     /// Lets the agents see the cluster work, as those of a real one have before its first fault.
@@ -294,7 +331,7 @@ impl Trial<'_> {
         let copies = copies.chain(backup.map(|keys| ("the backup".to_owned(), keys))).collect();
         let forecast = self.forecast.take();
         if let (Err(obstacle), Some([doubt, ..])) = (&mut end, forecast.as_deref()) {
-            obstacle.cause += &format!("; doctor had warned of {doubt}");
+            obstacle.cause += &format!("\ndoctor had warned of {doubt}");
         }
         self.read_log(end.is_ok())?;
         let (reported, was_promised) =

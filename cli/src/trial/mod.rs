@@ -37,8 +37,8 @@ use self::engine::Trial;
 pub(crate) use self::report::{Entry, Report};
 use self::report::{EventKind, Gaps, Verdict};
 use self::step::{History, Vocabulary};
-use self::violation::Checked;
-use crate::lab::{self, Subject};
+use self::violation::{Checked, Part};
+use crate::lab::{self, Lab, Subject};
 use crate::output::time::ms_of;
 
 /// The histories to run.
@@ -84,6 +84,13 @@ trait Engine<'a>: Sized {
 
     /// Returns the kinds of event that have happened.
     fn events(&self) -> Vec<&'static str>;
+
+    fn lab(&self) -> &Lab;
+
+    /// Returns the parts of a system file that an effective action has relied on.
+    fn used_parts(&self) -> Vec<Part> {
+        Vec::new()
+    }
 
     /// Returns the steps and requirements left out since the last call.
     fn take_gaps(&mut self) -> Gaps;
@@ -144,7 +151,7 @@ impl<'a> Campaign<'a> {
         });
         results.sort_by_key(|(at, _)| *at);
         let results = results.into_iter().map(|(_, it)| it).collect();
-        Ok(Report::new(self.system, E::event_kinds(self.subject), results))
+        Ok(Report::new(self.system, self.subject, E::event_kinds(self.subject), results))
     }
 
     fn work<E: Engine<'a>>(
@@ -193,18 +200,23 @@ impl<'a> Campaign<'a> {
             let begun = trial.take().map_or_else(begin, Ok);
             let result = begun.and_then(|begun| {
                 let trial = trial.insert(begun);
+                trial.lab().progress(format_args!("running \"{name}\""));
                 trial.run(part)?;
                 if is_last { trial.finish() } else { Ok(()) }
             });
             entry.duration_ms = ms_of(began.elapsed());
             if let Some(trial) = &mut trial {
                 (entry.events, entry.gaps) = (trial.events(), trial.take_gaps());
+                entry.used_parts = trial.used_parts();
             }
             if keeps_logs && (result.is_err() || (is_last && self.keeps_logs)) {
                 entry.logs = trial.as_ref().and_then(E::keep_logs);
             }
             if let Err(violation) = result {
-                entry.fail(violation, self.subject.file().is_some());
+                if let Some(trial) = &trial {
+                    trial.lab().keep_open(&violation.cause);
+                }
+                entry.fail(&violation, self.subject.as_written());
                 failed = Some(name);
             }
             send(entry);

@@ -5,6 +5,7 @@ mod advice;
 mod coordinators;
 mod guided;
 mod hosts;
+mod joining;
 mod members;
 mod planned;
 mod power;
@@ -30,6 +31,8 @@ use crate::output::time::{ms_of, now_ms, span};
 const REFUSED_MAX: Duration = Duration::from_secs(60);
 /// The time that `status` gets to catch up with the hosts.
 const NOTICE_MAX: Duration = Duration::from_secs(30);
+/// The time between two lines of progress while the operator waits.
+const PROGRESS: Duration = Duration::from_secs(15);
 /// The most flags that are added to one command, one refusal after the other.
 const AMENDMENTS_MAX: usize = 6;
 /// How long a person watches a `--wait` before looking at `status` again.
@@ -71,6 +74,8 @@ pub(super) struct Operator<'a, 'b> {
     has_reissued: bool,
     /// The executor's host, which stays off until its action is abandoned.
     stopped_executor: Option<Host>,
+    /// The commands that it has shown as progress.
+    shown: BTreeSet<String>,
 }
 
 impl<'a, 'b> Operator<'a, 'b> {
@@ -90,6 +95,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             notes: BTreeMap::new(),
             has_reissued: false,
             stopped_executor: None,
+            shown: BTreeSet::new(),
         }
     }
 
@@ -104,6 +110,7 @@ impl<'a, 'b> Operator<'a, 'b> {
                     continue;
                 }
                 self.end_abandon(page)?;
+                self.check_join(page)?;
             }
             let has_acted = match &status {
                 Err(refusal) => {
@@ -126,17 +133,23 @@ impl<'a, 'b> Operator<'a, 'b> {
                         || (goal == Goal::Whole && page.is_whole() && self.add_coordinator()?)
                 }
             };
-            if self.began.0.elapsed() > self.limit {
-                let shown = status.map_or_else(|it| printed::gist(&it), |page| page.describe());
-                let state = match (goal, &self.marker) {
-                    (Goal::Serving, _) => "takes no writes",
-                    (Goal::Whole, None) => "is not back to full size",
-                    (Goal::Whole, Some(_)) => "has a member that lacks a new write",
-                };
-                let limit = span(ms_of(self.limit));
+            let state = match (goal, &self.marker) {
+                (Goal::Serving, _) => "takes no writes",
+                (Goal::Whole, None) => "is not back to full size",
+                (Goal::Whole, Some(_)) => "has a member that lacks a new write",
+            };
+            let (spent, limit) = (self.began.0.elapsed(), span(ms_of(self.limit)));
+            if spent > self.limit {
+                let shown =
+                    status.map_or_else(|it| printed::gist(&it), |page| page.lines().join("\n"));
                 return Err(
-                    self.stuck(format!("the cluster {state} after {limit}. Status: {shown}"))
+                    self.stuck(format!("the cluster {state} after {limit}. Status:\n{shown}"))
                 );
+            }
+            if self.has_waited("progress", PROGRESS) {
+                self.waits.remove("progress");
+                let spent = span(ms_of(spent));
+                self.testbed.lab.progress(format!("the cluster {state} after {spent} of {limit}"));
             }
             if !has_acted {
                 std::thread::sleep(POLL);
@@ -216,7 +229,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             return Ok(());
         }
         let listed =
-            self.testbed.lab.run(Host::WORKSTATION, "quorate decision list -o json", COMMAND_MAX);
+            self.testbed.lab.query(Host::WORKSTATION, "quorate decision list -o json", COMMAND_MAX);
         let Ok(listed) = serde_json::from_str::<ListDecisionsResponse>(&listed.stdout) else {
             return Ok(());
         };
@@ -245,7 +258,8 @@ impl<'a, 'b> Operator<'a, 'b> {
                 Some(Part::Start) | None => false,
             };
             if is_final {
-                return Err(self.stuck(String::new()));
+                let log = host.and_then(|host| self.testbed.lab.member_log(host));
+                return Err(self.stuck(log.unwrap_or_default()));
             }
         }
         Ok(())
@@ -256,11 +270,15 @@ impl<'a, 'b> Operator<'a, 'b> {
         let (setback, part) = self.setback.clone().unwrap_or_default();
         let sentences =
             Vec::from_iter([setback, situation].into_iter().filter(|it| !it.is_empty()));
-        Violation { requirement: Requirement::BoundedTime, cause: sentences.join("; "), part }
+        Violation { requirement: Requirement::BoundedTime, cause: sentences.join("\n"), part }
     }
 
     /// Runs a printed command, and repeats it with the flags that its refusals ask for.
     fn run(&mut self, host: Host, printed: &str, limit: Duration) -> Output {
+        let verb = format!("{host}: {}", printed.split(" -").next().unwrap_or(printed));
+        if self.shown.insert(verb.clone()) {
+            self.testbed.lab.progress(verb);
+        }
         let mut command = printed.replace(" WHY", " 'recovery test'");
         for operator in OPERATORS {
             command = command.replacen("--key KEY", &key_of(operator), 1);
@@ -314,7 +332,7 @@ impl<'a, 'b> Operator<'a, 'b> {
             return Ok(Some(text));
         }
         let how = if has_crashed {
-            Vec::from_iter(output.summary().split_whitespace()).join(" ")
+            output.summary()
         } else {
             format!("was refused: {}", printed::gist(&text))
         };

@@ -257,6 +257,16 @@ impl Page {
 
     /// Describes the page in one line.
     pub(super) fn describe(&self) -> String {
+        self.lines().join("; ")
+    }
+
+    /// Returns whether the newest reading of `member` shows it in a quorum.
+    pub(super) fn participates(&self, member: &str) -> bool {
+        self.readings().any(|it| it.member == member && it.participating == Some(true))
+    }
+
+    /// Returns the summaries, the alarms and the advised commands.
+    pub(super) fn lines(&self) -> Vec<String> {
         let summaries = self.recovery.iter().map(|it| it.summary.clone());
         let alarms = self.alarms.iter().map(|it| it.message.clone());
         let mut parts: Vec<String> = summaries.chain(alarms).collect();
@@ -267,6 +277,6 @@ impl Page {
         } else {
             format!("it prints {}", commands.join(", "))
         });
-        parts.join("; ")
+        parts
     }
 }

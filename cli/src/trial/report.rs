@@ -3,12 +3,21 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use quorate_node::systems::file::SystemFile;
 use quorate_proto::shell;
 use serde::Serialize;
 
-use super::violation::{Requirement, Violation};
+use super::violation::{Part, Requirement, Violation};
+use crate::lab::Subject;
 use crate::output::time::span;
-use crate::output::{Paper, Tone, View, items};
+use crate::output::{Paper, Tone, View, items, wrap};
+
+/// The width at which a failure's lines are wrapped.
+const WIDTH: usize = 116;
+const NEVER_COVERED: [&str; 2] = [
+    "your hosts' own configuration, logins and rights: run `quorate doctor` on the deployment",
+    "large data, the default timers, and writes that a power cut takes from a disk's cache",
+];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "kebab-case")]
@@ -49,9 +58,14 @@ pub(crate) struct Entry {
     pub(super) requirement: Option<Requirement>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) cause: Option<String>,
+    /// The cause of a failure with its line breaks.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    cause_lines: Vec<String>,
+    #[serde(skip)]
+    pub(super) used_parts: Vec<Part>,
     /// The change to make in the system file.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) remedy: Option<&'static str>,
+    pub(super) remedy: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) logs: Option<PathBuf>,
     /// The fewest steps that failed the same requirement.
@@ -77,6 +91,8 @@ impl Entry {
             gaps: Gaps::default(),
             requirement: None,
             cause: None,
+            cause_lines: Vec::new(),
+            used_parts: Vec::new(),
             remedy: None,
             logs: None,
             shortest: None,
@@ -93,11 +109,14 @@ impl Entry {
         }
     }
 
-    /// Marks it as failed. Only a system that `is_file` gets a remedy.
-    pub(super) fn fail(&mut self, violation: Violation, is_file: bool) {
+    /// Marks it as failed. Only a system with a `file` gets a remedy.
+    pub(super) fn fail(&mut self, violation: &Violation, file: Option<&SystemFile>) {
         self.result = Verdict::Failed;
-        self.remedy = violation.remedy().filter(|_| is_file);
-        (self.requirement, self.cause) = (Some(violation.requirement), Some(violation.cause));
+        self.requirement = Some(violation.requirement);
+        self.remedy = file.and_then(|file| violation.remedy(file));
+        let lines = violation.cause.lines().map(str::trim).filter(|line| !line.is_empty());
+        self.cause_lines = lines.map(str::to_owned).collect();
+        self.cause = Some(self.cause_lines.join("; ").replace(":; ", ": "));
     }
 
     /// Adds the command that repeats a failure on `system`.
@@ -111,16 +130,19 @@ impl Entry {
 impl View for Entry {
     fn draw(&self, paper: &mut Paper) {
         let (name, cause) = (&self.name, self.cause.as_deref().unwrap_or_default());
-        let remedy = self.remedy.map(|it| format!(". In the file, {it}")).unwrap_or_default();
         let steps = self.seed.as_ref().map(|_| format!(": {}", self.steps)).unwrap_or_default();
         let (tone, sign, result) = match self.result {
             Verdict::Passed => {
                 (Tone::Good, "✔", format!("passed in {}{steps}", span(self.duration_ms)))
             }
-            Verdict::Failed => (Tone::Bad, "✖", format!("failed: {cause}{remedy}")),
+            Verdict::Failed => (Tone::Bad, "✖", "failed:".to_owned()),
             Verdict::Skipped => (Tone::Warn, "●", format!("skipped: {cause}")),
         };
         paper.line(format_args!("{} {name:16}  {result}", paper.tone(tone, sign)));
+        let remedy = self.remedy.as_ref().map(|remedy| format!("In the file, {remedy}."));
+        for line in self.cause_lines.iter().chain(&remedy) {
+            draw_indented(paper, line);
+        }
         for step in &self.gaps.skipped_steps {
             paper.line(format_args!("    skipped {step}"));
         }
@@ -128,6 +150,27 @@ impl View for Entry {
             paper.line(format_args!("    not checked: {what}"));
         }
     }
+}
+
+/// Draws one item of a list. Its further lines are indented more.
+fn draw_indented(paper: &mut Paper, text: &str) {
+    for (at, line) in text.lines().flat_map(|line| wrap(line, WIDTH)).enumerate() {
+        paper.line(format_args!("    {}{line}", if at == 0 { "" } else { "  " }));
+    }
+}
+
+/// Lists what a run with these results says nothing about.
+fn not_covered(subject: &Subject, results: &[Entry]) -> Vec<String> {
+    let mut all = subject.untested();
+    for (part, text) in [
+        (Part::Alone, "[alone]: no survivor went on without the others"),
+        (Part::Join, "[join]: no member rejoined"),
+    ] {
+        let is_used = results.iter().any(|entry| entry.used_parts.contains(&part));
+        all.extend((subject.file().is_some() && !is_used).then(|| text.to_owned()));
+    }
+    all.extend(NEVER_COVERED.map(str::to_owned));
+    all
 }
 
 /// The name of a kind of event, and the reason if the system cannot have it.
@@ -142,6 +185,7 @@ pub(crate) struct Report {
     failed: usize,
     skipped: usize,
     results: Vec<Entry>,
+    not_covered: Vec<String>,
     /// For random histories, the number in which each kind of event happened.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     events: BTreeMap<&'static str, usize>,
@@ -151,7 +195,12 @@ pub(crate) struct Report {
 }
 
 impl Report {
-    pub(super) fn new(system: &str, kinds: Vec<EventKind>, results: Vec<Entry>) -> Self {
+    pub(super) fn new(
+        system: &str,
+        subject: &Subject,
+        kinds: Vec<EventKind>,
+        results: Vec<Entry>,
+    ) -> Self {
         let count = |verdict| results.iter().filter(|it| it.result == verdict).count();
         let (mut events, mut impossible_events) = (BTreeMap::new(), BTreeMap::new());
         for (name, obstacle) in
@@ -168,6 +217,7 @@ impl Report {
             passed: count(Verdict::Passed),
             failed: count(Verdict::Failed),
             skipped: count(Verdict::Skipped),
+            not_covered: not_covered(subject, &results),
             results,
             events,
             impossible_events,
@@ -194,6 +244,10 @@ impl View for Report {
             paper.line("");
             let rows = counted.chain(never).map(|(name, count)| vec![(*name).to_owned(), count]);
             paper.table(&["event", "histories"], rows.collect());
+        }
+        paper.heading("Not covered");
+        for text in &self.not_covered {
+            draw_indented(paper, text);
         }
         for entry in
             self.results.iter().filter(|it| it.result == Verdict::Failed || it.logs.is_some())
@@ -234,7 +288,7 @@ mod tests {
         assert_eq!(json["result"], "skipped");
         assert_eq!(json["skippedSteps"][0], "hang n2: the member does not run");
         assert_eq!(json["unchecked"][0], "the forecast");
-        entry.fail(Violation::new(Requirement::Probe, "it counts as up"), false);
+        entry.fail(&Violation::new(Requirement::Probe, "it counts as up"), None);
         entry.require_all_steps();
         assert_eq!(entry.result, Verdict::Failed);
     }

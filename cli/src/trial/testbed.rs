@@ -52,6 +52,8 @@ pub(super) struct Testbed<'a> {
     pub lab: Lab,
     pub subject: &'a Subject,
     pub layout: Layout,
+    /// The time from the creation of the hosts until the cluster worked.
+    pub deployed_in: Duration,
     fates: BTreeMap<Host, Fate>,
     /// The truth about the data, by which the test is steered and judged. The operator chooses nothing by it.
     pub disks: BTreeMap<Host, Disk>,
@@ -96,6 +98,7 @@ impl<'a> Testbed<'a> {
         Ok(Self {
             coordinators: with_coordinator.zip(1..).collect(),
             disks: with_member.map(|host| (*host, Disk::Intact(Keys::new()))).collect(),
+            deployed_in: lab.age(),
             lab,
             subject,
             layout,
@@ -223,7 +226,7 @@ impl<'a> Testbed<'a> {
     /// Runs `quorate status`, and returns its page or its refusal.
     pub(super) fn status(&self) -> Result<Page, String> {
         let command = "quorate status --timeout 4s -o json";
-        let output = self.lab.run(Host::WORKSTATION, command, COMMAND_MAX);
+        let output = self.lab.query(Host::WORKSTATION, command, COMMAND_MAX);
         if !output.is_success() || printed::is_page_incomplete(&output.stderr) {
             return Err(output.stderr);
         }

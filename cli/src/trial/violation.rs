@@ -1,6 +1,7 @@
 //! The ways in which a history fails.
 
 use quorate_attest::remediation::Kind;
+use quorate_node::systems::file::SystemFile;
 use quorate_ops::failure::Failure;
 use serde::Serialize;
 
@@ -71,7 +72,7 @@ impl Part {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Violation {
     pub requirement: Requirement,
-    /// The cause, on one line.
+    /// The cause. Further lines hold the output that shows it.
     pub cause: String,
     /// The part whose action failed, if one did.
     pub part: Option<Part>,
@@ -82,15 +83,29 @@ impl Violation {
         Self { requirement, cause: cause.into(), part: None }
     }
 
-    /// Returns what to change in a system file.
-    pub(super) fn remedy(&self) -> Option<&'static str> {
+    /// Returns what to change in `file`: the first command that the cause names, or else the rule that
+    /// the failed part must follow.
+    pub(super) fn remedy(&self, file: &SystemFile) -> Option<String> {
+        let commands = file.commands();
+        let named = commands.iter().filter_map(|command| {
+            let ends = [' ', ':'].map(|end| self.cause.find(&format!("{}{end}", command.name)));
+            Some((ends.into_iter().flatten().min()?, command))
+        });
+        match named.min_by_key(|(at, _)| *at) {
+            Some((_, command)) => Some(format!("check {}, in line {}", command.name, command.line)),
+            None => self.rule().map(str::to_owned),
+        }
+    }
+
+    fn rule(&self) -> Option<&'static str> {
         Some(match (self.requirement, self.part) {
             (_, Some(Part::Alone)) => {
                 "[alone] must hold every step that makes one member take writes without the others: \
                  check its `before`, `arguments` and `after`"
             }
             (_, Some(Part::Join)) => {
-                "[join] must hold every step that adds an empty member to the running cluster"
+                "[join] must hold every step that adds an empty member to the running cluster; if \
+                 each member keeps its own list of members, add [relist]"
             }
             (_, Some(Part::Start)) => {
                 "the member's `command`, `unit` or [service] must start it after a crash; if one member \
@@ -118,9 +133,10 @@ impl Violation {
                 "`participating` and `serving` in [read] must hold exactly while the member is in a \
                  cluster that takes writes"
             }
-            (Requirement::Setup, None) => "check [test] and [first], and read the members' logs",
+            // A setup that names no command may have failed through no fault of the file.
             (
-                Requirement::TrueForecast
+                Requirement::Setup
+                | Requirement::TrueForecast
                 | Requirement::BoundedTime
                 | Requirement::SignedLog
                 | Requirement::Procedure
@@ -137,8 +153,25 @@ impl Violation {
 
 impl From<Failure> for Violation {
     fn from(failure: Failure) -> Self {
-        let help = failure.help.as_ref().map(|help| format!("; {help}")).unwrap_or_default();
-        let words = Vec::from_iter(failure.message.split_whitespace());
-        Self::new(Requirement::Setup, words.join(" ") + &help)
+        let help = failure.help.as_ref().map(|help| format!("\n{help}")).unwrap_or_default();
+        Self::new(Requirement::Setup, format!("{}{help}", failure.message))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_remedy_names_the_failed_command_and_never_blames_the_file_for_the_lab() {
+        let file = SystemFile::load("galera").unwrap();
+        let remedy = |cause| Violation::new(Requirement::Setup, cause).remedy(&file);
+        let line =
+            file.text.lines().position(|line| line.starts_with("before_return")).unwrap() + 1;
+        assert_eq!(
+            remedy("[alone] before_return ended with 1\n[test] read exited with 1"),
+            Some(format!("check [alone] before_return, in line {line}"))
+        );
+        assert_eq!(remedy("cannot cut off the member on host1: the command exited with 1"), None);
     }
 }

@@ -1,5 +1,7 @@
 //! The throw-away hosts of `system test` reach nothing real, need no root, and leave nothing behind.
 
+mod files;
+
 use std::fs::{self, Permissions};
 use std::io::ErrorKind;
 use std::net::TcpListener;

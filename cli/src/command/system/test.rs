@@ -6,7 +6,7 @@ use clap::value_parser;
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
-use crate::lab::Subject;
+use crate::lab::{Console, Subject};
 use crate::output::time::{now_ms, parse_span};
 use crate::output::{Format, View};
 use crate::trial::{Campaign, Plan};
@@ -55,10 +55,16 @@ pub(crate) struct Args {
     /// Also keep the logs of deployments that pass
     #[arg(long)]
     keep_logs: bool,
+    /// Keep the first deployment that fails running, and print how to open a shell on its hosts
+    #[arg(long, conflicts_with = "everyday")]
+    keep_open: bool,
 }
 
 pub(crate) fn run(args: Args, env: &Env) -> CommandResult {
-    let subject = Subject::load(&args.system)?;
+    let subject = Subject::load(&args.system)?.shown_on(Console::new(env.printer, args.keep_open));
+    for warning in subject.as_written().into_iter().flat_map(|file| file.warnings()) {
+        env.printer.explain(format!("warning: {warning}"));
+    }
     let plan = match (args.steps, args.histories) {
         (Some(steps), _) => Plan::Steps(steps),
         (None, Some(count)) => Plan::Random { count, seed: args.seed.unwrap_or_else(now_ms) },

@@ -138,7 +138,7 @@ impl<'a> Engine<'a> for Trial {
             self.wait(self.limit, Requirement::Setup, what, |trial| trial.is_whole(FIRST_HEIGHT))?;
         }
         for step in &history.0 {
-            self.lab.note(format_args!("step: {step}"));
+            self.lab.progress(format_args!("step: {step}"));
             match self.step(step)? {
                 Ok(()) => self.done.push(step.verb),
                 Err(why) => {
@@ -166,6 +166,10 @@ impl<'a> Engine<'a> for Trial {
         let actions = ACTIONS.into_iter().map(|(kind, name)| (name, has_acted(kind)));
         let all = faults.chain(actions).chain(CIRCUMSTANCES.into_iter().zip(self.circumstances()));
         all.filter(|(_, has_happened)| *has_happened).map(|(name, _)| name).collect()
+    }
+
+    fn lab(&self) -> &Lab {
+        &self.lab
     }
 
     fn take_gaps(&mut self) -> Gaps {

@@ -43,7 +43,7 @@ impl Trial {
         self.stopped = stopped;
         let at = now_ms();
         if self.asked.is_none_or(|asked| asked.elapsed() > STATUS_PAUSE) {
-            let output = self.lab.run(Host::WORKSTATION, "quorate status -o json", COMMAND_MAX);
+            let output = self.lab.query(Host::WORKSTATION, "quorate status -o json", COMMAND_MAX);
             // A refusal has no members.
             let is_complete = !printed::is_page_incomplete(&output.stderr);
             let page = serde_json::from_str::<Page>(&output.stdout).ok();

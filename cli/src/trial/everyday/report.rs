@@ -154,8 +154,8 @@ impl View for Row {
             ("run again", self.command.clone().unwrap_or_default()),
         ];
         for (label, text) in facts.into_iter().chain(broken).chain(last) {
-            if !text.is_empty() {
-                paper.line(format_args!("    {label:12} {text}"));
+            for (at, line) in text.lines().enumerate() {
+                paper.line(format_args!("    {:12} {line}", if at == 0 { label } else { "" }));
             }
         }
     }

@@ -280,7 +280,7 @@ impl Operator<'_, '_> {
     /// Shows what a proposal waits for, and runs the first remedy that is safe.
     fn unblock(&mut self, page: &Page, show: &str) -> Checked<bool> {
         let shown =
-            self.testbed.lab.run(Host::WORKSTATION, &format!("{show} -o json"), COMMAND_MAX);
+            self.testbed.lab.query(Host::WORKSTATION, &format!("{show} -o json"), COMMAND_MAX);
         let shown = serde_json::from_str::<GetProposalResponse>(&shown.stdout).ok();
         let Some(proposal) =
             shown.and_then(|it| it.proposal).filter(|it| !it.waiting_for.is_empty())

@@ -4,7 +4,6 @@
 use std::time::{Duration, Instant};
 
 use quorate_proto::planner::When;
-use quorate_proto::shell;
 
 use super::super::checker::Keys;
 use super::super::page::{Advice, Operation, Page};
@@ -141,10 +140,9 @@ impl Operator<'_, '_> {
     }
 
     fn move_data_aside(&mut self, host: Host) -> Checked {
-        let data = shell::command([self.testbed.lab.data(host)]);
-        let entries = format!("find {data} -mindepth 1 -maxdepth 1 ! -name '.quorate-*'");
-        let aside = format!("[ ! -d {data} ] || {entries} -exec mv -t \"$(mktemp -d)\" {{}} +");
-        self.testbed.lab.must(host, &aside)?;
+        let entries = r#"find "$data" -mindepth 1 -maxdepth 1 ! -name '.quorate-*'"#;
+        let aside = format!("{entries} -exec mv -t \"$(mktemp -d)\" {{}} +");
+        self.testbed.lab.must(host, &self.testbed.lab.for_all_data(host, &aside)?)?;
         self.note_blank(host);
         Ok(())
     }
