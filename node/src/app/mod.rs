@@ -20,6 +20,8 @@ mod parts;
 mod peer_minimum;
 mod probes;
 mod pulse;
+#[doc(hidden)]
+pub mod rehearsal;
 mod reload;
 mod shared;
 mod signals;

@@ -78,6 +78,13 @@ pub(super) fn ask_to_open_disk(data_dir: &Path) {
     drop(Agent::begin(data_dir, Question::OpenDisk));
 }
 
+/// Returns the process id of the running agent of `data_dir`.
+pub fn agent_process(data_dir: &Path) -> io::Result<i32> {
+    let (agent, _) = Agent::begin(data_dir, Question::Standing)?;
+    let peer = rustix::net::sockopt::socket_peercred(agent.stream.get_ref())?;
+    Ok(peer.pid.as_raw_nonzero().get())
+}
+
 /// An agent's answer about a hold.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Answered {

@@ -513,7 +513,7 @@ impl Gate {
     }
 
     /// Reads and verifies the state that the agent wrote.
-    fn known(&self, now: LogTime) -> Result<Known, NotKnown> {
+    pub(crate) fn known(&self, now: LogTime) -> Result<Known, NotKnown> {
         let path = GateState::path(&self.data_dir);
         let state = GateState::read(&path, &self.who.cluster, &self.who.member)?;
         state.verify(&path, Anchor::of(&self.charter), now)

@@ -30,6 +30,8 @@ mod unsettled;
 pub(crate) mod used;
 mod wire;
 
+#[doc(hidden)]
+pub use self::ask::agent_process;
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
 #[doc(hidden)]
 pub use self::closed::Closed;

@@ -35,6 +35,7 @@ mod names;
 mod peer_url;
 pub(super) mod profile;
 mod reading;
+mod rehearse;
 mod repair;
 mod restart;
 mod restore;
@@ -307,7 +308,7 @@ impl Adapter for EtcdAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), reader: Some(self), ..Roles::default() }
+        Roles { cluster: Some(self), reader: Some(self), rehearsal: Some(self), ..Roles::default() }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
