@@ -119,6 +119,9 @@ async fn inspect(
         Box::pin(hindrances::checks(config, charter, adapters))
     );
     inspection.checks.extend(restore.into_iter().chain(hindrances));
+    if inspection.declares {
+        inspection.checks.push(Box::pin(crate::drill::recovery::check(config, adapters)).await);
+    }
     if let Ok(shelf) = shelf(config.playbooks.as_deref(), Some(system), adapters) {
         let signals = Box::pin(crate::signal::inspect(config, charter, adapters, &shelf));
         inspection.checks.extend(signals.await);
@@ -131,7 +134,7 @@ async fn restore(config: &Config, rehearsal: &Rehearsal<'_>) -> Vec<HostCheck> {
     let Rehearsal { adapters, charter, .. } = *rehearsal;
     let checks = |measured| rehearsal::checks("restore", &measured, HostCheckResult::Failed);
     let rehearsing = async {
-        let backup = adapters.backups()?.latest().await.ok()??;
+        let backup = adapters.backups().filter(|_| rehearsal.is_armed())?.latest().await.ok()??;
         let place = (&config.cluster, &config.member);
         let mut found =
             checks(crate::drill::rehearse_restore(adapters, charter, place, &backup).await);

@@ -1,5 +1,6 @@
 //! The findings of a readiness check, and its verdict.
 
+use quorate_proto::inspection::NOT_TRIED;
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult};
 use serde::Serialize;
 
@@ -43,6 +44,7 @@ pub const CHECKS: &[&str] = &[
     "member-disk",
     "member-list",
     "members",
+    NOT_TRIED,
     "participation",
     "pause",
     "peer-minimum",
@@ -97,6 +99,9 @@ pub struct Finding {
     pub fix: Option<String>,
     /// Whether the caller has excluded it from the verdict.
     pub ignored: bool,
+    /// Whether it is a warning about steps that have not run on the host with its present settings.
+    #[serde(rename = "notTried", skip_serializing_if = "std::ops::Not::not")]
+    pub not_tried: bool,
 }
 
 /// The answer of a readiness check.
@@ -200,8 +205,12 @@ impl Findings {
         message: impl Into<String>,
         fix: impl Into<String>,
     ) {
-        let ignored =
-            self.ignore.iter().any(|it| *it == check || *it == format!("{check}:{subject}"));
+        let untried = check.strip_prefix(NOT_TRIED).and_then(|rest| rest.strip_prefix(':'));
+        let (check, not_tried) = (untried.unwrap_or(check), untried.is_some());
+        let ignores = |name: &str| {
+            self.ignore.iter().any(|it| *it == name || *it == format!("{name}:{subject}"))
+        };
+        let ignored = ignores(check) || not_tried && ignores(NOT_TRIED);
         self.all.push(Finding {
             check: check.to_owned(),
             subject: subject.to_owned(),
@@ -209,6 +218,7 @@ impl Findings {
             message: message.into(),
             fix: (result != Outcome::Passed).then(|| fix.into()),
             ignored,
+            not_tried,
         });
     }
 
