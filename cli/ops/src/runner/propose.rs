@@ -27,6 +27,7 @@ use super::submission::Submission;
 use super::tally::progress;
 use super::vote::{approve_own, ask_for_votes, resume};
 use crate::failure::{Failure, LocalReason};
+use crate::names::last;
 use crate::proposal::declare::{add_default_method, explain_dead_survivor};
 use crate::proposal::preflight::{DryRun, limits_loss};
 use crate::proposal::{Draft, executors, former, open_draft, step};
@@ -153,6 +154,7 @@ async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) ->
     let answering = asked
         .settle(&submit.confirm, submit.expect.answering, console)
         .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+    Box::pin(check_no_new_rival(&session, &proposal, submit)).await?;
     let sent = request(&proposal, submit, answering, Some(submit.request_id()));
     let mut response = session.client.open_proposal(sent).await?;
     if submit.joins_earlier
@@ -179,6 +181,23 @@ async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) ->
         (Some(limit), Some(proposal)) => console.follow(&session, &proposal.id, limit).await,
         _ => Ok(Exit::Ok),
     }
+}
+
+async fn check_no_new_rival(
+    session: &Session,
+    own: &Proposal,
+    submit: &Submission,
+) -> Result<(), Failure> {
+    let Some(known) = &submit.known_proposals else { return Ok(()) };
+    let (kind, target) = (own.kind.as_str(), own.target.to_string());
+    for other in read::undecided(session, own.cluster.as_str(), pb::View::Basic).await? {
+        if other.kind == kind && other.target == target && !known.contains(&other.id) {
+            let message =
+                format!("{} has proposed {kind} {target} meanwhile", last(&other.proposer));
+            return Err(Failure::known(ErrorCode::ExpectationFailed, message));
+        }
+    }
+    Ok(())
 }
 
 /// Returns the undecided proposal that makes the newly `opened` one spare, if there is one.

@@ -20,6 +20,9 @@ pub struct Submission {
     pub limits: Limits,
     /// Whether the vote goes to an equal proposal that somebody else has opened a moment earlier.
     pub joins_earlier: bool,
+    /// The undecided proposals that the caller's plan knows. Nothing is opened if another one for the
+    /// same act has come up since, as during a prompt.
+    pub known_proposals: Option<Vec<String>>,
     pub confirm: Confirm,
     /// How long to follow the decision, or `None` not to.
     pub wait: Option<Duration>,

@@ -32,6 +32,8 @@ use crate::notify::{
 
 /// The time for a proposer's own vote to arrive.
 const OWN_VOTE_WITHIN: Span = Span::from_secs(1);
+/// The time for a proposer to notice an earlier declaration, and to withdraw its own.
+const WITHDRAWN_WITHIN: Span = Span::from_secs(15);
 /// The time for observers to approve what needs no operator.
 const OBSERVERS_WITHIN: Span = Span::from_secs(10);
 /// The longest wait for the preflight that measures a vote's cost.
@@ -90,16 +92,31 @@ fn guide(kind: Kind, service: &Service) -> Option<&str> {
     (is_due && FirstStep::decode(command) == Some(FirstStep::DeclareDead)).then_some(command)
 }
 
+/// Returns the other open proposals for the same act.
+fn rivals<'a>(scene: &'a Inputs, open: &'a OpenProposal) -> impl Iterator<Item = &'a OpenProposal> {
+    let others = scene.machine.state().open().values().map(|other| &**other);
+    others.filter(move |other| {
+        let (ours, theirs) = (open.proposal(), other.proposal());
+        other.id() != open.id()
+            && (theirs.kind, &theirs.cluster, &theirs.target)
+                == (ours.kind, &ours.cluster, &ours.target)
+    })
+}
+
+/// Returns whether the proposer may be about to withdraw `open`, as `declare-dead` does if another
+/// operator's run was a moment faster.
+fn may_be_withdrawn(scene: &Inputs, open: &OpenProposal) -> bool {
+    open.proposal().kind == Kind::DeclareDead
+        && scene.now.since(open.opened()) < WITHDRAWN_WITHIN
+        && rivals(scene, open)
+            .any(|other| (other.opened(), other.id()) < (open.opened(), open.id()))
+}
+
 /// Returns the line for a further operator, as the command that leads through `open` prints it.
 fn vote_command(scene: &Inputs, open: &OpenProposal) -> String {
-    let Proposal { kind, cluster, target, .. } = open.proposal();
+    let Proposal { kind, cluster, .. } = open.proposal();
     // The guide names no proposal, and would choose the oldest of several.
-    let mut others = scene.machine.state().open().values().filter(|it| it.id() != open.id());
-    let has_rival = others.any(|other| {
-        let other = other.proposal();
-        other.kind == *kind && other.cluster == *cluster && other.target == *target
-    });
-    let service = scene.services.get(cluster).filter(|_| !has_rival);
+    let service = scene.services.get(cluster).filter(|_| rivals(scene, open).next().is_none());
     match service.and_then(|service| guide(*kind, service)) {
         Some(command) => command.to_owned(),
         None => shell::quorate("vote approve").argument(short(&open.id().0)).into(),
@@ -197,6 +214,7 @@ fn vote_needed(scene: &Inputs, ledger: &Ledger, open: &OpenProposal) -> Option<E
         return None;
     }
     if awaits_preflight(scene, ledger, open)
+        || may_be_withdrawn(scene, open)
         || moot::is_moot(scene, ledger, open, &standing.waiting_for)
     {
         return last.cloned();

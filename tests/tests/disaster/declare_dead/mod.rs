@@ -51,6 +51,12 @@ fn the_last_copy_comes_back_from_a_replaced_host_and_an_old_disk_shows_the_loss(
     manual::run_script(&["disaster/declare_dead/last_copy"], "", "10m");
 }
 
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl, jq and script"]
+fn a_run_that_is_overtaken_at_its_prompt_opens_no_second_proposal() {
+    manual::run_script(&["disaster/declare_dead/overlap"], "", "10m");
+}
+
 /// Runs a script on etcd with a FAKE fence device.
 fn with_device(script: &str) {
     let script = format!("disaster/declare_dead/{script}");

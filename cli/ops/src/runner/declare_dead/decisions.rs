@@ -88,6 +88,7 @@ impl Guide<'_> {
     pub(super) async fn with_quorum(&mut self) -> Result<Turn, Failure> {
         let charter = self.session.charter().await?;
         let state = Box::pin(read::state(self.session, &charter, &self.cluster)).await?;
+        self.memory.undecided = state.answers.proposals.iter().map(|it| it.id.clone()).collect();
         let context = self.console.options().context;
         let mut renderer = read::renderer(self.session, &state, context.as_deref());
         renderer.is_guided = true;
@@ -215,6 +216,7 @@ impl Guide<'_> {
         agenda: &Agenda,
     ) -> Result<Turn, Failure> {
         submit.expect.answering = Some(agenda.answering);
+        submit.known_proposals = Some(self.memory.undecided.clone());
         submit.limits = self.args.limits(intent.kind);
         let target = intent.target.clone();
         let opened = propose(intent, &submit, self.console).await;

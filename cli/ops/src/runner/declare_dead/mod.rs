@@ -176,6 +176,8 @@ struct Memory {
     has_planned: bool,
     /// Whether this run has asked for the stopped members' disks.
     has_read_disks: bool,
+    /// The ids of the proposals that were undecided at the start of this turn.
+    undecided: Vec<String>,
     /// The id of each proposal whose outcome is awaited, by its target.
     awaited: BTreeMap<String, String>,
     /// The targets for which this run has proposed, or followed a proposal to its end.
@@ -263,8 +265,8 @@ impl Guide<'_> {
         }
     }
 
-    /// Returns whether `failure` comes from an election, a changed count of members, or a daemon that
-    /// has only just started.
+    /// Returns whether `failure` comes from an election, a changed count of members, another operator's
+    /// proposal, or a daemon that has only just started.
     fn may_pass(&self, failure: &Failure) -> bool {
         let has_quorum = self.memory.has_quorum;
         let is_starting =
