@@ -18,6 +18,8 @@ use super::{
 
 /// The detail with the timer that has run out last.
 pub(super) const TIMER: &str = "timer";
+pub(super) const RTO_TARGET: &str = "rto-target";
+pub(super) const RTO_MAX: &str = "rto-max";
 /// The detail with the members' causes.
 pub(super) const MEMBER_CAUSES: &str = "member-causes";
 /// The least time between a page's event and the update for a changed verdict.

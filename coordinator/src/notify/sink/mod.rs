@@ -21,8 +21,6 @@ use super::{
 const ANSWER_BYTES_MAX: usize = 512;
 /// The pause after a 429 without `Retry-After`.
 const THROTTLED_PAUSE: Duration = Duration::from_secs(60);
-/// The pause between the requests for one event. PagerDuty queues them, and must keep their order.
-const REQUEST_PAUSE: Duration = Duration::from_secs(1);
 
 /// A destination of events.
 pub(crate) struct Sink {
@@ -102,7 +100,7 @@ impl Sink {
         matches!(self.service, Service::PagerDuty(..))
     }
 
-    /// Returns the least time between two events: Slack takes one a second, and PagerDuty 120 a
+    /// Returns the least time between two requests: Slack takes one a second, and PagerDuty 120 a
     /// minute.
     pub(super) fn pace(&self) -> Duration {
         match self.service {
@@ -155,7 +153,7 @@ impl Sink {
                 let bodies = pagerduty::bodies(origin, event, key, self.has_pages());
                 for (at, body) in bodies.into_iter().enumerate() {
                     if at > 0 {
-                        tokio::time::sleep(REQUEST_PAUSE).await;
+                        tokio::time::sleep(self.pace()).await;
                     }
                     self.check(&endpoint.post("application/json", Vec::new(), body).await?)?;
                 }

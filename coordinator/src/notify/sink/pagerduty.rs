@@ -2,7 +2,8 @@
 //!
 //! An alert stands for an outage, or else for one topic. A trigger of an open alert only adds to its
 //! log, and notifies nobody once the alert is acknowledged. An event that needs a person again
-//! therefore resolves the alert first: the trigger then opens it anew under the same key.
+//! therefore opens an alert under another key. PagerDuty promises no order, so resolving a key and
+//! triggering it anew could leave the alert resolved.
 
 use quorate_attest::{
     id::{Digest, Origin},
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 
 use crate::notify::{
     event::{self, ASKS_PERSON, OUTAGE, clip, detail},
-    page::TIMER,
+    page::{RTO_MAX, RTO_TARGET, TIMER},
 };
 
 /// The most characters of a `dedup_key`.
@@ -25,6 +26,8 @@ const SUMMARY_MAX: usize = 1_024;
 const TRIGGER: &str = "trigger";
 const ACKNOWLEDGE: &str = "acknowledge";
 const RESOLVE: &str = "resolve";
+/// The last part of the key of a veto window's alert.
+const VETO: &str = "veto";
 
 /// Returns the bodies to post, in order. `has_pages` says that the sink gets the pages of outages,
 /// and so their ends.
@@ -34,7 +37,7 @@ pub(super) fn bodies(
     routing_key: &str,
     has_pages: bool,
 ) -> Vec<String> {
-    let body = |(action, alert): (&str, &str)| {
+    let body = |(action, alert): (&str, String)| {
         // Decision numbers and cluster names repeat between deployments.
         let mut key = format!("{}/{alert}", origin.network);
         if key.len() > DEDUP_KEY_MAX {
@@ -52,29 +55,51 @@ pub(super) fn bodies(
 }
 
 /// Returns each action with its alert. PagerDuty drops any but a trigger if that alert is not open.
-fn actions(event: &Event, has_pages: bool) -> Vec<(&'static str, &str)> {
-    let (kind, own, page) = (event.kind.as_str(), event.topic.as_str(), detail(event, OUTAGE));
+fn actions(event: &Event, has_pages: bool) -> Vec<(&'static str, String)> {
+    let (kind, own) = (event.kind.as_str(), event.topic.as_str());
     if event::topic_kind(event) == "test" {
-        return vec![(if kind == event::TEST { TRIGGER } else { RESOLVE }, "test")];
+        return vec![(if kind == event::TEST { TRIGGER } else { RESOLVE }, "test".to_owned())];
     }
-    if has_pages && !page.is_empty() {
-        return match (event::is_end(event), detail(event, ASKS_PERSON) == "true") {
-            (true, _) if own == page => vec![(RESOLVE, page)],
-            // The topic has an alert of its own if it began before the outage.
-            (true, _) => vec![(RESOLVE, own), (TRIGGER, page)],
-            // Several survivors may send the first event.
-            (false, true) if kind != event::OUTAGE_OPENED => vec![(RESOLVE, page), (TRIGGER, page)],
-            (false, _) => vec![(TRIGGER, page)],
-        };
+    let page = Some(detail(event, OUTAGE)).filter(|page| has_pages && !page.is_empty());
+    let asks = match page {
+        Some(_) => detail(event, ASKS_PERSON) == "true",
+        None => event::asks_by_itself(event),
+    };
+    if asks && !event::is_end(event) {
+        return request(event, page);
     }
-    if event::is_end(event) {
-        vec![(RESOLVE, own)]
-    } else if !event::asks_by_itself(event) {
-        vec![(ACKNOWLEDGE, own)]
-    } else if kind == event::VETO_OPENED || detail(event, TIMER) == "rto-max" {
-        vec![(RESOLVE, own), (TRIGGER, own)]
-    } else {
-        vec![(TRIGGER, own)]
+    let further: &[&str] = match kind {
+        event::PROPOSAL_APPROVED | event::PROPOSAL_CLOSED => &[VETO],
+        event::RECOVERY_CLOSED => &[RTO_TARGET, RTO_MAX],
+        _ => &[],
+    };
+    let all = |action: &'static str| {
+        let further = further.iter().map(|suffix| format!("{own}/{suffix}"));
+        Vec::from_iter([own.to_owned()].into_iter().chain(further).map(|key| (action, key)))
+    };
+    match page {
+        None => all(if event::is_end(event) { RESOLVE } else { ACKNOWLEDGE }),
+        Some(page) if event::is_end(event) && own == page => all(RESOLVE),
+        Some(page) if event::is_end(event) || kind == event::PROPOSAL_APPROVED => {
+            [all(RESOLVE), vec![(TRIGGER, page.to_owned())]].concat()
+        }
+        Some(page) => vec![(TRIGGER, page.to_owned())],
+    }
+}
+
+/// Returns the actions for an event that asks for a person. The alert of its outage, `page`, stays open.
+fn request(event: &Event, page: Option<&str>) -> Vec<(&'static str, String)> {
+    let (own, timer) = (event.topic.as_str(), detail(event, TIMER));
+    let further = |suffix: &str| (TRIGGER, format!("{own}/{suffix}"));
+    match event.kind.as_str() {
+        event::RECOVERY_OVERDUE if page == Some(own) => vec![further(timer)],
+        event::RECOVERY_OVERDUE if timer == RTO_MAX => {
+            vec![further(timer), (RESOLVE, own.to_owned())]
+        }
+        event::VETO_OPENED => vec![further(VETO), (RESOLVE, own.to_owned())],
+        // The action may have been stuck, and that alert ends now.
+        event::ACTION_FAILED if page.is_some() => vec![further("failed")],
+        _ => vec![(TRIGGER, own.to_owned())],
     }
 }
 
@@ -118,38 +143,62 @@ mod tests {
         event::finish(Event { kind: kind.to_owned(), topic: topic.to_owned(), ..page })
     }
 
+    fn sent(event: &Event, has_pages: bool) -> String {
+        let all = actions(event, has_pages).into_iter();
+        let all = Vec::from_iter(all.map(|(action, key)| format!("{action} {key}")));
+        all.join(", ").replace(PAGE, "page").replace(OWN, "own")
+    }
+
     #[test]
-    fn an_outage_is_one_alert_that_notifies_again_when_it_needs_a_person() {
+    fn an_outages_alert_stays_open_until_its_end_and_each_request_has_a_new_key() {
+        let (answered, ended) = (
+            "resolve own, resolve own/veto, trigger page",
+            "resolve page, resolve page/rto-target, resolve page/rto-max",
+        );
         for (kind, topic, expected) in [
-            (event::OUTAGE_OPENED, PAGE, vec![(TRIGGER, PAGE)]),
-            (event::OUTAGE_UPDATED, PAGE, vec![(TRIGGER, PAGE)]),
-            (event::VOTE_NEEDED, OWN, vec![(RESOLVE, PAGE), (TRIGGER, PAGE)]),
-            (event::VETO_OPENED, OWN, vec![(RESOLVE, PAGE), (TRIGGER, PAGE)]),
-            (event::PROPOSAL_APPROVED, OWN, vec![(TRIGGER, PAGE)]),
-            (event::PROPOSAL_CLOSED, OWN, vec![(RESOLVE, OWN), (TRIGGER, PAGE)]),
-            (event::RECOVERY_CLOSED, PAGE, vec![(RESOLVE, PAGE)]),
+            (event::OUTAGE_OPENED, PAGE, "trigger page"),
+            (event::OUTAGE_UPDATED, PAGE, "trigger page"),
+            (event::VOTE_NEEDED, OWN, "trigger own"),
+            (event::VETO_OPENED, OWN, "trigger own/veto, resolve own"),
+            (event::ACTION_FAILED, OWN, "trigger own/failed"),
+            (event::PROPOSAL_APPROVED, OWN, answered),
+            (event::PROPOSAL_CLOSED, OWN, answered),
+            (event::RECOVERY_CLOSED, PAGE, ended),
         ] {
-            assert_eq!(actions(&during_outage(kind, topic), true), expected, "{kind}");
+            assert_eq!(sent(&during_outage(kind, topic), true), expected, "{kind}");
+        }
+    }
+
+    #[test]
+    fn each_timer_of_an_overdue_recovery_notifies() {
+        for (topic, timer, expected) in [
+            (PAGE, RTO_TARGET, "trigger page/rto-target"),
+            (PAGE, RTO_MAX, "trigger page/rto-max"),
+            (OWN, RTO_TARGET, "trigger own"),
+            (OWN, RTO_MAX, "trigger own/rto-max, resolve own"),
+        ] {
+            let overdue = during_outage(event::RECOVERY_OVERDUE, topic);
+            assert_eq!(sent(&event::with(overdue, [(TIMER, timer.to_owned())]), true), expected);
         }
     }
 
     #[test]
     fn a_false_alarm_opens_no_alert() {
         let failed = during_outage(event::ACTION_FAILED, OWN);
-        assert_eq!(actions(&failed, false), [(TRIGGER, OWN)]);
+        assert_eq!(sent(&failed, false), "trigger own");
         let excused = event::with(failed, [(event::FALSE_ALARM, "true".to_owned())]);
-        assert_eq!(actions(&excused, false), [(ACKNOWLEDGE, OWN)]);
+        assert_eq!(sent(&excused, false), "acknowledge own");
     }
 
     #[test]
-    fn a_sink_without_pages_keeps_one_alert_for_each_topic() {
+    fn a_sink_without_pages_keeps_one_alert_open_for_each_topic() {
         for (kind, expected) in [
-            (event::VOTE_NEEDED, vec![(TRIGGER, OWN)]),
-            (event::VETO_OPENED, vec![(RESOLVE, OWN), (TRIGGER, OWN)]),
-            (event::PROPOSAL_APPROVED, vec![(ACKNOWLEDGE, OWN)]),
-            (event::PROPOSAL_CLOSED, vec![(RESOLVE, OWN)]),
+            (event::VOTE_NEEDED, "trigger own"),
+            (event::VETO_OPENED, "trigger own/veto, resolve own"),
+            (event::PROPOSAL_APPROVED, "acknowledge own, acknowledge own/veto"),
+            (event::PROPOSAL_CLOSED, "resolve own, resolve own/veto"),
         ] {
-            assert_eq!(actions(&during_outage(kind, OWN), false), expected, "{kind}");
+            assert_eq!(sent(&during_outage(kind, OWN), false), expected, "{kind}");
         }
     }
 }

@@ -20,11 +20,9 @@ use quorate_core::{
 use super::Inputs;
 use crate::notify::{
     event::{self, ASKS_PERSON, OUTAGE, Topic, detail, with},
-    page::{self, Pager, TIMER},
+    page::{self, Pager, RTO_MAX, RTO_TARGET, TIMER},
 };
 
-const TARGET: &str = "rto-target";
-const MAX: &str = "rto-max";
 /// The time that operators get for one step of a recovery before they are called again.
 const STEP_WITHIN: Span = Span::from_secs(300);
 
@@ -63,9 +61,9 @@ pub(super) fn of_page(
     let (cluster, lasted) = (pager.cluster, scene.now.since(last.since));
     let key = (cluster.clone(), format!("cluster:{cluster}"));
     let timer = match outages(scene, ledger).get(&key).map(|outage| outage.rto) {
-        Some(rto) if lasted > rto.max => (MAX, rto.max),
-        Some(rto) => (TARGET, rto.target),
-        None => (TARGET, scene.recovery_time),
+        Some(rto) if lasted > rto.max => (RTO_MAX, rto.max),
+        Some(rto) => (RTO_TARGET, rto.target),
+        None => (RTO_TARGET, scene.recovery_time),
     };
     let open = scene.machine.state().open().values().filter(|open| {
         let proposal = open.proposal();
@@ -89,7 +87,7 @@ fn reminder(
         return None;
     }
     // The maximum stays passed when the proposal that stated it has ended.
-    let passed = if detail(last, TIMER) == MAX { MAX } else { timer };
+    let passed = if detail(last, TIMER) == RTO_MAX { RTO_MAX } else { timer };
     let (mut progress, mut has_asked) = (acted, false);
     for (_, entry) in outbox.entries().filter(|(_, it)| detail(&it.event, OUTAGE) == last.topic) {
         let sent: &Event = &entry.event;
@@ -99,7 +97,7 @@ fn reminder(
             has_asked |= detail(sent, ASKS_PERSON) == "true";
         }
     }
-    let patience = if timer == MAX { STEP_WITHIN.min(allowed) } else { STEP_WITHIN };
+    let patience = if timer == RTO_MAX { STEP_WITHIN.min(allowed) } else { STEP_WITHIN };
     let asks = !has_asked && progress.is_none_or(|at| pager.now.since(at) >= patience);
     if !asks && detail(last, TIMER) == passed {
         return None;
@@ -168,11 +166,11 @@ fn of_outage(
     let since = last.map_or(earliest, |last| last.since);
     let is_past = |span| scene.now.since(since) > span;
     let (timer, allowed, severity) = if is_past(outage.rto.max) {
-        (MAX, outage.rto.max, Severity::P1)
+        (RTO_MAX, outage.rto.max, Severity::P1)
     } else if last.is_some() {
         return last.cloned();
     } else {
-        (TARGET, outage.rto.target, Severity::P2)
+        (RTO_TARGET, outage.rto.target, Severity::P2)
     };
     if !is_past(allowed) {
         return None;
@@ -204,7 +202,7 @@ mod tests {
         announce(&mut outbox, scene.pager(10).current(None).unwrap(), 10);
         let mut sent = Vec::new();
         for second in 11..until {
-            let (timer, allowed) = if second > 600 { (MAX, 600) } else { (TARGET, 180) };
+            let (timer, allowed) = if second > 600 { (RTO_MAX, 600) } else { (RTO_TARGET, 180) };
             let timer = (timer, Span::from_secs(allowed));
             let acted = steps.iter().copied().filter(|step| *step <= second).max().map(at);
             let last = page::open_in(&outbox, &scene.cluster).unwrap();

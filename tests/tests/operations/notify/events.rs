@@ -131,17 +131,22 @@ async fn a_lost_quorum_pages_and_its_declaration_can_be_vetoed() {
     assert!(run(&deployment, "o1", command_of(&closed)).contains("vetoed"));
     assert_eq!(closed["data"]["details"]["outcome"], "vetoed");
 
-    // PagerDuty has one alert, which is opened anew for the vote and for the veto window.
+    // The outage's alert stays open. The vote and the veto window each open and resolve another.
     let class = |it: &Delivery| it.json["payload"]["class"].clone();
     fake.first("/pager", |it| class(it) == "quorate.proposal.closed").await;
     let pager = fake.received("/pager");
     let key = format!("{}/{}", deployment.network, page["subject"].as_str().expect("a topic"));
-    let mut triggers = pager.iter().filter(|it| it.json["event_action"] == "trigger");
-    assert!(triggers.all(|it| it.json["dedup_key"] == key), "{pager:#?}");
+    let actions = |key: &str| {
+        let own = pager.iter().filter(|it| it.json["dedup_key"] == key);
+        let mut actions = Vec::from_iter(own.filter_map(|it| it.json["event_action"].as_str()));
+        actions.dedup();
+        actions.join(" ")
+    };
+    assert_eq!(actions(&key), "trigger", "{pager:#?}");
     for kind in ["quorate.vote.needed", "quorate.veto.opened"] {
-        let at = pager.iter().position(|it| class(it) == kind).expect("it was sent");
-        let (before, summary) = (&pager[at - 1].json, &pager[at].json["payload"]["summary"]);
-        assert!(before["event_action"] == "resolve" && before["dedup_key"] == key, "{before}");
+        let request = &pager.iter().find(|it| class(it) == kind).expect("it was sent").json;
+        assert_eq!(actions(request["dedup_key"].as_str().expect("a key")), "trigger resolve");
+        let summary = &request["payload"]["summary"];
         assert_has(&summary.to_string(), &["is not serving", "survivor n1", "data loss"]);
     }
 }
