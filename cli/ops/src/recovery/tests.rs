@@ -91,6 +91,19 @@ fn a_step_follows_the_cures_and_stops_members_only_where_that_can_help() {
     }
 }
 
+#[test]
+fn an_only_member_that_fails_a_probe_but_serves_is_left_alone() {
+    for (reading, is_down) in
+        [("disk", true), ("serves", false), ("serves is=participating", false)]
+    {
+        let text = format!("down {reading} 9, dead 7, dead 7 silent; declared effective");
+        let plan = plan(&Scene::parse(&text).state()).unwrap();
+        let mut members = plan.steps.iter().filter_map(|step| step.operation.member());
+        let is_touched = members.any(|member| member.as_str() == "n1");
+        assert_eq!((plan.is_outage, is_touched), (is_down, is_down), "> {text}");
+    }
+}
+
 /// Returns the identifier with which `text` begins.
 fn identifier(text: &str) -> &str {
     text.split(|letter: char| !letter.is_alphanumeric()).next().unwrap()

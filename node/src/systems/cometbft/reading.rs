@@ -6,10 +6,13 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::reading::{Reading, Role};
+use quorate_proto::blocking;
+use quorate_proto::pb::v1::HostCheck;
 
 use super::CometAdapter;
+use super::settings::Settings;
 use super::snapshot::{Look, Snapshot};
-use crate::action::MemberReader;
+use crate::action::{LIMIT, MemberReader};
 
 /// The blocks by which a node may trail, because nodes are not asked at one instant.
 const LAG_MAX: u32 = 2;
@@ -52,6 +55,32 @@ impl MemberReader for CometAdapter {
             reading.flushed = self.signing.note(deadline / 10).await.min(reading.position);
         }
         Ok(reading)
+    }
+
+    async fn limits(&self, deadline: Duration) -> Vec<HostCheck> {
+        let (mut checks, home) = (Vec::new(), self.home.clone());
+        let settings = blocking::run(move || Settings::read(&home?).ok()?).await.ok().flatten();
+        if settings.is_some_and(|settings| settings.waits_for_transactions()) {
+            checks.push(HostCheck::warning(
+                LIMIT,
+                "the chain waits for transactions, so evidence and absent validators show only with \
+                 the next one",
+                "set create_empty_blocks_interval on every validator",
+            ));
+        }
+        if self.own.key.is_none()
+            && let Ok(Look::Following(now)) = self.look(deadline).await
+            && now.own_voter().is_some()
+        {
+            checks.push(HostCheck::warning(
+                LIMIT,
+                "this validator has no key in [adapter.cometbft] nodes, so the floor takes it for \
+                 the largest one",
+                "add its Ed25519 `key` on every agent; evidence for another type of key needs \
+                 format = \"exec\"",
+            ));
+        }
+        checks
     }
 }
 

@@ -79,6 +79,13 @@ impl Settings {
         Ok(Self { timeouts, ..settings })
     }
 
+    /// Returns whether no block is made until a transaction arrives.
+    pub(super) fn waits_for_transactions(&self) -> bool {
+        let interval = self.text("consensus.create_empty_blocks_interval").and_then(parse_duration);
+        self.get("consensus.create_empty_blocks").and_then(Value::as_bool) == Some(false)
+            && interval.is_none_or(|interval| interval.is_zero())
+    }
+
     /// Returns the value of `key` or `table.key`.
     pub(super) fn get(&self, name: &str) -> Option<&Value> {
         match name.split_once('.') {

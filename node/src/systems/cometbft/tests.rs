@@ -401,6 +401,23 @@ fn evidence_is_read_from_every_form_of_an_answer() {
     }
 }
 
+#[tokio::test]
+async fn a_chain_without_empty_blocks_and_a_validator_without_a_key_are_limits() {
+    let ([_, recorded], home) = (recordings(), tempfile::tempdir().unwrap());
+    let mut stage = Stage::new(&recorded, "").await;
+    stage.adapter.home = Some(home.path().to_owned());
+    std::fs::create_dir(home.path().join("config")).unwrap();
+    for (interval, count) in [("0s", 1), ("30s", 0)] {
+        let text = format!(
+            "[consensus]\ncreate_empty_blocks = false\ncreate_empty_blocks_interval = '{interval}'"
+        );
+        std::fs::write(Settings::path(home.path()), text).unwrap();
+        assert_eq!(stage.adapter.limits(SOON).await.len(), count, "{interval}");
+    }
+    Arc::make_mut(&mut stage.adapter.own).key = None;
+    assert!(stage.adapter.limits(SOON).await[0].fact.contains("has no key"));
+}
+
 #[test]
 fn timeouts_are_read_as_go_writes_them() {
     assert_eq!(Settings::parse("").unwrap().timeouts, Timeouts::default());

@@ -49,7 +49,8 @@ impl EtcdAdapter {
             Ok(service) => service,
             Err(why) => return Execution::refused(why),
         };
-        let survivor = Survivor { service, copies: &self.copies, permits: &self.permits };
+        let copies = Box::pin(self.copies_with_log()).await;
+        let survivor = Survivor { service, copies: &copies, permits: &self.permits };
         let kept = self.data_to_keep(revision_of(&prepared.witness).unwrap_or(0)).await;
         let recover = async {
             let silent = self.silent(declared.ended().collect(), ASK);

@@ -15,6 +15,7 @@
 //! * [`reading`], [`lineage`]: the member's readings, and the forks of its history. [`fault`]: wrong disks.
 //! * [`trouble`], [`idle`], [`etcdctl`]: why a member is out, and the cures. [`voters`]: its member list.
 //! * [`member`]: membership and leadership changes. [`roster`]: their calls.
+//! * [`limits`]: the checks for `doctor`.
 
 mod act;
 mod client;
@@ -28,6 +29,7 @@ pub(super) mod init;
 mod intact;
 mod join;
 mod join_only;
+mod limits;
 mod lineage;
 mod measure;
 mod member;
@@ -432,7 +434,7 @@ impl Adapter for EtcdAdapter {
     async fn bytes_to_copy(&self, action: &Action) -> Option<u64> {
         // A restore downloads a backup, whose size says nothing about its time.
         let is_copied = matches!(Act::of(action), Ok(Act::Declare(it)) if !it.restores);
-        if is_copied { self.copies.bytes().await } else { None }
+        if is_copied { self.copies_with_log().await.bytes().await } else { None }
     }
 
     fn copies(&self, kind: Kind) -> bool {
@@ -444,7 +446,9 @@ impl Adapter for EtcdAdapter {
             Ok(Act::Declare(declared)) if declared.restores => {
                 self.roll_back_restore(prepared).await
             }
-            Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
+            Ok(Act::Declare(_)) => {
+                put_back(self.service.as_ref(), &self.copies_with_log().await, order).await
+            }
             Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => {
                 Execution::refused("this action has no rollback; propose a new decision")
             }
@@ -463,7 +467,8 @@ impl Adapter for EtcdAdapter {
                 self.verify_restore_undone(prepared).await
             }
             Ok(Act::Declare(_)) => {
-                verify_put_back(self.service.as_ref(), &self.copies, proposal).await
+                verify_put_back(self.service.as_ref(), &self.copies_with_log().await, proposal)
+                    .await
             }
             Ok(_) | Err(_) => self.verify(prepared, deadline).await,
         }

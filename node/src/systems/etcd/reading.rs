@@ -15,6 +15,7 @@ use quorate_attest::reading::data::LogStart;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Fork, Reading, Role};
 use quorate_proto::foreign::etcd::StatusResponse;
+use quorate_proto::pb::v1::HostCheck;
 use tokio::time::Instant;
 
 use super::client::{CallFailed, Contact};
@@ -118,6 +119,15 @@ impl MemberReader for EtcdAdapter {
         files.sort();
         files.dedup();
         files
+    }
+
+    async fn limits(&self, deadline: Duration) -> Vec<HostCheck> {
+        Box::pin(self.find_limits(deadline)).await
+    }
+
+    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
+        let log = self.separate_wal_dir().await;
+        [self.copies.data_dir.clone()].into_iter().chain(log).collect()
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {

@@ -16,7 +16,9 @@ use super::measure::MemberState;
 use super::survivor::quota;
 use super::wal;
 use crate::host::launch::Launch;
+use crate::host::place::resolved;
 use crate::host::program::{Output, Program, Stdout};
+use crate::toolkit::copies::Copies;
 use crate::toolkit::forensic::STAGING;
 use crate::toolkit::service::Service;
 
@@ -66,6 +68,21 @@ impl EtcdAdapter {
         set.filter(|it| it.exists()).unwrap_or_else(|| self.copies.data_dir.join(wal::WAL))
     }
 
+    /// Returns the member's `wal-dir`, unless that is the default.
+    pub(super) async fn separate_wal_dir(&self) -> Option<PathBuf> {
+        let set = resolved(&self.settings().await?.path("wal-dir")?);
+        (set != resolved(&self.copies.data_dir.join(wal::WAL))).then_some(set)
+    }
+
+    /// Returns the forensic copies, with a log outside the data directory if the agent could put it back.
+    pub(super) async fn copies_with_log(&self) -> Copies {
+        let (data, is_writable) =
+            (resolved(&self.copies.data_dir), self.unwritable_log().await.is_none());
+        let log =
+            self.separate_wal_dir().await.filter(|log| is_writable && !log.starts_with(&data));
+        self.copies.clone().with_others(Vec::from_iter(log))
+    }
+
     /// Returns a warning if [`Self::complete_log`] would lack the permission.
     pub(super) async fn unwritable_log(&self) -> Option<String> {
         let folder = self.wal_dir().await;
@@ -73,7 +90,7 @@ impl EtcdAdapter {
         let error = wal::open(&folder).err().filter(|error| kinds.contains(&error.kind()))?;
         Some(format!(
             "the agent cannot write the log in {} ({error}); unless it can, members may be unable \
-             to rejoin a survivor that was killed",
+             to rejoin a survivor that was killed, and a forensic copy lacks a separate wal-dir",
             folder.display()
         ))
     }
@@ -177,6 +194,9 @@ impl EtcdAdapter {
 
     /// Describes what reused revisions do to clients, and the remedy that this installation offers.
     pub(super) async fn reused_revisions(&self, launch: &Launch) -> String {
+        if self.separate_wal_dir().await.is_some() {
+            return format!("{STALE_CACHES}; restart them afterwards (wal-dir rules out a bump)");
+        }
         Self::revision_warning(self.restorer(launch).await.is_ok())
     }
 

@@ -78,11 +78,10 @@ impl EtcdAdapter {
             return Ok(Examination { witness: measured.witness(), preflight });
         };
         let launch = service.launch().await.unwrap_or_default();
-        let settings = EtcdSettings::read(&launch).ok();
         let startable = self.startable(service, &own).await;
         let verifiable = self.verifiable(&own, each, &mut preflight.warnings).await;
         let usable = self.usable(&own, &measured).await;
-        let room = self.room(&mut preflight, &measured);
+        let room = Box::pin(self.room(&mut preflight, &measured)).await;
         let headroom = self.headroom(declared, &own, scan.as_deref(), &launch, &mut preflight);
         preflight.preconditions.extend([
             Precondition::of("roster", rosters(declared, &own, &measured)),
@@ -92,18 +91,9 @@ impl EtcdAdapter {
             Precondition::of("copy-space", room),
             Precondition::of("data-space", headroom),
         ]);
-        let wal_dir = settings.as_ref().and_then(|settings| settings.path("wal-dir"));
-        let wal_dir = wal_dir.filter(|it| !it.starts_with(self.copies.data_dir.join("member")));
-        if let Some(wal_dir) = &wal_dir {
-            preflight.warnings.push(format!(
-                "the forensic copy does not include the write-ahead log in {}; copy it by hand if \
-                 a rollback must be able to start",
-                wal_dir.display()
-            ));
-        }
         preflight.warnings.extend(self.unwritable_log().await.filter(|_| own.stored.is_ok()));
         if declared.bump.is_some() {
-            let can = match wal_dir {
+            let can = match self.separate_wal_dir().await {
                 Some(_) => {
                     Err("it cannot be done with a separate wal-dir; leave bump-revision out \
                                 and restart etcd's clients"
@@ -379,9 +369,13 @@ impl EtcdAdapter {
     }
 
     /// Checks that a forensic copy can be made, and estimates the duration of the action.
-    fn room(&self, preflight: &mut Preflight, measured: &MemberState) -> Result<String, String> {
+    async fn room(
+        &self,
+        preflight: &mut Preflight,
+        measured: &MemberState,
+    ) -> Result<String, String> {
         let next = "free space there or change [adapter.etcd] forensic_dir";
-        let (needed, free) = self.copies.space().map_err(|failure| {
+        let (needed, free) = self.copies_with_log().await.space().map_err(|failure| {
             format!("{failure}; the agent's user must read data_dir and write forensic_dir")
         })?;
         let keys = measured.held.map_or(0, |held| held.keys.unsigned_abs());

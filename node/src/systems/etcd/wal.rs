@@ -282,15 +282,28 @@ pub(super) fn is_damaged(folder: &Path) -> bool {
     beyond(folder, 0).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData)
 }
 
+/// Checks a file other than the last. etcd has cut it off after its last record.
+pub(super) fn check_closed(path: &Path) -> io::Result<()> {
+    let file = File::open(path)?;
+    let length = file.metadata()?.len();
+    let is_whole = read(&file, length, 0)?.offset == length;
+    if is_whole { Ok(()) } else { Err(damaged("a record is incomplete")) }
+}
+
 fn last_file(folder: &Path) -> io::Result<(PathBuf, u64)> {
+    files(folder)?.pop().ok_or_else(|| io::Error::other("it holds no log"))
+}
+
+/// Lists the log's files, the oldest first, each with the index of its first entry.
+pub(super) fn files(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     let first_index = |path: &PathBuf| {
         let (_, index) = path.file_name()?.to_str()?.strip_suffix(".wal")?.split_once('-')?;
         u64::from_str_radix(index, 16).ok()
     };
     let paths = fs::read_dir(folder)?.map(|entry| Ok(entry?.path()));
-    let paths = paths.collect::<io::Result<Vec<_>>>()?;
-    let last = paths.into_iter().filter_map(|path| first_index(&path).map(|it| (path, it))).max();
-    last.ok_or_else(|| io::Error::other("it holds no log"))
+    let mut paths = paths.collect::<io::Result<Vec<PathBuf>>>()?;
+    paths.sort();
+    Ok(paths.into_iter().filter_map(|path| first_index(&path).map(|it| (path, it))).collect())
 }
 
 /// Raises the commit index of the log in `folder` to `applied`, and over the writes that follow. Returns

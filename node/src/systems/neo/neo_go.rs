@@ -6,9 +6,11 @@ use std::time::Duration;
 use quorate_attest::reading::Reading;
 use quorate_attest::wording::DiskProblem;
 use quorate_proto::file;
+use quorate_proto::pb::v1::HostCheck;
 
 use super::VERIFY_BLOCKS;
 use super::database::Database;
+use crate::action::LIMIT;
 use crate::host::ProcessConfig;
 use crate::host::launch::Launch;
 use crate::host::launch::yaml::Document;
@@ -42,6 +44,8 @@ pub struct NeoGoConfig {
     /// `P2P.MinPeers`: a starting node joins consensus only once it has as many peers.
     pub(super) min_peers: usize,
     max_peers: Option<usize>,
+    /// Whether `P2P.BroadcastFactor` is 100. Otherwise the node relays to only some of its peers.
+    relays_to_all: bool,
     /// Whether `Consensus.Enabled` is written as false.
     pub(super) is_consensus_off: bool,
     /// `RPC.StartWhenSynchronized`.
@@ -86,6 +90,7 @@ impl NeoGoConfig {
             database,
             min_peers: usize::try_from(count("MinPeers").unwrap_or(0)).unwrap_or(MIN_PEERS_DEFAULT),
             max_peers: count("MaxPeers").and_then(|it| usize::try_from(it).ok()),
+            relays_to_all: count("BroadcastFactor") == Some(100),
             is_consensus_off: is(["Consensus", "Enabled"], "false"),
             rpc_starts_late: is(["RPC", "StartWhenSynchronized"], "true"),
             time_per_block: duration("TimePerBlock")?,
@@ -164,6 +169,29 @@ impl Files {
     /// Reads the configuration anew. Returns the defaults if no file is known.
     pub(super) fn config(&self) -> Result<NeoGoConfig, String> {
         self.config.as_deref().map_or_else(|| Ok(NeoGoConfig::default()), NeoGoConfig::read)
+    }
+
+    /// Checks the configuration of a validator, or else of a node that relays. This call blocks.
+    pub(super) fn limit(&self, is_validator: bool) -> Option<HostCheck> {
+        let (fact, fix) = match self.config.as_deref().map(NeoGoConfig::read) {
+            None => (
+                "neo-go's configuration is unknown, so MaxTimePerBlock and MinPeers count as unset",
+                "set [adapter.neo] config_file, and restart the agent",
+            ),
+            Some(Err(why)) => {
+                return Some(HostCheck::failed(LIMIT, why, "correct the file or its permissions"));
+            }
+            Some(Ok(config)) if is_validator && config.min_peers == 0 => (
+                "MinPeers is 0, so a restart cannot be guided, and may not end a split round",
+                "set P2P.MinPeers, and restart the node",
+            ),
+            Some(Ok(config)) if !is_validator && !config.relays_to_all => (
+                "the node relays to only some of its peers, so a validator behind it can miss a block",
+                "set P2P.BroadcastFactor to 100, and restart the node",
+            ),
+            Some(Ok(_)) => return None,
+        };
+        Some(HostCheck::warning(LIMIT, fact, fix))
     }
 
     /// Reads the node's database. This call blocks.

@@ -8,13 +8,14 @@ use async_trait::async_trait;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
 use quorate_proto::blocking;
+use quorate_proto::pb::v1::HostCheck;
 
 use super::NeoAdapter;
 use super::message::Key;
 use super::nodes::{LAG_MAX, Tip, lag};
 use super::traffic::Traffic;
-use crate::action::MemberReader;
 use crate::action::chain::missed_max;
+use crate::action::{LIMIT, MemberReader};
 use crate::host::patience;
 
 /// The time that the other nodes get to give their heights.
@@ -52,6 +53,32 @@ impl MemberReader for NeoAdapter {
             (reading.participating, reading.problem) = (Some(false), Some(why.to_owned()));
         }
         Ok(reading)
+    }
+
+    async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
+        let (mut checks, is_validator) = (Vec::new(), self.own.validator);
+        if is_validator && self.members.values().all(|member| member.as_str() != self.own.member) {
+            checks.push(HostCheck::warning(
+                LIMIT,
+                "the validator's key is unknown, so it reads as participating even if it does not sign",
+                "add its key to [evidence] on every agent",
+            ));
+        }
+        let Some(files) = self.files.clone() else { return checks };
+        let needs_log = is_validator && self.committed.is_none();
+        let read = blocking::run(move || {
+            let fact = "nothing would show that this validator has not committed, so it would not \
+                        be restarted for a view change";
+            let fix = files.log().err().filter(|_| needs_log);
+            [files.limit(is_validator), fix.map(|fix| HostCheck::warning(LIMIT, fact, fix))]
+        });
+        match read.await {
+            Ok(found) => checks.extend(found.into_iter().flatten()),
+            Err(why) => {
+                checks.push(HostCheck::unknown(LIMIT, why.to_string(), "read the agent's log"))
+            }
+        }
+        checks
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {

@@ -36,6 +36,13 @@ pub(super) fn names(folder: &Path) -> io::Result<Vec<std::ffi::OsString>> {
     }
 }
 
+/// Returns the real paths of the tablespaces and of `pg_wal`. The server, too, knows them only by these links.
+pub(super) fn linked_directories(data_dir: &Path) -> io::Result<Vec<PathBuf>> {
+    let tablespaces = data_dir.join("pg_tblspc");
+    let links = names(&tablespaces)?.into_iter().map(|name| tablespaces.join(name));
+    Ok(links.chain([data_dir.join("pg_wal")]).filter_map(|it| it.canonicalize().ok()).collect())
+}
+
 struct Folder(PathBuf);
 
 #[async_trait]

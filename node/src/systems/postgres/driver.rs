@@ -7,6 +7,7 @@ use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::health::{Trouble, cause};
 use quorate_attest::reading::{Reading, data};
+use quorate_proto::pb::v1::HostCheck;
 
 use super::server::{Server, State};
 use super::session::Session;
@@ -21,7 +22,7 @@ const PROMOTE: &str = "SELECT pg_promote(true, 3600);";
 /// A commit that writes WAL and changes no table. It waits for a synchronous standby.
 const WRITE: &str = "SELECT pg_logical_emit_message(true, 'quorate', 'failover');";
 
-async fn within<T>(
+pub(super) async fn within<T>(
     limit: Duration,
     work: impl Future<Output = Result<T, String>>,
 ) -> Result<T, String> {
@@ -62,6 +63,15 @@ impl MemberReader for Postgres {
 
     async fn certificates(&self) -> Vec<PathBuf> {
         self.kept.lock().await.certificates.clone()
+    }
+
+    async fn limits(&self, deadline: Duration) -> Vec<HostCheck> {
+        Box::pin(self.find_limits(deadline)).await
+    }
+
+    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
+        let linked = disk::at(&self.data_dir, disk::linked_directories).await;
+        [vec![self.data_dir.clone()], linked.unwrap_or_default()].concat()
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {

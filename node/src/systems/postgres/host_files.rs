@@ -7,7 +7,7 @@ use std::{fs, io};
 
 use quorate_proto::file;
 
-use super::disk::{STANDBY_SIGNAL, at, names};
+use super::disk::{STANDBY_SIGNAL, at, linked_directories, names};
 use crate::action::Order;
 use crate::host::program::Program;
 
@@ -72,10 +72,7 @@ impl<'a> HostFiles<'a> {
 
 fn own_entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
     // A tablespace may lie inside the data directory.
-    let links = names(&folder.join("pg_tblspc"))?;
-    let links = links.iter().map(|name| folder.join("pg_tblspc").join(name));
-    let targets: Vec<_> =
-        links.chain([folder.join("pg_wal")]).filter_map(|it| it.canonicalize().ok()).collect();
+    let targets = linked_directories(folder)?;
     let real = folder.canonicalize()?;
     let is_own = |name: &OsString| {
         !DATA.split(' ').any(|it| name == it)

@@ -8,6 +8,7 @@ mod follow;
 mod forecast;
 mod host_files;
 pub(super) mod init;
+mod limits;
 mod own;
 pub(super) mod profile;
 mod rejoin;

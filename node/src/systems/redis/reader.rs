@@ -17,6 +17,7 @@ use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Fork, Gap, Reading, Role};
 use quorate_attest::wording::DiskProblem;
 use quorate_proto::blocking;
+use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -24,7 +25,7 @@ use super::info::Info;
 use super::saved::{self, Saved};
 use super::settings::Settings;
 use super::snapshot::{self, PING_BYTES};
-use crate::action::MemberReader;
+use crate::action::{LIMIT, MemberReader};
 use crate::host::join::join_all;
 use crate::host::launch::Launch;
 use crate::probe::Probe;
@@ -318,6 +319,17 @@ impl MemberReader for Reader {
             disk
         });
         compared.await.map_err(|why| why.to_string())
+    }
+
+    async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
+        let Err(why) = self.settings().await else { return Vec::new() };
+        let fix = match DiskProblem::decode(&why) {
+            Some(_) => "start redis-server directly, by a command or unit that the agent knows",
+            None => why.as_str(),
+        };
+        let fact = "the agent cannot read Redis's settings, so it guesses a stopped member's role, \
+                    and checks neither its disk nor a backup's file names";
+        vec![HostCheck::warning(LIMIT, fact, fix)]
     }
 
     fn replication(&self) -> Option<Replication> {

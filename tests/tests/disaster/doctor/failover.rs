@@ -87,3 +87,44 @@ async fn a_deployment_without_fencing_devices_and_with_a_known_loss_warns() {
     let expected = [("failover:agent/n2", "warning", "that n1 has acknowledged")];
     reports(|| doctor(&guarded), 3, &expected).await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "1 min; needs root, PostgreSQL and fence-agents"]
+async fn settings_that_would_spoil_a_failover_are_found_until_they_are_corrected() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let guarded = start(&dir);
+    let sql = |at: u8, text: &str| guarded.hosts.sql(&[at], text).expect("the server answers");
+    let file = |at: u8, name: &str| {
+        let path = sql(at, &format!("SHOW {name}")).trim().to_owned();
+        (fs::read_to_string(&path).expect("a file"), path)
+    };
+    let ((settings, settings_file), (rules, rules_file)) =
+        (file(1, "config_file"), file(2, "hba_file"));
+    let configure = |more: &str, first_rule: &str| {
+        fs::write(&settings_file, format!("{settings}\n{more}")).expect("a file");
+        fs::write(&rules_file, format!("{first_rule}\n{rules}")).expect("a file");
+        sql(1, "SELECT pg_reload_conf()");
+        sql(2, "SELECT pg_reload_conf()");
+    };
+    let mut more = String::new();
+    let mut expected = vec![
+        ("limit:agent/n2", "failed", "n2 could not replicate from n3"),
+        ("limit:agent/n1", "warning", "lowered for role batch"),
+    ];
+    for name in ["fsync", "full_page_writes", "wal_keep_size", "wal_receiver_timeout"] {
+        more += &format!("{name} = 0\n");
+        expected.push(("limit:agent/n2", "warning", name));
+    }
+    // The setting exists from version 17 on.
+    if guarded.hosts.sql(&[1], "SHOW allow_alter_system").is_some() {
+        more += "allow_alter_system = off\n";
+        expected.push(("limit:agent/n2", "failed", "allow_alter_system is off"));
+    }
+    configure(&more, "host replication all all reject");
+    sql(0, "CREATE ROLE batch; ALTER ROLE batch SET synchronous_commit = off");
+    reports(|| doctor(&guarded), 3, &expected).await;
+
+    configure("", "");
+    sql(0, "DROP ROLE batch");
+    reports(|| doctor(&guarded), 0, &[]).await;
+}

@@ -178,3 +178,9 @@ fn etcd_does_not_start_on_a_forced_copied_stale_or_mixed_disk() {
 fn a_late_report_of_a_coordinators_rollback_reaches_the_operators() {
     run("late_rollback", "");
 }
+
+#[test]
+#[ignore = "three minutes; needs etcd and etcdctl"]
+fn doctor_finds_etcds_limits_and_a_separate_log_is_copied() {
+    run("etcd_limits", "");
+}

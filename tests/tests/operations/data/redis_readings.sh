@@ -14,6 +14,11 @@ start_members 1 2 3
 roles() { holds "[.readings[0].members[].role | ltrimstr(\"MEMBER_ROLE_\") | ascii_downcase] | join(\" \") == \"$1\"" status; }
 for n in 1 2 3; do eventually redis_at "$n" -e set key "$n"; done
 eventually roles 'none none none'
+limited() { holds "[.findings[] | select(.check == \"limit\") | .subject] == $1" doctor; }
+mv n2.conf moved.conf
+eventually limited '["agent/n2"]'
+mv moved.conf n2.conf
+eventually limited '[]'
 propose restart member:n3 --param planned=yes
 says effective decide
 

@@ -40,6 +40,30 @@ async fn a_validator_at_the_best_height_participates_also_in_a_stall() {
     reader.read_running(TIMEOUT).await.expect_err("it is stopped");
 }
 
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs neo-go; about 30 s"]
+async fn doctor_finds_the_settings_that_hinder_a_view_change() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let guarded = Guarded::start(&binary::quorate(), dir.path(), Options::default());
+    let start = "ProtocolConfiguration: {Magic: 7}\nApplicationConfiguration:";
+    for (settings, expected) in [
+        ("{P2P: {MinPeers: 0}}", "MinPeers is 0"),
+        ("{LogLevel: warn, P2P: {MinPeers: 2}}", "set its LogLevel to info"),
+        ("{", "cannot read neo-go's configuration"),
+    ] {
+        let file = &guarded.network.validator(0).config;
+        fs::write(file, format!("{start} {settings}\n")).expect("a file");
+        wait::until_true(expected, TIMEOUT, || {
+            let output = guarded.deployment.quorate(&["doctor", "-o", "json"]);
+            let report: serde_json::Value =
+                serde_json::from_slice(&output.stdout).unwrap_or_default();
+            let mut findings = report["findings"].as_array().into_iter().flatten();
+            findings.any(|it| it["check"] == "limit" && it.to_string().contains(expected))
+        })
+        .await;
+    }
+}
+
 /// Returns the files of a database with their contents.
 fn files(path: &Path) -> Vec<(PathBuf, Vec<u8>)> {
     let mut paths = match fs::read_dir(path) {
