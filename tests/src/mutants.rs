@@ -326,6 +326,8 @@ pub const ALL: &[Mutant] = &[
         "a member starts under a readmission that is then cancelled"),
     mutant("readmitted-bootstraps", "one-survivor", "readmission",
         "a readmitted member founds a second cluster on its empty directory"),
+    mutant("former-survivor-stays-alone", "one-survivor", "readmission",
+        "a survivor starts with a list of itself alone after another member was readmitted"),
     mutant("empty-member-founds", "one-survivor", "readmission",
         "a container's first command founds a second cluster on an empty disk"),
     mutant("gate-forgets-its-use", "one-survivor", "gates",

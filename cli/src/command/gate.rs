@@ -153,7 +153,8 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         _ => {
             let checked = check_not_alone(&config, &launch, &args.alone_arguments);
             allowed.warnings.extend(checked.map_err(|setting| unpermitted(&setting, &config))?);
-            let launch = match &file {
+            // The log may have changed while the gate waited.
+            let launch = match gate.file_start(&config).map_err(invalid)? {
                 Some(file) => file
                     .ordinary(launch, &mut allowed.warnings)
                     .map_err(|refused| refused_by_file(refused, &config))?,

@@ -96,6 +96,13 @@ impl Starter {
 
     /// Runs until the journal fails.
     pub(crate) async fn run(mut self) -> Result<(), StopperHalt> {
+        // Dropping the set ends the task.
+        let (mut beside, adapters) = (JoinSet::new(), self.adapters.clone());
+        beside.spawn(async move {
+            if let Some(starts) = adapters.starts() {
+                starts.keep_member_list().await;
+            }
+        });
         let mut tick = tokio::time::interval(INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         loop {

@@ -28,6 +28,8 @@ pub(crate) mod volume;
 pub use self::boot::Boot;
 pub use self::held::Starting;
 pub use self::place::{Contents, GateConfig, Place};
+#[doc(hidden)]
+pub use self::program::cause_lines;
 pub use self::supervisor::{
     Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker,
 };

@@ -25,6 +25,7 @@ use tokio::process::{Child, ChildStderr, ChildStdout, Command};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+pub use self::output::cause_lines;
 pub(crate) use self::output::{Output, QUOTED_CHARS_MAX};
 use super::orphan::{ORDER, kill_orphans};
 use super::patience;

@@ -20,6 +20,8 @@ pub(crate) struct Copies {
     pub(crate) data_dir: PathBuf,
     /// Outside of it.
     pub(crate) forensic_dir: PathBuf,
+    /// Further directories of the same data, each with the folder of its copies.
+    others: Vec<(PathBuf, PathBuf)>,
     /// The paths that a copy leaves out.
     omitted: Vec<Pattern>,
     /// Held during work on either directory. A cancelled copy still removes its partial files.
@@ -68,7 +70,40 @@ impl Drop for WaitGuard {
 
 impl Copies {
     pub(crate) fn new(data_dir: PathBuf, forensic_dir: PathBuf) -> Self {
-        Self { data_dir, forensic_dir, omitted: Vec::new(), busy: Arc::default() }
+        Self {
+            data_dir,
+            forensic_dir,
+            others: Vec::new(),
+            omitted: Vec::new(),
+            busy: Arc::default(),
+        }
+    }
+
+    /// Adds further directories of the same data, by their absolute paths. Each step treats the main
+    /// directory last, so its state shows whether the whole step is done.
+    pub(crate) fn with_others(self, directories: Vec<PathBuf>) -> Self {
+        let with_folder = |directory: PathBuf| {
+            let relative = directory.strip_prefix("/").unwrap_or(&directory);
+            let folder = self.forensic_dir.join("other-data").join(relative);
+            (directory, folder)
+        };
+        let others = directories.into_iter().map(with_folder).collect();
+        Self { others, ..self }
+    }
+
+    fn existing_others(&self) -> impl Iterator<Item = &(PathBuf, PathBuf)> {
+        self.others.iter().filter(|(directory, _)| !matches!(directory.try_exists(), Ok(false)))
+    }
+
+    /// Returns the further directories that differ from their copy `name`.
+    fn changed_others(&self, name: &str) -> Result<Vec<&(PathBuf, PathBuf)>, ForensicError> {
+        let mut changed = Vec::new();
+        for other @ (directory, folder) in &self.others {
+            if folder.join(name).is_dir() && !forensic::is_back(directory, folder, name)? {
+                changed.push(other);
+            }
+        }
+        Ok(changed)
     }
 
     /// Leaves out the entries that match one of `patterns`, which are relative to the data directory.
@@ -95,7 +130,13 @@ impl Copies {
     pub(crate) fn space(&self) -> Result<(u64, u64), ForensicError> {
         let disk = |source| ForensicError::Disk { path: self.forensic_dir.clone(), source };
         std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
-        forensic::space(&self.data_dir, &self.omitted, &self.forensic_dir)
+        let (mut needed, free) =
+            forensic::space(&self.data_dir, &self.omitted, &self.forensic_dir)?;
+        for (directory, _) in self.existing_others() {
+            let (more, _) = forensic::space(directory, &[], &self.forensic_dir)?;
+            needed = needed.saturating_add(more - forensic::SPARE_BYTES);
+        }
+        Ok((needed, free))
     }
 
     /// Returns the bytes that a copy needs, if they can be counted.
@@ -121,6 +162,16 @@ impl Copies {
     ) -> Result<Digest, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
+            let is_kept = here.forensic_dir.join(&name).is_dir();
+            for (directory, folder) in here.existing_others().filter(|_| !is_kept) {
+                // The member may have run since an attempt that did not copy all its directories.
+                let path = folder.join(&name);
+                if path.exists() {
+                    let removed = std::fs::remove_dir_all(&path);
+                    removed.map_err(|source| ForensicError::Disk { path, source })?;
+                }
+                forensic::keep((directory, &[]), folder, &name, awaited)?;
+            }
             forensic::keep((&here.data_dir, &here.omitted), &here.forensic_dir, &name, awaited)
         })
         .await
@@ -134,6 +185,9 @@ impl Copies {
     ) -> Result<Option<PathBuf>, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
+            for (directory, folder) in here.existing_others() {
+                forensic::set_aside((directory, &[]), folder, &name, awaited)?;
+            }
             forensic::set_aside((&here.data_dir, &here.omitted), &here.forensic_dir, &name, awaited)
         })
         .await
@@ -147,6 +201,9 @@ impl Copies {
     ) -> Result<Digest, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
+            for (directory, folder) in here.changed_others(&name)? {
+                forensic::put_back(directory, folder, &name, awaited)?;
+            }
             forensic::put_back(&here.data_dir, &here.forensic_dir, &name, awaited)
         })
         .await
@@ -156,7 +213,8 @@ impl Copies {
     pub(crate) async fn is_back(&self, proposal: &ProposalId) -> Result<bool, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(Duration::MAX, move |_| {
-            forensic::is_back(&here.data_dir, &here.forensic_dir, &name)
+            Ok(forensic::is_back(&here.data_dir, &here.forensic_dir, &name)?
+                && here.changed_others(&name)?.is_empty())
         })
         .await
     }
@@ -222,6 +280,28 @@ mod tests {
         assert!(!copies.is_back(&proposal).await.unwrap());
         copies.put_back(&proposal, Duration::MAX).await.unwrap();
         assert!(copies.is_back(&proposal).await.unwrap());
+    }
+
+    #[tokio::test]
+    async fn further_directories_are_copied_restored_and_set_aside_with_the_main_one() {
+        let root = tempfile::tempdir().unwrap();
+        let at = |name: &str| root.path().join(name);
+        let copies = Copies::new(at("data"), at("forensic")).with_others(vec![at("wal"), at("no")]);
+        for directory in ["data", "wal"] {
+            fs::create_dir(at(directory)).unwrap();
+            fs::write(at(directory).join("file"), b"before").unwrap();
+        }
+        assert_eq!(copies.space().unwrap().0, forensic::SPARE_BYTES + 12);
+        let proposal = ProposalId::of_text("a declaration");
+        copies.keep(&proposal, Duration::MAX).await.unwrap();
+        fs::write(at("wal/file"), b"after").unwrap();
+        // A re-issue keeps the first copy.
+        copies.keep(&proposal, Duration::MAX).await.unwrap();
+        assert!(!copies.is_back(&proposal).await.unwrap());
+        copies.put_back(&proposal, Duration::MAX).await.unwrap();
+        assert_eq!(fs::read(at("wal/file")).unwrap(), b"before");
+        copies.set_aside(&proposal, Duration::MAX).await.unwrap();
+        assert!(!at("wal/file").exists() && !at("data/file").exists());
     }
 
     #[test]

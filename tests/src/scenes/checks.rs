@@ -16,7 +16,7 @@ use crate::seed::Seed;
 use crate::sim::gates::configure;
 
 /// A stopped member of a system file. None of the system's programs runs.
-const TABLES: &str = r#"
+pub(super) const TABLES: &str = r#"
 [probe]
 address = "tcp://127.0.0.1:1"
 [member_process]

@@ -8,9 +8,11 @@ use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_core::Body;
 use quorate_node::clock::Clock;
+use quorate_node::config::Config;
 use quorate_node::gate::{Gate, GateConfig, Means, join_only};
 use quorate_node::host::launch::{EtcdSettings, Launch};
 
+use super::checks::TABLES;
 use super::gates::{declare, learn};
 use super::replicas::Replicas;
 use crate::invariants::Event;
@@ -33,6 +35,7 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     replicas.live(Span::from_secs(20));
     replicas.claim(MEMBERS[0], &declaration).expect("the survivor claims");
     replicas.report(MEMBERS[0], &declaration, Answer::Applied, Effect::Effective);
+    assert!(survivor_stays_alone(&replicas), "the only member may start again");
 
     let directory = replicas.genesis.agent_folder(MEMBER).join("etcd");
     let gate = GateConfig {
@@ -77,7 +80,29 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         let at_ms = replicas.now.get();
         replicas.checkers.see(&Event::MemberStarted { member: MEMBER, alone: bootstraps, at_ms });
     }
-    replicas.checkers.verdict()
+    let mut violations = replicas.checkers.verdict();
+    if survivor_stays_alone(&replicas) {
+        violations
+            .push("one-survivor: the survivor starts alone beside a readmitted member".to_owned());
+    }
+    violations
+}
+
+/// Returns whether a system file's survivor may start with the list of itself that its declaration left.
+fn survivor_stays_alone(replicas: &Replicas) -> bool {
+    const SYSTEM: &str = "data = 'x'\nprobe = 'false'\nread.running = 'false'\n\
+                          alone = { before = 'true', detect = 'true' }";
+    learn(replicas, MEMBERS[0]);
+    let file = configure(&replicas.genesis, MEMBERS[0]).file;
+    std::fs::create_dir_all(file.with_file_name("../member/log")).expect("its data");
+    let agent = std::fs::read_to_string(&file).expect("agent.toml") + TABLES;
+    for (name, text) in [("agent.toml", &*agent), ("system.toml", SYSTEM), ("system.alone", "")] {
+        std::fs::write(file.with_file_name(name), text).expect("a file");
+    }
+    let (config, now) = (Config::load(&file).expect("a configuration"), replicas.now);
+    let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
+    let start = gate.file_start(&config).expect("a valid file").expect("a system file");
+    start.ordinary(Launch::new(["store"], [], None), &mut Vec::new()).is_ok()
 }
 
 /// Returns whether the gate lets a container of a healthy cluster's member start with a list of itself alone.

@@ -107,8 +107,9 @@ impl ClusterOptions {
             return Err(Failure::usage(format!("--members: the port of {name} is unknown"))
                 .help(format!("write {name}=HOST:PORT, or add `port` to the system file")));
         }
+        let lacks_port = |host: &str| !host.contains(':') || host.ends_with(']');
         let address = |named: &NamedMember| match &named.address {
-            Some(host) if self.system_file.is_some() && port != 0 && !host.contains(':') => {
+            Some(host) if self.system_file.is_some() && port != 0 && lacks_port(host) => {
                 format!("{host}:{port}")
             }
             Some(address) => address.clone(),

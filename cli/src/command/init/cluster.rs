@@ -31,7 +31,7 @@ pub(in crate::command) struct ClusterArgs {
     )]
     pub adapter: AdapterName,
     /// File that describes the guarded system in plain commands, or the name of a shipped one: consul,
-    /// galera or mongodb
+    /// galera, mongodb or zookeeper
     #[arg(long = "system", value_name = "FILE", conflicts_with = "adapter", group = "data",
         value_parser = |name: &str| SystemFile::load(name).map(Arc::new))]
     pub system_file: Option<Arc<SystemFile>>,

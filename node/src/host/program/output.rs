@@ -8,6 +8,44 @@ use super::{CallFailed, Program, Stdout};
 
 /// The most characters of a program's output that a message quotes.
 pub(crate) const QUOTED_CHARS_MAX: usize = 200;
+/// The most lines that a message of one line quotes as the cause.
+const CAUSE_LINES: usize = 3;
+/// The words of a line that names an error, in lower case. The second group counts only if no line has one
+/// of the first, because harmless notes use those words too. `"s"` is the severity in a JSON log.
+const ERROR_WORDS: [&[&str]; 2] = [
+    &[
+        "error",
+        "fatal",
+        "panic",
+        "exception",
+        "denied",
+        "read-only file",
+        r#""s":"e""#,
+        r#""s":"f""#,
+    ],
+    &[
+        "fail",
+        "cannot",
+        "can't",
+        "could not",
+        "unable",
+        "no such",
+        "not found",
+        "invalid",
+        "refused",
+    ],
+];
+/// The marks of a log line whose own level says that it is no error.
+const HARMLESS_LEVELS: [&str; 8] = [
+    "[note]",
+    "[info]",
+    " info ",
+    "[warn",
+    " warn ",
+    r#""s":"i""#,
+    r#""s":"w""#,
+    r#""level":"info""#,
+];
 const HIDDEN: &str = "[hidden]";
 const SECRET_NAMES: [&str; 4] = ["password", "passwd", "secret", "token"];
 const SECRET_OPTIONS: [&str; 7] = ["-a", "-p", "-u", "--pass", "--password", "--token", "--user"];
@@ -50,9 +88,12 @@ impl Output {
         self.quote(|text| text.lines().next_back())
     }
 
-    /// Returns a colon and the last line of the program's message, if it has one.
-    pub(crate) fn last_line(&self) -> String {
-        quote(&self.message, |text| text.lines().next_back())
+    /// Returns a colon and the [`cause_lines`] of the program's message on one line, if it has any.
+    pub(crate) fn cause(&self) -> String {
+        let lines = cause_lines(&self.message, CAUSE_LINES);
+        let is_cut = self.message.lines().filter(|it| !it.trim().is_empty()).count() > lines.len();
+        let cut = if is_cut { " (other lines cut)" } else { "" };
+        if lines.is_empty() { String::new() } else { format!(": {}{cut}", lines.join(" | ")) }
     }
 
     /// Returns the exit status and the line of the program's message that `select` returns.
@@ -66,6 +107,53 @@ pub(super) fn last_line(program: &Program, stderr: &[u8]) -> String {
     quote(&without_secrets(program, stderr), |text| text.lines().next_back())
 }
 
+/// Returns the lines of a failed program's output that most likely hold the cause: at most `count`, in
+/// their order, and safe to show.
+///
+/// A server's last line often only says that it gives up, and later errors follow from the first. So
+/// these are the first lines that name an error, and the last line. Without any, they are the last lines.
+#[doc(hidden)]
+pub fn cause_lines(printed: &str, count: usize) -> Vec<String> {
+    let text = redact::private_keys(printed);
+    let mut lines = Vec::from_iter(text.lines().map(str::trim).filter(|line| !line.is_empty()));
+    lines.dedup();
+    let ranks = Vec::from_iter(lines.iter().copied().map(error_rank));
+    let best = ranks.iter().flatten().min().copied();
+    let mut chosen = lines[lines.len().saturating_sub(count)..].to_vec();
+    if let Some((last, earlier)) =
+        lines.split_last().filter(|_| lines.len() > count && best.is_some())
+    {
+        let errors = earlier.iter().zip(&ranks).filter(|(_, rank)| **rank == best);
+        let errors = Vec::from_iter(errors.map(|(line, _)| *line).take(count.saturating_sub(1)));
+        if !errors.is_empty() {
+            chosen = [errors, vec![*last]].concat();
+        }
+    }
+    let show = |line: &str| {
+        // The fields before a JSON log's message would fill most of the quotation.
+        let message = line.find("\"msg\":").map(|at| format!("…{}", &line[at..]));
+        let (quoted, is_cut) = shorten(message.as_deref().unwrap_or(line));
+        quoted + if is_cut { "… (cut)" } else { "" }
+    };
+    chosen.into_iter().map(show).collect()
+}
+
+/// Returns a number if `line` names an error. The lower it is, the more surely the line does.
+fn error_rank(line: &str) -> Option<usize> {
+    let line = line.to_ascii_lowercase();
+    let has_any = |words: &[&str]| words.iter().any(|word| line.contains(word));
+    let group = ERROR_WORDS.into_iter().position(has_any)?;
+    Some(if has_any(&HARMLESS_LEVELS) { group + ERROR_WORDS.len() } else { group })
+}
+
+/// Masks, cuts and escapes one line. Also returns whether it was cut.
+fn shorten(line: &str) -> (String, bool) {
+    // Masking comes first, because a cut could leave a part of a secret that is not recognised.
+    let masked = mask(line);
+    let quoted: String = masked.chars().take(QUOTED_CHARS_MAX).collect();
+    (terminal::escape(&quoted).into_owned(), quoted.len() < masked.len())
+}
+
 fn without_secrets(program: &Program, printed: &[u8]) -> String {
     let secrets = program.secrets.iter().filter(|secret| !secret.is_empty());
     let text = String::from_utf8_lossy(printed).into_owned();
@@ -75,15 +163,13 @@ fn without_secrets(program: &Program, printed: &[u8]) -> String {
 fn quote(message: &str, select: fn(&str) -> Option<&str>) -> String {
     let text = redact::private_keys(message.trim());
     let Some(line) = select(&text) else { return String::new() };
-    // Masking comes first, because a cut could leave a part of a secret that is not recognised.
-    let masked = mask(line);
-    let quoted: String = masked.chars().take(QUOTED_CHARS_MAX).collect();
-    let cut = match (quoted.len() < masked.len(), line.len() < text.len()) {
+    let (quoted, is_cut) = shorten(line);
+    let cut = match (is_cut, line.len() < text.len()) {
         (true, _) => "… (cut)",
         (false, true) => " (other lines cut)",
         (false, false) => "",
     };
-    format!(": {}{cut}", terminal::escape(&quoted))
+    format!(": {quoted}{cut}")
 }
 
 /// Masks what follows a setting such as `password:`, the argument of an option such as `--token`,
@@ -199,6 +285,23 @@ mod tests {
                 format!(": {quoted}")
             );
         }
+    }
+
+    #[test]
+    fn the_cause_is_the_first_error_and_not_only_the_last_line() {
+        for (printed, expected) in [
+            (
+                "[Note] no error log\n[ERROR] bin.index is read-only\n[ERROR] Aborting\ndone",
+                ["[ERROR] bin.index is read-only", "done"],
+            ),
+            ("start\ncannot bind\nclosing\n\nexiting\n", ["cannot bind", "exiting"]),
+            ("one\ntwo\nthree", ["two", "three"]),
+            ("{\"s\":\"F\", \"msg\":\"locked\"}\na\nb", ["…\"msg\":\"locked\"}", "b"]),
+            ("error: password=abc\na\nb", ["error: password=[hidden]", "b"]),
+        ] {
+            assert_eq!(cause_lines(printed, 2), expected);
+        }
+        assert!(cause_lines(" \n", 2).is_empty());
     }
 
     #[test]

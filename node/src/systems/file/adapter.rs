@@ -68,6 +68,7 @@ pub(super) struct FileAdapter {
     pub(super) config: PathBuf,
     pub(super) own: Probe,
     pub(super) service: Service,
+    /// Those of the main data directory; see [`Self::all_copies`].
     pub(super) copies: Copies,
     pub(super) permits: PermitOffers,
     pub(super) agent: AgentState,
@@ -93,7 +94,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
     let folders = (&*site.path(Path::new(".")), &*table.agent().data_dir);
     let here = Installation::new((file, &config), (site.cluster, site.member), folders, site.gate);
     let here = here.map_err(refuse)?;
-    let forensic_dir = resolved(&site.path(&config.forensic_dir));
+    let forensic_dir = here.forensic_dir.clone();
     if forensic_dir.starts_with(&here.data) {
         let why = "it is inside [gate] directory; choose a directory outside it";
         return Err(table.refuse("forensic_dir", config.forensic_dir.display().to_string(), why));
@@ -274,7 +275,7 @@ impl Adapter for FileAdapter {
     }
 
     async fn bytes_to_copy(&self, _action: &Action) -> Option<u64> {
-        self.copies.bytes().await
+        self.all_copies().await.ok()?.bytes().await
     }
 
     /// Beyond the start itself, a reading of the disk and `before` each get the time of a step.

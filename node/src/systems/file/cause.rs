@@ -33,26 +33,36 @@ pub(super) fn parse(top: &Section<'_>, are_printed: bool) -> Parsed<Vec<Cause>> 
     tables.map(|(name, table)| Cause::parse(name, &table, are_printed)).collect()
 }
 
+/// Checks the name of a cause or a limit.
+pub(super) fn check_name(name: &str, table: &Section<'_>) -> Parsed<()> {
+    let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-';
+    let starts_well = name.starts_with(|it: char| it.is_ascii_lowercase());
+    if !starts_well || name.len() > NAME_BYTES_MAX || !name.chars().all(is_plain) {
+        let why = format!(
+            "use up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, as in too-stale"
+        );
+        return Err(table.refuse("name", why));
+    }
+    Ok(())
+}
+
+fn line(table: &Section<'_>, key: &str, max: usize) -> Parsed<Option<Text>> {
+    let text = table.string(key)?.unwrap_or_default().trim();
+    if text.len() > max || text.contains(char::is_control) {
+        let why = format!("messages show it, so write one line of up to {max} bytes");
+        return Err(table.refuse(key, why));
+    }
+    table.text(key, OF_MEMBER)
+}
+
+/// Reads a required `detail` or `cure`.
+pub(super) fn clause(table: &Section<'_>, key: &str, remedy: &str) -> Parsed<Text> {
+    table.need(key, line(table, key, Trouble::CLAUSE_BYTES_MAX)?, remedy)
+}
+
 impl Cause {
     fn parse(name: &str, table: &Section<'_>, is_printed: bool) -> Parsed<Self> {
-        let is_plain = |it: char| it.is_ascii_lowercase() || it.is_ascii_digit() || it == '-';
-        let starts_well = name.starts_with(|it: char| it.is_ascii_lowercase());
-        if !starts_well || name.len() > NAME_BYTES_MAX || !name.chars().all(is_plain) {
-            let why = format!(
-                "use up to {NAME_BYTES_MAX} lower-case letters, digits and hyphens, as in \
-                 [cause.too-stale]"
-            );
-            return Err(table.refuse("name", why));
-        }
-        let line = |key, max: usize| {
-            let text = table.string(key)?.unwrap_or_default().trim();
-            if text.len() > max || text.contains(char::is_control) {
-                let why = format!("a page shows it, so write one line of up to {max} bytes");
-                return Err(table.refuse(key, why));
-            }
-            table.text(key, OF_MEMBER)
-        };
-        let clause = |key, remedy| table.need(key, line(key, Trouble::CLAUSE_BYTES_MAX)?, remedy);
+        check_name(name, table)?;
         let when = table.script("when", OF_MEMBER)?;
         if !is_printed {
             table.need("when", when.as_ref(), "add a command that exits with 0 for this cause")?;
@@ -69,9 +79,9 @@ impl Cause {
         Ok(Self {
             name: name.to_owned(),
             when,
-            detail: clause("detail", "say what is wrong, such as \"it is sealed\"")?,
-            cure: clause("cure", "say what a person should do, such as \"unseal it\"")?,
-            command: line("command", Trouble::COMMAND_BYTES_MAX)?.zip(script),
+            detail: clause(table, "detail", "say what is wrong, such as \"it is sealed\"")?,
+            cure: clause(table, "cure", "say what a person should do, such as \"unseal it\"")?,
+            command: line(table, "command", Trouble::COMMAND_BYTES_MAX)?.zip(script),
             is_fatal: table.flag("fatal")?.unwrap_or(false),
         })
     }

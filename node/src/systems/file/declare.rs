@@ -57,8 +57,11 @@ impl FileAdapter {
             return self.unpermitted(Execution::failed(why));
         }
         let is_call = !self.here.file.alone.restart && start_of(action) != Some(StartKind::First);
-        let survivor =
-            Survivor { service: &self.service, copies: &self.copies, permits: &self.permits };
+        let copies = match self.all_copies().await {
+            Ok(copies) => copies,
+            Err(why) => return Execution::refused(why),
+        };
+        let survivor = Survivor { service: &self.service, copies: &copies, permits: &self.permits };
         let done = if is_call && running.is_ok() && self.own.confirms_health(PROBE).await {
             order.unless_abandoned(self.call(order)).await
         } else {
@@ -209,7 +212,7 @@ impl FileAdapter {
             return Ok(());
         };
         self.service.kill().await?;
-        let restored = self.copies.put_back(&proposal, within).await;
+        let restored = self.all_copies().await?.put_back(&proposal, within).await;
         restored
             .map_err(|why| format!("the copy from before the start alone is not back: {why}"))?;
         Pending::remove(&self.here.state)
@@ -237,6 +240,9 @@ impl FileAdapter {
                 Ok(now) => (witness_of(&now), self.judge(prepared, &now).await),
                 Err(why) => (Witness::default(), (Effect::Inconclusive, why)),
             };
+            if effect == Effect::Effective {
+                Box::pin(self.here.note_lasting_setting(&self.values())).await;
+            }
             if matches!(effect, Effect::Effective | Effect::Harmful) {
                 return Verdict { effect, after, difference };
             }
@@ -350,17 +356,28 @@ impl FileAdapter {
 
     pub(super) async fn roll_back(&self, order: &Order) -> Execution {
         let _disk = self.disk.take(PATIENCE).await;
-        if self.copies.has(&order.proposal) {
-            return put_back(Some(&self.service), &self.copies, order).await;
-        }
+        let why = match self.all_copies().await {
+            Ok(copies) if copies.has(&order.proposal) => {
+                return put_back(Some(&self.service), &copies, order).await;
+            }
+            Ok(_) => NO_COPY.to_owned(),
+            Err(why) => why,
+        };
         match self.service.stop().await {
-            Ok(()) => Execution::failed(format!("stopped; {NO_COPY}")),
+            Ok(()) => Execution::failed(format!("stopped; {why}")),
             Err(why) => Execution::unknown(why),
         }
     }
 
     pub(super) async fn verify_roll_back(&self, proposal: &ProposalId) -> Verdict {
-        let verdict = verify_put_back(Some(&self.service), &self.copies, proposal).await;
+        let copies = match self.all_copies().await {
+            Ok(copies) => copies,
+            Err(difference) => {
+                let after = Witness::default();
+                return Verdict { effect: Effect::Inconclusive, after, difference };
+            }
+        };
+        let verdict = verify_put_back(Some(&self.service), &copies, proposal).await;
         if self.copies.has(proposal) || self.service.is_starting_or_running().await {
             return verdict;
         }

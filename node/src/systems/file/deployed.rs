@@ -15,6 +15,10 @@ const MARK: &str = "#+ ";
 /// Only a file with this line has marks.
 const NOTICE: &str =
     "\n# The lines that begin with #+ are in force while this line stands. Older agents skip them.";
+/// `[values]` and `[relist]` are not marked. An agent that skipped them would run wrong commands, so it
+/// must refuse the file.
+const LATER_KEYS: [&str; 6] =
+    ["certificates", "stop_code", "cause", "limit", "directories", "probe_tls"];
 const RELEASED_TEST_KEYS: [&str; 5] = ["create", "command", "setup", "write", "read"];
 
 impl SystemFile {
@@ -53,7 +57,7 @@ fn later_lines(text: &str) -> BTreeSet<usize> {
     let members = table("read").and_then(|read| read.get("members"));
     let of_test = table("test").into_iter().flatten();
     let of_test = of_test.filter(|(key, _)| !RELEASED_TEST_KEYS.contains(&&**key.get_ref()));
-    let others = ["certificates", "stop_code", "cause"].map(|key| top.get(key));
+    let others = LATER_KEYS.map(|key| top.get(key));
     let others = others.into_iter().flatten().chain(members);
     let mut values: Vec<&Spanned<DeValue<'_>>> = others.chain(of_test.map(|(_, it)| it)).collect();
     while let Some(value) = values.pop() {
@@ -76,7 +80,7 @@ mod tests {
             let deployed = file.for_deployment();
             assert_eq!(SystemFile::parse(name, &deployed).unwrap(), file);
             let older: toml::Table = deployed.parse().unwrap();
-            for key in ["cause", "certificates", "stop_code"] {
+            for key in LATER_KEYS {
                 assert!(!older.contains_key(key), "{name}: {key}");
             }
             let mut test = older["test"].as_table().unwrap().keys();

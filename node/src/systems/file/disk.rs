@@ -123,7 +123,7 @@ impl DiskOpener for FileAdapter {
             return;
         };
         let Ok(Some(source)) = self.stopped_command().await else { return };
-        let before = stamp(self.here.data.clone()).await;
+        let before = self.stamp().await;
         if last.as_ref().is_some_and(|last| last.stamp == before) {
             return;
         }
@@ -131,7 +131,7 @@ impl DiskOpener for FileAdapter {
         let is_refused = self.agent.has_wrong_data();
         if is_refused {
             tokio::time::sleep(SETTLE).await;
-            if stamp(self.here.data.clone()).await != before {
+            if self.stamp().await != before {
                 return;
             }
         }
@@ -145,7 +145,7 @@ impl DiskOpener for FileAdapter {
         }
         let last = tokio::time::timeout(BUSY_MAX, self.disk.last.lock()).await;
         let last = last.map_err(|_| DiskProblem::Pending.to_string())?;
-        let now = stamp(self.here.data.clone()).await;
+        let now = self.stamp().await;
         self.reading_in(last.as_ref().filter(|last| last.stamp == now))
     }
 }
@@ -161,7 +161,7 @@ impl FileAdapter {
             return Ok(Reading::at(Some(0)));
         }
         if last.is_some() {
-            let now = stamp(self.here.data.clone()).await;
+            let now = self.stamp().await;
             last.take_if(|last| last.stamp != now);
         }
         self.reading_in(last.as_ref())
@@ -174,7 +174,7 @@ impl FileAdapter {
         deadline: Duration,
     ) -> Result<Reading, String> {
         let Some(source) = self.stopped_command().await? else { return Ok(Reading::at(Some(0))) };
-        let now = stamp(self.here.data.clone()).await;
+        let now = self.stamp().await;
         if !last.as_ref().is_some_and(|last| last.answers(now)) {
             *last = Some(Box::pin(self.open(source, deadline, Beside::Nothing)).await?);
         }
@@ -189,12 +189,12 @@ impl FileAdapter {
             self.agent.set_disk_opened();
             return true;
         };
-        let before = stamp(self.here.data.clone()).await;
+        let before = self.stamp().await;
         if last.as_ref().is_some_and(|last| last.answers(before)) {
             return true;
         }
         tokio::time::sleep(SETTLE).await;
-        if stamp(self.here.data.clone()).await != before {
+        if self.stamp().await != before {
             tracing::warn!("the stopped member's disk is not read while its files are changing");
             return false;
         }
@@ -231,7 +231,7 @@ impl FileAdapter {
         if stop.is_cancelled() {
             return Err(DiskProblem::InUse.to_string());
         }
-        let stamp = stamp(self.here.data.clone()).await;
+        let stamp = self.stamp().await;
         self.agent.set_disk_opened();
         Ok(LastReading { result, at: Instant::now(), stamp })
     }
@@ -297,18 +297,24 @@ impl FileAdapter {
         result
     }
 
+    async fn stamp(&self) -> u64 {
+        let others = Box::pin(self.here.other_data(&self.values())).await.unwrap_or_default();
+        stamp([vec![self.here.data.clone()], others].concat()).await
+    }
+
     /// Returns the name by which the processes of a reading are found, also those of an earlier agent.
     fn reading_id(&self) -> ProposalId {
         ProposalId::of_text(&format!("reading of {}", self.here.data.display()))
     }
 }
 
-/// Returns a digest of the names, lengths and times of the files below `directory`.
-async fn stamp(directory: PathBuf) -> u64 {
+/// Returns a digest of the names, lengths and times of the files below `directories`.
+async fn stamp(directories: Vec<PathBuf>) -> u64 {
     let walk = move || {
         let mut hasher = DefaultHasher::new();
-        let entries = walkdir::WalkDir::new(directory).min_depth(1).sort_by_file_name();
-        for entry in entries.into_iter().flatten() {
+        let entries =
+            |directory: PathBuf| walkdir::WalkDir::new(directory).min_depth(1).sort_by_file_name();
+        for entry in directories.into_iter().flat_map(entries).flatten() {
             let state = entry.metadata().ok().map(|it| (it.len(), it.modified().ok()));
             (entry.path(), state).hash(&mut hasher);
         }

@@ -67,6 +67,7 @@ impl FileAdapter {
             return Ok((witness_of(&running.unwrap_or_default()), preflight));
         }
         let member = &self.here.member;
+        Box::pin(self.add_limits(&mut preflight)).await;
         let is_in_place =
             !self.here.file.alone.restart && start_of(action).is_none() && running.is_ok();
         let (kept, source) = match self.kept(running).await {
@@ -107,9 +108,9 @@ impl FileAdapter {
         if matches!(self.here.data.try_exists(), Ok(false)) {
             return;
         }
-        let copies = self.copies.clone();
+        let copies = self.all_copies().await;
         let space =
-            quorate_proto::blocking::run(move || copies.space().map_err(|it| it.to_string()));
+            quorate_proto::blocking::run(move || copies?.space().map_err(|it| it.to_string()));
         let result = match space.await.unwrap_or_else(|why| Err(why.to_string())) {
             Ok((needed, free)) => {
                 (preflight.needed_bytes, preflight.free_bytes) = (Some(needed), Some(free));
@@ -232,7 +233,8 @@ impl FileAdapter {
                     .to_owned(),
             );
         }
-        if let Ok(Some(setting)) = self.here.detect(&self.values()).await {
+        let stays_alone = self.agent.view().history().is_some_and(|log| self.here.stays_alone(log));
+        if !stays_alone && let Ok(Some(setting)) = self.here.detect(&self.values()).await {
             found.push(format!(
                 "{setting} would start it alone, so the gate refuses its next start"
             ));

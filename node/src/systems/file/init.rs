@@ -10,7 +10,8 @@ use super::NAME;
 use super::placeholder::Values;
 use super::settings::{Probe, SystemFile};
 use crate::profile::{
-    FlagError, Flags, HostPort, Include, SYSTEM_FILE, Start, SystemMember, Template, quoted,
+    FlagError, Flags, HostPort, Identity, Include, SYSTEM_FILE, Start, SystemMember, Template,
+    quoted,
 };
 
 /// The longest start that fits into an agent's default time to verify, with the stability window.
@@ -130,9 +131,28 @@ impl Template for Init {
                     "add one: the files of a running member are no consistent copy of its data",
                 ));
         }
+        let mut warnings = file.warnings.clone();
+        warnings.extend(file.probe_warning());
+        // A table that nobody uses may misspell the name of a member that has none.
+        let names = BTreeSet::from_iter(members.iter().map(|member| member.name.as_str()));
+        let tables = BTreeSet::from_iter(file.values.members());
+        let unmatched = tables.difference(&names).zip(names.difference(&tables));
+        warnings.extend(unmatched.map(|(table, member)| {
+            format!("{name}: [values.{table}] names no member, and {member} gets the defaults")
+        }));
         let mut used = BTreeSet::new();
         for member in members {
             let values = Values::new(&self.cluster, member.name.as_str());
+            let complete = file.values.check(member.name.as_str());
+            complete.map_err(|why| FlagError::new(format!("{name}: {why}")))?;
+            if let Some(tls) = file.probe_tls.as_ref().filter(|_| !member.is_tls()) {
+                member.access.ca = Some(tls.ca.fill(&values));
+                member.access.server_name = tls.server_name.as_ref().map(|it| it.fill(&values));
+                member.access.client = tls.client.as_ref().map(|(certificate, key)| Identity {
+                    certificate: certificate.fill(&values),
+                    key: key.fill(&values),
+                });
+            }
             if !flags.has("--data-dir") {
                 member.data_dir = file.data(&values);
                 let place = (member.client.host.clone(), member.data_dir.clone());
@@ -151,7 +171,7 @@ impl Template for Init {
                 return Err(FlagError::new(format!("{name} does not say what runs a member"))
                     .help("add command, unit or [service] to it, or give --command or --unit"));
             }
-            member.warnings.extend(file.probe_warning());
+            member.warnings.extend_from_slice(&warnings);
         }
         Ok(())
     }

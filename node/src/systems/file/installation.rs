@@ -42,6 +42,7 @@ pub(super) struct Installation {
     pub(super) state: PathBuf,
     /// The member's data directory.
     pub(super) data: PathBuf,
+    pub(super) forensic_dir: PathBuf,
     pub(super) gate: GateConfig,
     configured: BTreeMap<MemberId, HostPort>,
 }
@@ -63,6 +64,7 @@ impl Installation {
         if !configured.contains_key(member) {
             return Err(format!("add the address of {member} to [adapter.system.members]"));
         }
+        file.values.check(member.as_str())?;
         let data = gate.directory.as_deref().ok_or("set [gate] directory to the member's data")?;
         Ok(Self {
             file: Arc::new(file),
@@ -71,6 +73,7 @@ impl Installation {
             folder: resolved(folder),
             state: state.to_owned(),
             data: resolved(data),
+            forensic_dir: resolved(&folder.join(&table.forensic_dir)),
             gate: gate.clone(),
             configured,
         })
@@ -111,6 +114,22 @@ impl Installation {
     ) -> Result<Output, String> {
         let ended = self.program(script, values).ask(deadline).await;
         ended.map_err(|why| format!("{}: {why}", script.setting))
+    }
+
+    /// Runs a command whose exit code is its answer, and returns its output for a yes. Many programs
+    /// also fail with 1, so only a silent 1 is a no.
+    pub(super) async fn question(
+        &self,
+        script: &Script,
+        values: &Values,
+        deadline: Duration,
+    ) -> Result<Option<String>, String> {
+        let output = self.ask(script, values, deadline).await?;
+        match output.status.code() {
+            Some(0) => Ok(Some(String::from_utf8_lossy(&output.stdout).into_owned())),
+            Some(1) if !output.has_errors => Ok(None),
+            Some(_) | None => Err(script.failure(&output)),
+        }
     }
 
     /// Returns whether the data directory is missing, or holds only Quorate's own files.
@@ -189,12 +208,12 @@ impl Script {
 
     /// Describes a run that has not given what it should.
     pub(super) fn failure(&self, output: &Output) -> String {
-        format!("{} ended with {}", self.setting, output.summary())
+        format!("{} ended with {}{}", self.setting, output.status, output.cause())
     }
 
     /// Describes a run that exited with 0, and printed `what` in place of its result.
     pub(super) fn silence(&self, what: &str, output: &Output) -> String {
-        format!("{} printed {what}{}", self.setting, output.last_line())
+        format!("{} printed {what}{}", self.setting, output.cause())
     }
 
     /// Returns the output of a run that exited with 0.
@@ -205,31 +224,40 @@ impl Script {
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
+
+    pub(crate) const SMALLEST: &str = "data = '/srv/store'\nprobe = 'ping'\nread.running = 'state'\nalone.arguments = ['--alone']\n";
+
+    /// Installs the smallest file with `more` settings for n1, in a temporary folder.
+    pub(in crate::systems::file) fn installed(more: &str) -> (tempfile::TempDir, Installation) {
+        let folder = tempfile::tempdir().unwrap();
+        let data = resolved(&folder.path().join("member"));
+        std::fs::create_dir(&data).unwrap();
+        let here = Installation {
+            file: Arc::new(SystemFile::parse("s.toml", &format!("{SMALLEST}{more}")).unwrap()),
+            cluster: "kv".parse().unwrap(),
+            member: "n1".parse().unwrap(),
+            folder: folder.path().into(),
+            state: folder.path().into(),
+            forensic_dir: folder.path().join("copies"),
+            gate: GateConfig { directory: Some(data.clone()), ..GateConfig::default() },
+            data,
+            configured: BTreeMap::new(),
+        };
+        (folder, here)
+    }
 
     #[tokio::test]
     async fn a_listing_that_silently_finds_nothing_means_no_data() {
-        let data = tempfile::tempdir().unwrap();
-        let path = data.path().join("system.toml");
-        let shipped = include_str!("../../../../deploy/systems/consul.toml");
         for (command, expected) in [
             ("ls {data}/*.toml", Some(true)),
             ("ls {data}/*.log 2>/dev/null", Some(false)),
             ("ls {data}/*.log", None),
             ("exit 3", None),
         ] {
-            std::fs::write(&path, shipped.replace("test -e {data}/raft/raft.db", command)).unwrap();
-            let here = Installation {
-                file: Arc::new(SystemFile::read(&path).unwrap()),
-                cluster: "kv".parse().unwrap(),
-                member: "n1".parse().unwrap(),
-                folder: data.path().into(),
-                state: data.path().into(),
-                data: data.path().into(),
-                gate: GateConfig { directory: Some(data.path().into()), ..GateConfig::default() },
-                configured: BTreeMap::new(),
-            };
+            let (_folder, here) = installed(&format!("has_data = '{command}'"));
+            std::fs::write(here.data.join("a.toml"), "").unwrap();
             assert_eq!(here.has_data(&here.values(None)).await.ok(), expected, "{command}");
         }
     }

@@ -1,8 +1,8 @@
 //! `readmit` with `method join`, and the other members' start after a first or cold start.
 //!
 //! ```text
-//! stop ─► the old data goes aside ─► before ─► the gate opens ─► start ─► on_survivor ─► after
-//!     ─► it participates in the cluster's history, and has caught up
+//! stop ─► the old data goes aside ─► its list ─► before ─► the gate opens ─► start ─► on_survivor
+//!     ─► after ─► it participates in the cluster's history, and has caught up
 //! ```
 
 use std::time::Duration;
@@ -120,6 +120,12 @@ impl Starts for FileAdapter {
         self.here.file.alone.new_history
     }
 
+    async fn keep_member_list(&self) {
+        if let Some(relist) = &self.here.file.relist {
+            Box::pin(self.follow_rejoins(relist)).await;
+        }
+    }
+
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {
         let donor = self.donor(Some(survivor)).await?;
         self.lineage.adopt(donor.reading);
@@ -166,7 +172,18 @@ impl Joiner {
         conditions.push(Precondition::check("member-down", is_down, fact));
         let startable = it.startable(!it.here.file.join.steps.arguments.is_empty()).await;
         conditions.push(Precondition::of("gated-start", startable));
+        let others = Box::pin(it.here.other_data(&it.values())).await.unwrap_or_else(|why| {
+            conditions.push(Precondition::of("directories", Err(why)));
+            Vec::new()
+        });
+        // The member would start on its old data, and the rejoin would empty another directory.
+        if let Ok(Some(used)) = Box::pin(it.here.unguarded_data(&it.values())).await {
+            let why =
+                format!("{member} keeps its data in {}; set [gate] directory", used.display());
+            conditions.push(Precondition::of("data-directory", Err(why)));
+        }
         let mut preflight = Preflight::new(conditions);
+        Box::pin(it.add_relisting(&mut preflight)).await;
         preflight.estimate = Some(USUAL);
         if it.has_data().await != Ok(false) {
             let (data, aside) = (&it.here.data, &it.copies.forensic_dir);
@@ -174,7 +191,8 @@ impl Joiner {
                 .warnings
                 .push(format!("the old data of {member} is kept in {}", aside.display()));
             let existing = aside.ancestors().find(|path| path.exists()).unwrap_or(aside);
-            if it.here.file.join.keeps_data || !share_a_volume(data, existing) {
+            let is_moved = others.iter().chain([data]).all(|path| share_a_volume(path, existing));
+            if it.here.file.join.keeps_data || !is_moved {
                 it.add_space(&mut preflight).await;
             }
         }
@@ -204,20 +222,22 @@ impl Joiner {
     ) -> Result<String, String> {
         let Self(it) = self;
         let mut disk = it.disk.take(PATIENCE).await;
+        let copies = it.all_copies().await?;
         it.service.stop().await?;
         it.make_directory()?;
         let (proposal, within) = (&order.proposal, order.deadline + order.copy);
         let old = if self.may_keep(&donor.reading, &mut disk).await {
-            let copy = it.copies.keep(proposal, within).await;
+            let copy = copies.keep(proposal, within).await;
             copy.map(|digest| format!("on its old data, with the copy {digest}"))
         } else {
-            let aside = it.copies.set_aside(proposal, within).await;
+            let aside = copies.set_aside(proposal, within).await;
             aside.map(|aside| match aside {
                 Some(aside) => format!("without its old data, which is in {}", aside.display()),
                 None => "without data".to_owned(),
             })
         };
         let old = old.map_err(|why| format!("cannot keep the old data: {why}"))?;
+        Box::pin(it.list_for_join(proposal)).await?;
         it.prepare_join(&donor.values, Some(proposal)).await?;
         open_gate(&it.here.gate, &prepared.action, order.token)
             .map_err(|why| format!("cannot mark {}: {why}", it.here.data.display()))?;

@@ -1,14 +1,17 @@
 //! A system that a file describes by plain commands: `docs/reference/system-file.md`.
 //!
-//! * The file: `settings`, `parse`, `deployed`, and for its commands `script`, `placeholder` and `quoting`.
+//! * The file: `settings`, `parse`, `lint`, `deployed`, and for its commands `script`, `placeholder`,
+//!   `values` and `quoting`.
 //! * On a host: `init` configures it, `installation` runs its commands, and `start` is the gate's part.
-//! * The `adapter`: `reading`, `cause`, `members`, `has_data` and `disk`; `examine` and `declare`; `join`; `restart`.
+//! * The `adapter`: `reading`, `cause`, `members`, `has_data`, `directories` and `disk`; `limit`,
+//!   `examine` and `declare`; `join` and `relist`; `restart`.
 
 mod adapter;
 mod by_hand;
 mod cause;
 mod declare;
 mod deployed;
+mod directories;
 mod disk;
 mod event;
 mod examine;
@@ -17,16 +20,23 @@ mod has_data;
 mod init;
 mod installation;
 mod join;
+mod limit;
+mod lint;
 mod members;
 mod parse;
 mod pending;
 mod placeholder;
 mod quoting;
 mod reading;
+mod relist;
 mod restart;
 mod script;
 mod settings;
+#[cfg(test)]
+mod shipped_tests;
 mod start;
+mod tryout;
+mod values;
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -41,6 +51,7 @@ pub use self::script::Script;
 use self::settings::Probe;
 pub use self::settings::{SystemFile, SystemFileError, TestCommands};
 pub use self::start::{FileStart, StartRefused};
+pub use self::tryout::{Expected, FileCommand};
 use crate::host::place::resolved;
 use crate::probe::ShellProbe;
 use crate::profile::{Declaration, Profile, shipped};

@@ -7,23 +7,28 @@ use quorate_attest::{redact, terminal};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
+use super::directories::DirectoryCommands;
 use super::placeholder::{
     Mistake, OF_JOIN, OF_MEMBER, OF_NAMES, OF_PROBE, OF_WRITE, Text, Values, nearest,
 };
 use super::quoting::Rewritten;
+use super::relist::Relist;
 use super::script::Script;
 use super::settings::{
-    Alone, Join, Probe, Read, Source, Steps, SystemFile, SystemFileError, TestCommands,
+    Alone, Join, Probe, ProbeTls, Read, Source, Steps, SystemFile, SystemFileError, TestCommands,
 };
-use super::{cause, deployed, event};
+use super::values::FileValues;
+use super::{cause, deployed, event, limit};
 use crate::host::launch::Launch;
+use crate::profile::HostPort;
 
 /// The keys of each table. The first row has those above the first table.
 const KEYS: &[(&str, &str)] = &[
     (
         "",
         "port data has_data unit user command start_timeout probe not_copied snapshot functions \
-         certificates stop_code service read cause alone first join test",
+         certificates stop_code service read cause alone first join test values directories limit \
+         probe_tls relist",
     ),
     ("service", "start stop running command"),
     (
@@ -39,6 +44,10 @@ const KEYS: &[(&str, &str)] = &[
         "create command setup write read overwrite delete foreign leader resync event five_members",
     ),
     ("cause", cause::KEYS),
+    ("limit", "when detail cure blocks"),
+    ("directories", "data other_data writable"),
+    ("probe_tls", "ca certificate key server_name"),
+    ("relist", "entry is_current update restart"),
     ("test.event", event::KEYS),
 ];
 /// The longest command. Linux passes at most 128 KiB in one argument, and quoting adds to the text.
@@ -62,6 +71,7 @@ pub(super) struct Section<'a> {
     span: Range<usize>,
     table: &'a DeTable<'a>,
     functions: Rewritten,
+    values: FileValues,
 }
 
 pub(super) fn line_at(text: &str, offset: usize) -> usize {
@@ -104,6 +114,11 @@ fn without_paste_mark(line: &str) -> Option<String> {
 }
 
 impl<'a> Section<'a> {
+    fn root(file: &'a str, text: &'a str, name: &'a str, table: &'a DeTable<'a>) -> Parsed<Self> {
+        let (functions, values) = Default::default();
+        Self { file, text, name, span: 0..0, table, functions, values }.check_keys()
+    }
+
     fn get(&self, key: &str) -> Option<&'a Spanned<DeValue<'a>>> {
         self.table.iter().find(|(name, _)| name.get_ref() == key).map(|(_, value)| value)
     }
@@ -141,7 +156,9 @@ impl<'a> Section<'a> {
         let home = KEYS.iter().find(|(_, keys)| keys.split(' ').any(|it| it == key));
         let remedy = match (home, nearest(key, &own)) {
             (Some(("", _)), _) => "move it above the first table".to_owned(),
-            (Some(("cause", _)), _) => "it belongs in a table [cause.NAME]".to_owned(),
+            (Some((kind @ ("cause" | "limit"), _)), _) => {
+                format!("it belongs in a table [{kind}.NAME]")
+            }
             (Some(("test.event", _)), _) => format!("the settings here are {}", own.join(", ")),
             (Some((table, _)), _) => format!("it belongs in [{table}]"),
             (None, Some(near)) => format!("did you mean {near}?"),
@@ -164,10 +181,21 @@ impl<'a> Section<'a> {
     }
 
     fn table(&self, name: &'a str) -> Parsed<Option<Self>> {
+        self.open_table(name)?.map(Self::check_keys).transpose()
+    }
+
+    /// Returns a table whose keys the file chooses.
+    pub(super) fn open_table(&self, name: &'a str) -> Parsed<Option<Self>> {
         let expected = format!("it as the table [{name}], with its settings below");
         let table = self.value(name, &expected, DeValue::as_table)?;
         let span = self.get(name).map(Spanned::span).unwrap_or_default();
-        table.map(|table| Self { name, span, table, ..self.clone() }.check_keys()).transpose()
+        Ok(table.map(|table| Self { name, span, table, ..self.clone() }))
+    }
+
+    /// Returns its keys, each with its value if that is a table.
+    pub(super) fn entries(&self) -> Vec<(&'a str, Option<Self>)> {
+        let entries = self.table.iter();
+        entries.map(|(key, value)| (&**key.get_ref(), self.child(self.name, value))).collect()
     }
 
     /// Returns the tables `[[name]]`, which are the value of `key`.
@@ -235,22 +263,32 @@ impl<'a> Section<'a> {
         })
     }
 
+    /// Adds the file's own placeholders to the `built_in` ones.
+    fn placeholders<'b>(&'b self, built_in: &[&'b str]) -> Vec<&'b str> {
+        built_in.iter().copied().chain(self.values.names()).collect()
+    }
+
+    fn parse_text(&self, key: &str, text: &str, allowed: &[&str]) -> Parsed<Text> {
+        let parsed = Text::parse(text, &self.placeholders(allowed));
+        parsed.map(|it| it.with_values(&self.values)).map_err(|it| self.refuse_at(key, it))
+    }
+
     pub(super) fn text(&self, key: &str, allowed: &[&str]) -> Parsed<Option<Text>> {
-        let parse = |text| Text::parse(text, allowed).map_err(|it| self.refuse_at(key, it));
-        self.string(key)?.map(parse).transpose()
+        self.string(key)?.map(|text| self.parse_text(key, text, allowed)).transpose()
     }
 
     pub(super) fn script(&self, key: &str, allowed: &[&str]) -> Parsed<Option<Script>> {
         let parse = |text| {
             let place = (self.setting(key), self.line(key, ""));
-            Script::parse(text, allowed, &self.functions, place)
+            Script::parse(text, &self.placeholders(allowed), &self.functions, place)
+                .map(|script| script.with_values(&self.values))
                 .map_err(|it| self.refuse_at(key, it))
         };
         self.string(key)?.map(parse).transpose()
     }
 
     fn steps(&self, allowed: &[&str]) -> Parsed<Steps> {
-        let parse = |word| Text::parse(word, allowed).map_err(|it| self.refuse_at("arguments", it));
+        let parse = |word| self.parse_text("arguments", word, allowed);
         Ok(Steps {
             before: self.script("before", allowed)?,
             arguments: self.strings("arguments")?.into_iter().map(parse).collect::<Parsed<_>>()?,
@@ -272,10 +310,8 @@ impl SystemFile {
                 terminal::escape(error.message())
             ))
         })?;
-        let table = document.get_ref();
-        let functions = Rewritten::default();
-        let top = Section { file: name, text: &text, name: "", span: 0..0, table, functions };
-        let mut top = top.check_keys()?;
+        let mut top = Section::root(name, &text, "", document.get_ref())?;
+        top.values = FileValues::parse(&top)?;
         let functions = top.script("functions", OF_MEMBER)?;
         top.functions = functions.as_ref().map(|it| it.own.clone()).unwrap_or_default();
         // An unknown key often explains a missing one, so all tables are checked first.
@@ -283,6 +319,11 @@ impl SystemFile {
             ["service", "read", "alone", "first", "join", "test"].map(|name| top.table(name));
         let (service, read, alone, first, join, test) =
             (service?, read?, alone?, first?, join?, test?);
+        let (directories, relist) = (top.table("directories")?, top.table("relist")?);
+        if top.get("data").is_some_and(|it| it.get_ref().as_array().is_some()) {
+            let why = "write one directory here, and the others in [directories] other_data";
+            return Err(top.refuse("data", why));
+        }
         let data = top.text("data", OF_NAMES)?;
         let alone = top.need("[alone]", alone, ALONE)?;
         let file = Self {
@@ -330,13 +371,20 @@ impl SystemFile {
             join: join.as_ref().map(joining).transpose()?.unwrap_or_default(),
             test: test.as_ref().map(test_commands).transpose()?,
             text: text.clone(),
+            values: top.values.clone(),
+            directories: directories
+                .as_ref()
+                .map(DirectoryCommands::parse)
+                .transpose()?
+                .unwrap_or_default(),
+            limits: limit::parse(&top)?,
+            probe_tls: probe_tls(&top)?,
+            relist: relist.as_ref().map(Relist::parse).transpose()?,
+            warnings: Vec::new(),
         };
-        if file.alone.cold_start && file.read.stopped.is_none() {
-            let why = "a cold start compares the stopped members; add stopped_position to [read]";
-            return Err(alone.refuse("cold_start", why));
-        }
+        check_cold_start(&alone, &file)?;
         check_command(&top, &file)?;
-        Ok(file)
+        Ok(Self { warnings: file.lint(), ..file })
     }
 }
 
@@ -345,9 +393,7 @@ impl TestCommands {
     pub fn parse(name: &str, text: &str) -> Result<Self, SystemFileError> {
         let document =
             DeTable::parse(text).map_err(|error| SystemFileError(format!("{name}: {error}")))?;
-        let (table, functions) = (document.get_ref(), Rewritten::default());
-        let test = Section { file: name, text, name: "test", span: 0..0, table, functions };
-        test_commands(&test.check_keys()?)
+        test_commands(&Section::root(name, text, "test", document.get_ref())?)
     }
 }
 
@@ -378,6 +424,18 @@ fn service_commands(
     ["start", "stop", "running"].into_iter().map(command).chain(shown).collect()
 }
 
+fn check_cold_start(alone: &Section<'_>, file: &SystemFile) -> Parsed<()> {
+    if file.alone.cold_start && file.read.stopped.is_none() {
+        let why = "a cold start compares the stopped members; add stopped_position to [read]";
+        return Err(alone.refuse("cold_start", why));
+    }
+    if file.alone.cold_start && file.relist.as_ref().is_some_and(|relist| relist.restart) {
+        let why = "[relist] restarts all members, which would stay down; set restart = false there";
+        return Err(alone.refuse("cold_start", why));
+    }
+    Ok(())
+}
+
 /// Refuses a start command that would always start the member alone.
 fn check_command(top: &Section<'_>, file: &SystemFile) -> Parsed<()> {
     let Some(command) = &file.command else { return Ok(()) };
@@ -395,11 +453,37 @@ fn check_command(top: &Section<'_>, file: &SystemFile) -> Parsed<()> {
 fn probe(top: &Section<'_>) -> Parsed<Probe> {
     let scheme = top.string("probe")?.and_then(|text| text.split_once("://"));
     let probe = if scheme.is_some_and(|(it, _)| it.bytes().all(|it| it.is_ascii_lowercase())) {
-        top.text("probe", OF_PROBE)?.map(Probe::Url)
+        // `init` writes one URL for all members, so the file's own values have no place in it.
+        let plain = Section { values: FileValues::default(), ..top.clone() };
+        plain.text("probe", OF_PROBE)?.map(Probe::Url)
     } else {
         top.script("probe", OF_PROBE)?.map(Probe::Command)
     };
     top.need("probe", probe, "add a command that exits with 0 if the member at {host} answers")
+}
+
+fn probe_tls(top: &Section<'_>) -> Parsed<Option<ProbeTls>> {
+    let Some(tls) = top.table("probe_tls")? else { return Ok(None) };
+    let address = HostPort { host: "host".to_owned(), port: 1 };
+    let url = match probe(top)? {
+        Probe::Url(url) => url.fill(&Values::new("cluster", "member").at(&address)),
+        Probe::Command(_) => String::new(),
+    };
+    if !url.parse::<crate::probe::Probe>().is_ok_and(|probe| probe.uses_tls()) {
+        let why = "[probe_tls] applies only to a URL with TLS, such as https://{address}/health";
+        return Err(top.refuse("probe", why));
+    }
+    let text = |key| tls.text(key, OF_NAMES);
+    let client = match (text("certificate")?, text("key")?) {
+        (None, None) => None,
+        (certificate, key) => {
+            let remedy = "a client certificate needs both certificate and key";
+            Some((tls.need("certificate", certificate, remedy)?, tls.need("key", key, remedy)?))
+        }
+    };
+    let ca = tls.need("ca", text("ca")?, "add the path of the members' CA certificate")?;
+    // An agent expects the same name of every member.
+    Ok(Some(ProbeTls { ca, client, server_name: tls.text("server_name", &["cluster"])? }))
 }
 
 fn not_copied(top: &Section<'_>) -> Parsed<Vec<String>> {
@@ -570,6 +654,13 @@ read = "store list"
             ("[alone]", "[alone]\ncold_start = \"yes\"", 11, "true or false"),
             ("[alone]", "[alone]\ncold_start = true", 11, "add stopped_position"),
             ("touch alone", "touch {dta}", 13, "did you mean {data}?"),
+            ("\"/var/lib/{member}\"", "['/a', '/b']", 2, "[directories] other_data"),
+            ("[test]", "[values]\nhost = 'a'\n[test]", 17, "a built-in placeholder"),
+            ("[test]", "[values.n1]\nid = [1]\n[test]", 17, "a whole number"),
+            ("[test]", "[values]\nlog = '{data}/log'\n[test]", 17, "write it out"),
+            ("[test]", "[limit.few]\nwhen = 'true'\n[test]", 16, "detail: it is missing"),
+            ("[test]", "[probe_tls]\nca = '/ca'\n[test]", 4, "only to a URL with TLS"),
+            ("[test]", "[relist]\nupdate = 'x {list}'\n[test]", 16, "is_current: it is missing"),
             ("put {key}", "put 1", 18, "must write {key}"),
         ] {
             let refused = SystemFile::parse("s.toml", &GOOD.replace(right, wrong))
@@ -592,7 +683,9 @@ read = "store list"
     #[test]
     fn every_shipped_file_is_valid() {
         for (name, _) in super::super::settings::SHIPPED {
-            assert!(SystemFile::load(name).unwrap().for_test().is_some(), "{name}");
+            let file = SystemFile::load(name).unwrap();
+            assert!(file.for_test().is_some(), "{name}");
+            assert!(file.warnings().is_empty(), "{:?}", file.warnings());
         }
     }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::values::FileValues;
 use crate::profile::HostPort;
 
 /// The placeholders of a path or of a unit's name.
@@ -14,11 +15,13 @@ pub(super) const OF_MEMBER: &[&str] = OF_JOIN.split_at(9).0;
 pub(super) const OF_JOIN: &[&str] = ALL.split_at(1).1;
 /// Those of `[test] write`.
 pub(super) const OF_WRITE: &[&str] = ALL.split_at(10).0;
+/// The one that only the commands of `[relist]` have.
+pub(super) const LIST: &str = "list";
 /// Those whose value is a number.
 pub(super) const NUMBERS: &[&str] = &["port", "survivor_port", "key"];
 
-/// Every placeholder, in an order that makes each list above but the numbers a slice.
-const ALL: &[&str] = &[
+/// Every other built-in placeholder, in an order that makes each list above but the numbers a slice.
+pub(super) const ALL: &[&str] = &[
     "key",
     "member",
     "cluster",
@@ -58,11 +61,11 @@ impl Mistake {
 }
 
 /// Returns the placeholder with which `rest` starts. The braces of other languages are none.
-pub(super) fn placeholder_at(
+pub(super) fn placeholder_at<'a>(
     before: &str,
-    rest: &str,
+    rest: &'a str,
     allowed: &[&str],
-) -> Result<Option<&'static str>, Mistake> {
+) -> Result<Option<&'a str>, Mistake> {
     let Some(inner) = rest.strip_prefix('{') else { return Ok(None) };
     let is_of_name = |letter: char| letter.is_ascii_alphanumeric() || "_-".contains(letter);
     let (name, after) = inner.split_at(inner.find(|it| !is_of_name(it)).unwrap_or(inner.len()));
@@ -72,9 +75,9 @@ pub(super) fn placeholder_at(
     }
     let is_doubled = before.ends_with('{') && after.starts_with("}}");
     let here = || allowed.iter().map(|it| format!("{{{it}}}")).collect::<Vec<_>>().join(" ");
-    let why = match ALL.iter().find(|known| **known == name) {
+    let why = match allowed.iter().chain(ALL).find(|known| **known == name) {
         Some(_) if is_doubled => "takes one pair of braces; remove the outer pair".to_owned(),
-        Some(known) if allowed.contains(known) => return Ok(Some(known)),
+        Some(known) if allowed.contains(known) => return Ok(Some(name)),
         Some(_) => format!("has no value here; this setting may use {}", here()),
         None if is_doubled || before.ends_with(['%', '@', '^']) || AWK.contains(&name) => {
             return Ok(None);
@@ -94,22 +97,24 @@ pub(super) fn placeholder_at(
 /// Returns the one of `known` for which `word` is probably a typing mistake.
 pub(super) fn nearest<'a>(word: &str, known: &[&'a str]) -> Option<&'a str> {
     let word = word.to_ascii_lowercase().replace('-', "_");
-    let edits = |other: &str| {
-        let mut row: Vec<usize> = (0..=other.len()).collect();
-        for (at, letter) in word.bytes().enumerate() {
-            let mut diagonal = std::mem::replace(&mut row[0], at + 1);
-            for (column, theirs) in other.bytes().enumerate() {
-                let best = (diagonal + usize::from(letter != theirs))
-                    .min(row[column] + 1)
-                    .min(row[column + 1] + 1);
-                diagonal = std::mem::replace(&mut row[column + 1], best);
-            }
-        }
-        row[other.len()]
-    };
     let is_start = |it: &str| word.starts_with(it) || word.len() > 2 && it.starts_with(&word);
-    let near = known.iter().map(|it| (edits(it), *it));
+    let near = known.iter().map(|it| (edits(&word, it), *it));
     near.filter(|(edits, it)| *edits <= 2 || is_start(it)).min().map(|(_, it)| it)
+}
+
+/// Counts the insertions, deletions and replacements that turn `word` into `other`.
+pub(super) fn edits(word: &str, other: &str) -> usize {
+    let mut row: Vec<usize> = (0..=other.len()).collect();
+    for (at, letter) in word.bytes().enumerate() {
+        let mut diagonal = std::mem::replace(&mut row[0], at + 1);
+        for (column, theirs) in other.bytes().enumerate() {
+            let best = (diagonal + usize::from(letter != theirs))
+                .min(row[column] + 1)
+                .min(row[column + 1] + 1);
+            diagonal = std::mem::replace(&mut row[column + 1], best);
+        }
+    }
+    row[other.len()]
 }
 
 /// The values of the placeholders for one member.
@@ -160,7 +165,7 @@ impl Values {
             .with("survivor_address", address)
     }
 
-    fn with(mut self, name: &'static str, value: impl ToString) -> Self {
+    pub(super) fn with(mut self, name: &'static str, value: impl ToString) -> Self {
         self.0.insert(name, value.to_string());
         self
     }
@@ -172,25 +177,31 @@ impl Values {
 
 /// Text with placeholders that no shell reads: a path, a name or one argument.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Text(Vec<(String, Option<&'static str>)>);
+pub(super) struct Text(Vec<(String, Option<String>)>, FileValues);
 
 impl Text {
     pub(super) fn parse(text: &str, allowed: &[&str]) -> Result<Self, Mistake> {
         let (mut pieces, mut from) = (Vec::new(), 0);
         for (at, _) in text.match_indices('{') {
             if let Some(name) = placeholder_at(&text[..at], &text[at..], allowed)? {
-                pieces.push((text[from..at].to_owned(), Some(name)));
+                pieces.push((text[from..at].to_owned(), Some(name.to_owned())));
                 from = at + name.len() + 2;
             }
         }
         pieces.push((text[from..].to_owned(), None));
-        Ok(Self(pieces))
+        Ok(Self(pieces, FileValues::default()))
+    }
+
+    pub(super) fn with_values(self, own: &FileValues) -> Self {
+        Self(self.0, own.clone())
     }
 
     pub(super) fn fill(&self, values: &Values) -> String {
         let pieces = self.0.iter();
         pieces
-            .flat_map(|(text, name)| [text.as_str(), name.map_or("", |it| values.get(it))])
+            .flat_map(|(text, name)| {
+                [text.as_str(), name.as_ref().map_or("", |it| self.1.get(it, values))]
+            })
             .collect()
     }
 }

@@ -18,7 +18,9 @@ const DEPTH_MAX: usize = 32;
 pub(super) struct Rewritten {
     pub(super) text: String,
     /// The placeholders that it had.
-    pub(super) used: BTreeSet<&'static str>,
+    pub(super) used: BTreeSet<String>,
+    /// The variables that the shell expands in it.
+    pub(super) variables: BTreeSet<String>,
     /// The plain words that stand in the place of a command.
     pub(super) commands: BTreeSet<String>,
     /// Whether it is more than one simple command.
@@ -29,8 +31,8 @@ pub(super) fn rewrite(text: &str, allowed: &[&str]) -> Result<Rewritten, Mistake
     let mut rewriter = Rewriter { rest: text.trim(), allowed, ..Rewriter::default() };
     rewriter.commands(false)?;
     rewriter.here_documents()?;
-    let Rewriter { out: text, used, commands, is_compound, .. } = rewriter;
-    Ok(Rewritten { text, used, commands, is_compound })
+    let Rewriter { out: text, used, variables, commands, is_compound, .. } = rewriter;
+    Ok(Rewritten { text, used, variables, commands, is_compound })
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -54,7 +56,8 @@ struct Rewriter<'a> {
     rest: &'a str,
     allowed: &'a [&'a str],
     out: String,
-    used: BTreeSet<&'static str>,
+    used: BTreeSet<String>,
+    variables: BTreeSet<String>,
     commands: BTreeSet<String>,
     is_compound: bool,
     /// Those whose text begins on the next line.
@@ -107,7 +110,7 @@ impl<'a> Rewriter<'a> {
             };
             self.out += &format!("{open}${{{}}}{close}", variable(name));
             self.rest = &self.rest[name.len() + 2..];
-            self.used.insert(name);
+            self.used.insert(name.to_owned());
         }
         Ok(())
     }
@@ -193,6 +196,11 @@ impl<'a> Rewriter<'a> {
             return Err(Mistake::new(format!(
                 "the shell text nests more than {DEPTH_MAX} substitutions; move it into a script"
             )));
+        }
+        if letter == '$' {
+            let rest = self.rest.trim_start_matches('{');
+            let name = rest.split(|it: char| !it.is_ascii_alphanumeric() && it != '_').next();
+            self.variables.extend(name.map(str::to_owned));
         }
         match letter {
             '\\' => {

@@ -11,13 +11,14 @@ use quorate_attest::reading::health::{Peer, Trouble};
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
 use quorate_attest::{mutant, terminal};
+use quorate_proto::pb::v1::HostCheck;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::FileAdapter;
 use super::flush::{Flushes, Log};
 use super::installation::ASK;
 use super::pending::Pending;
-use super::placeholder::nearest;
+use super::placeholder::edits;
 use super::script::Script;
 use super::settings::Source;
 use super::{cause, members};
@@ -25,7 +26,10 @@ use crate::action::{DiskOpener, MemberReader};
 use crate::host::join::join_all;
 use crate::toolkit::own_ids::history_of;
 
-const KEYS: [&str; 5] = ["participating", "serving", "role", "history", "position"];
+/// Each key, with the most wrong letters in a misspelling of it. Ordinary words such as `mode` and `service`
+/// are close to the short keys.
+const KEYS: [(&str, usize); 5] =
+    [("participating", 2), ("serving", 1), ("role", 0), ("history", 1), ("position", 2)];
 /// These keys are not checked for misspellings, because older files may print similar words as chatter.
 const LATER_KEYS: [&str; 5] = [DURABLE, FLUSHED, LOG_WRITTEN, LOG_FLUSHED, MEMBER_ID];
 const DURABLE: &str = "durable";
@@ -101,6 +105,25 @@ impl MemberReader for FileAdapter {
         let printed = String::from_utf8_lossy(&printed);
         let paths = printed.lines().map(str::trim).filter(|line| !line.is_empty());
         paths.map(|path| self.here.data.join(path)).collect()
+    }
+
+    async fn limits(&self, _deadline: Duration) -> Vec<HostCheck> {
+        Box::pin(self.findings()).await
+    }
+
+    async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
+        // `limits` reports a failure.
+        let others = self.here.other_data(&self.values()).await.unwrap_or_default();
+        [vec![self.here.data.clone()], others].concat()
+    }
+
+    async fn check_files(&self, _files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
+        let Some(other) = self.here.other_data(&self.values()).await?.pop() else { return Ok(()) };
+        Err(format!(
+            "a backup holds one directory, but the member also keeps data in {}; move that below \
+             its data directory, or use the system's own backups",
+            other.display()
+        ))
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
@@ -223,22 +246,23 @@ impl FileAdapter {
     }
 }
 
-/// Collects the `key=value` lines. Other lines are a client's chatter, unless they misspell a key.
+/// Collects the `key=value` lines. Other lines are a client's chatter, unless they misspell a missing key.
 fn lines(printed: &str) -> Result<BTreeMap<&'static str, String>, String> {
-    let mut found = BTreeMap::new();
-    for (key, value) in printed.lines().filter_map(|line| line.split_once('=')) {
-        let (key, value) = (key.trim(), value.trim());
-        let near =
-            LATER_KEYS.into_iter().find(|later| *later == key).or_else(|| nearest(key, &KEYS));
-        match near.filter(|_| !key.contains(' ')) {
-            Some(known) if known != key => {
-                return Err(format!("it printed {}=; did you mean {known}=?", shown(key)));
-            }
-            Some(known) if !value.is_empty() => drop(found.insert(known, value.to_owned())),
-            Some(_) | None => {}
+    let pairs = printed.lines().filter_map(|line| line.split_once('='));
+    let pairs = Vec::from_iter(pairs.map(|(key, value)| (key.trim(), value.trim())));
+    for (known, edits_max) in KEYS {
+        let mut keys = pairs.iter().map(|(key, _)| *key);
+        if !keys.clone().any(|key| key == known)
+            && let Some(key) = keys.find(|key| edits(&key.to_ascii_lowercase(), known) <= edits_max)
+        {
+            return Err(format!("it printed {}=; did you mean {known}=?", shown(key)));
         }
     }
-    Ok(found)
+    let last = |known: &'static str| {
+        let (_, value) = pairs.iter().rfind(|(key, value)| *key == known && !value.is_empty())?;
+        Some((known, (*value).to_owned()))
+    };
+    Ok(KEYS.into_iter().map(|(key, _)| key).chain(LATER_KEYS).filter_map(last).collect())
 }
 
 fn shown(value: &str) -> String {
@@ -296,23 +320,11 @@ fn reading_of(found: &BTreeMap<&str, String>) -> Result<(Reading, Option<Log>), 
 }
 
 #[cfg(test)]
-mod tests {
-    use std::path::Path;
-    use std::process::{Command, Output};
-
+pub(super) mod tests {
     use super::*;
-    use crate::systems::file::{SystemFile, Values};
 
-    fn read(printed: &str) -> Result<Reading, String> {
+    pub(crate) fn read(printed: &str) -> Result<Reading, String> {
         Ok(reading_of(&lines(printed)?)?.0)
-    }
-
-    /// Runs `script` on `data`, with the shell function `stub` in place of the system's program.
-    fn run(script: &Script, stub: &str, values: Values, data: &Path) -> Output {
-        let values = values.with_data(&data.to_string_lossy());
-        let mut shell = Command::new("/bin/sh");
-        shell.arg("-c").arg(format!("{stub}\n{}", script.text()));
-        shell.envs(script.environment(&values)).output().unwrap()
     }
 
     #[test]
@@ -338,131 +350,10 @@ mod tests {
         }
     }
 
-    /// A joining server writes its id only some time after its start.
     #[test]
-    fn a_consul_server_participates_only_as_a_voter_that_has_an_entry_of_this_term() {
-        const CONSUL: &str = "consul() { echo 'leader_addr = a:8300'; echo 'latest_configuration = \
-            [{Suffrage:Voter ID:old Address:a:8300} {Suffrage:Nonvoter ID:new Address:b:8300}]'; \
-            echo last_log_term = 9; echo last_snapshot_term = 10; echo term = TERM; }";
-        let file = SystemFile::load("consul").unwrap();
-        let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
-        for (id, term, expected) in [
-            (None, "10", None),
-            (Some(""), "10", Some(false)),
-            (Some("new"), "10", Some(false)),
-            (Some("old"), "10", Some(true)),
-            (Some("old"), "11", Some(false)),
-        ] {
-            let data = tempfile::tempdir().unwrap();
-            if let Some(id) = id {
-                std::fs::write(data.path().join("node-id"), id).unwrap();
-            }
-            let fake = CONSUL.replace("TERM", term);
-            let output = run(script, &fake, Values::new("dc1", "n2"), data.path());
-            let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
-            assert_eq!(reading.participating, expected, "{id:?}");
-        }
-    }
-
-    #[test]
-    fn an_unreadable_consul_disk_is_reported_with_its_cause() {
-        const CONSUL: &str = "consul() { echo 'T [ERROR] agent: Error creating agent: no id'; \
-            echo 'T [INFO]  agent: Exit code: code=1'; }";
-        let file = SystemFile::load("consul").unwrap();
-        let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
-        let data = tempfile::tempdir().unwrap();
-        std::fs::create_dir(data.path().join("raft")).unwrap();
-        std::fs::write(data.path().join("node-id"), "").unwrap();
-        let output = run(script, CONSUL, Values::new("dc1", "n2"), data.path());
-        assert!(!output.status.success());
-        assert!(String::from_utf8_lossy(&output.stderr).ends_with("Error creating agent: no id\n"));
-    }
-
-    /// The joiner's script removes `sst_in_progress` when it is stopped.
-    #[test]
-    fn a_galera_disk_without_a_uuid_or_in_a_transfer_has_no_position() {
-        const RECOVERY: &str = "galera_recovery() { echo --wsrep_start_position=7fec:49; }";
-        let file = SystemFile::load("galera").unwrap();
-        let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
-        for (state, is_copying, position) in [
-            (Some("uuid: 7fec\nseqno: -1\n"), false, Some(49)),
-            (Some("uuid: 7fec\nseqno: -1\n"), true, None),
-            (Some("uuid: 0000-0000\nseqno: -1\n"), false, None),
-            (Some(""), false, None),
-            (None, false, None),
-        ] {
-            let data = tempfile::tempdir().unwrap();
-            if let Some(state) = state {
-                std::fs::write(data.path().join("grastate.dat"), state).unwrap();
-            }
-            if is_copying {
-                std::fs::write(data.path().join("sst_in_progress"), "").unwrap();
-            }
-            let output = run(script, RECOVERY, Values::new("shop", "n1"), data.path());
-            let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
-            assert_eq!(reading.position, position, "{state:?}, copying: {is_copying}");
-        }
-    }
-
-    #[test]
-    fn a_running_galera_member_is_durable_only_if_it_flushes_each_commit() {
-        let file = SystemFile::load("galera").unwrap();
-        let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
-        for (setting, copies) in [(0, 0), (1, 1), (2, 0), (3, 1)] {
-            let stub =
-                format!("timeout() {{ printf 'innodb_flush_log_at_trx_commit\\t{setting}'; }}");
-            let output = run(script, &stub, Values::new("shop", "n1"), Path::new("/data"));
-            let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
-            assert_eq!(reading.copies, Some(copies), "{setting}");
-        }
-    }
-
-    #[test]
-    fn flow_control_ends_a_galera_members_service_only_while_nothing_commits() {
-        let file = SystemFile::load("galera").unwrap();
-        let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
-        for (later, is_slow, serving, cause) in [
-            (70, true, Some(false), Some("flow-control")),
-            (70, false, Some(false), None),
-            (71, true, None, None),
-        ] {
-            let stub = format!(
-                "sleep() {{ :; }}; timeout() {{ case $* in \
-                 *processlist*) printf '%s\\t%s\\n' wsrep_last_committed 70 read_only OFF \
-                 wsrep_cluster_status Primary wsrep_reject_queries NONE \
-                 wsrep_flow_control_active true wsrep_flow_control_requested {is_slow};; \
-                 *) printf 'wsrep_last_committed\\t{later}';; esac; }}"
-            );
-            let output = run(script, &stub, Values::new("shop", "n1"), Path::new("/data"));
-            let printed = String::from_utf8_lossy(&output.stdout);
-            let trouble = cause::printed_in(&printed, &file.causes, &Values::default());
-            assert_eq!(read(&printed).unwrap().serving, serving, "{printed}");
-            assert_eq!(trouble.as_ref().map(|it| it.cause.as_str()), cause);
-        }
-    }
-
-    #[test]
-    fn a_galera_disk_is_durable_until_it_joins_a_cluster_after_its_clean_stop() {
-        const RECOVERY: &str = "galera_recovery() { echo --wsrep_start_position=7fec:49; }";
-        let file = SystemFile::load("galera").unwrap();
-        let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
-        for (saved, kept, has_view, copies) in [
-            (49, 4, false, Some(1)),
-            (-1, 49, false, Some(1)),
-            (-1, 49, true, None),
-            (-1, 4, false, None),
-        ] {
-            let data = tempfile::tempdir().unwrap();
-            let write = |name: &str, text: &str| std::fs::write(data.path().join(name), text);
-            write("grastate.dat", &format!("uuid: 7fec\nseqno:   {saved}\n")).unwrap();
-            write("clean_stop", &format!("seqno:   {kept}\n")).unwrap();
-            if has_view {
-                write("gvwstate.dat", "").unwrap();
-            }
-            let output = run(script, RECOVERY, Values::new("shop", "n1"), data.path());
-            let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
-            assert_eq!(reading.copies, copies, "{saved} {kept} {has_view}");
-        }
+    fn chatter_that_resembles_a_key_is_ignored() {
+        let chatter = "node=n1\nmode=a\ncode=0\nservice=b\nhistory_size=3\npositions=2\nposition=7";
+        assert_eq!(read(chatter), Ok(Reading::at(Some(7))));
     }
 
     #[test]

@@ -82,7 +82,8 @@ impl FileAdapter {
             Data::Present => return None,
             Data::Lost => "has lost its data, which no restart brings back",
             Data::Blank => {
-                if !self.here.file.join.has_steps() || !Box::pin(self.cluster_has_data()).await {
+                let has_steps = self.here.file.join.has_steps() || self.here.file.relist.is_some();
+                if !has_steps || !Box::pin(self.cluster_has_data()).await {
                     return None;
                 }
                 "has no data, and joins only by the steps of [join]"

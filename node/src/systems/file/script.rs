@@ -6,6 +6,7 @@ use quorate_attest::terminal;
 
 use super::placeholder::{Mistake, Text, Values};
 use super::quoting::{Rewritten, plain_words, rewrite};
+use super::values::FileValues;
 use crate::probe::variable;
 
 pub(super) const SHELL: &str = "/bin/sh";
@@ -22,6 +23,7 @@ pub struct Script {
     functions: Rewritten,
     /// Its words, if it needs no shell.
     words: Option<Vec<Text>>,
+    file_values: FileValues,
 }
 
 impl Script {
@@ -34,7 +36,24 @@ impl Script {
         let own = rewrite(source, allowed)?;
         let parse = |word: &String| Text::parse(word, allowed).ok();
         let words = plain_words(source).and_then(|words| words.iter().map(parse).collect());
-        Ok(Self { setting, line, own, functions: functions.clone(), words })
+        Ok(Self {
+            setting,
+            line,
+            own,
+            functions: functions.clone(),
+            words,
+            file_values: FileValues::default(),
+        })
+    }
+
+    pub(super) fn with_values(self, own: &FileValues) -> Self {
+        let words = self.words.map(|all| all.into_iter().map(|it| it.with_values(own)).collect());
+        Self { words, file_values: own.clone(), ..self }
+    }
+
+    /// Gives it another name in messages.
+    pub(super) fn named(self, setting: String) -> Self {
+        Self { setting, ..self }
     }
 
     /// Returns the text for `/bin/sh -c`, which needs the variables of [`Self::environment`].
@@ -50,7 +69,7 @@ impl Script {
     /// Returns the environment variables that hold the values of its placeholders.
     pub fn environment(&self, values: &Values) -> Vec<(String, String)> {
         let used = self.own.used.union(&self.functions.used);
-        used.map(|name| (variable(name), values.get(name).to_owned())).collect()
+        used.map(|name| (variable(name), self.file_values.get(name, values).to_owned())).collect()
     }
 
     /// Returns a program and arguments that run it with `values`, in any environment.
@@ -110,7 +129,7 @@ impl Script {
 
     /// Returns whether it or one of the file's functions uses the member's host.
     pub(super) fn reaches_a_host(&self) -> bool {
-        ["host", "address"].iter().any(|it| self.uses(it) || self.functions.used.contains(it))
+        ["host", "address"].iter().any(|it| self.uses(it) || self.functions.used.contains(*it))
     }
 
     /// Returns the programs and built-in commands that it names.

@@ -8,9 +8,13 @@ use quorate_proto::file;
 use thiserror::Error;
 
 use super::cause::Cause;
+use super::directories::DirectoryCommands;
 use super::event::TestEvent;
+use super::limit::Limit;
 use super::placeholder::{Text, Values};
+use super::relist::Relist;
 use super::script::Script;
+use super::values::FileValues;
 use crate::host::launch::Launch;
 
 /// The files in `deploy/systems`, by the name that `--system` takes.
@@ -18,6 +22,7 @@ pub(super) const SHIPPED: &[(&str, &str)] = &[
     ("consul", include_str!("../../../../deploy/systems/consul.toml")),
     ("galera", include_str!("../../../../deploy/systems/galera.toml")),
     ("mongodb", include_str!("../../../../deploy/systems/mongodb.toml")),
+    ("zookeeper", include_str!("../../../../deploy/systems/zookeeper.toml")),
 ];
 
 /// A system file that cannot be read or has a mistake. The text names the line and the remedy.
@@ -62,6 +67,12 @@ pub struct SystemFile {
     pub(super) alone: Alone,
     pub(super) first: Option<Steps>,
     pub(super) join: Join,
+    pub(super) relist: Option<Relist>,
+    pub(super) values: FileValues,
+    pub(super) directories: DirectoryCommands,
+    pub(super) limits: Vec<Limit>,
+    pub(super) probe_tls: Option<ProbeTls>,
+    pub(super) warnings: Vec<String>,
 }
 
 /// The table `[test]`.
@@ -99,6 +110,15 @@ pub struct TestCommands {
 pub(super) enum Probe {
     Url(Text),
     Command(Script),
+}
+
+/// The table `[probe_tls]`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct ProbeTls {
+    pub(super) ca: Text,
+    /// The agent's certificate and its key.
+    pub(super) client: Option<(Text, Text)>,
+    pub(super) server_name: Option<Text>,
 }
 
 /// The table `[read]`.
@@ -164,7 +184,12 @@ impl SystemFile {
     /// Loads the file at `name`, or else the shipped file of that name. This call blocks.
     pub fn load(name: &str) -> Result<Self, SystemFileError> {
         let shipped = SHIPPED.iter().find(|(known, _)| *known == name);
-        match shipped.filter(|_| !Path::new(name).is_file()) {
+        // The system's own program has the same name, and may lie in the current folder.
+        let is_text = || {
+            file::read_edited(Path::new(name), file::TEXT_BYTES_MAX)
+                .is_ok_and(|text| !text.starts_with("#!") && !text.contains('\0'))
+        };
+        match shipped.filter(|_| !is_text()) {
             Some((_, text)) => Self::parse(name, text)?.checked(),
             None if Path::new(name).exists() => Self::read(Path::new(name))?.checked(),
             None => {
@@ -192,10 +217,8 @@ impl SystemFile {
 
     /// Has the shell check each command. This call blocks.
     pub(super) fn checked(self) -> Result<Self, SystemFileError> {
-        let (file, name) = (&self, &self.name);
-        let functions = file.functions.iter();
-        let cures = file.causes.iter().filter_map(|cause| Some(&cause.command.as_ref()?.1));
-        for script in functions.chain(file.scripts()).chain(cures).chain(file.test_scripts()) {
+        let name = &self.name;
+        for script in self.all_scripts() {
             let Script { line, setting, .. } = script;
             let refused = |why| SystemFileError(format!("{name}, line {line}: {setting}: {why}"));
             script.check_syntax().map_err(refused)?;
@@ -263,10 +286,17 @@ impl SystemFile {
         all.extend(self.alone.detect.iter().chain(&self.join.on_survivor));
         all.extend(self.alone.before_return.iter().chain(&self.certificates));
         all.extend(self.causes.iter().flat_map(|cause| &cause.when));
+        all.extend(self.relist.iter().flat_map(|relist| [&relist.is_current, &relist.update]));
+        all.extend(self.directories.scripts().chain(self.limits.iter().map(|limit| &limit.when)));
         all
     }
 
-    fn test_scripts(&self) -> impl Iterator<Item = &Script> {
+    pub(super) fn all_scripts(&self) -> impl Iterator<Item = &Script> {
+        let cures = self.causes.iter().filter_map(|cause| Some(&cause.command.as_ref()?.1));
+        self.functions.iter().chain(self.scripts()).chain(cures).chain(self.test_scripts())
+    }
+
+    pub(super) fn test_scripts(&self) -> impl Iterator<Item = &Script> {
         self.test.iter().flat_map(|test| {
             let optional = [
                 &test.create,

@@ -5,6 +5,7 @@ use std::ffi::OsString;
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::history::History;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::start::StartKind;
 use quorate_attest::{mutant, terminal};
@@ -16,7 +17,11 @@ use super::placeholder::Values;
 use super::settings::SystemFile;
 use crate::host::launch::Launch;
 use crate::host::program::QUOTED_CHARS_MAX;
-use crate::host::{GateConfig, Place};
+use crate::host::{GateConfig, Place, durable};
+
+/// An empty file in the agent's data directory. It records that the last effective start alone has left
+/// a setting which `[alone] detect` finds, such as a member list with one entry.
+const LASTING: &str = "system.alone";
 
 /// The reason why a system file forbids an ordinary start.
 #[derive(Debug)]
@@ -33,8 +38,9 @@ pub enum StartRefused {
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct FileStart {
-    here: Installation,
-    values: Values,
+    pub(super) here: Installation,
+    pub(super) values: Values,
+    stays_alone: bool,
 }
 
 impl FileStart {
@@ -49,7 +55,12 @@ impl FileStart {
         let folder = file::parent(config);
         let file = SystemFile::read(&folder.join(&table.file)).map_err(|why| why.to_string())?;
         let here = Installation::new((file, &table), names, (folder, data_dir), gate)?;
-        Ok(Self { values: here.values(Some(charter)), here })
+        Ok(Self { values: here.values(Some(charter)), here, stays_alone: false })
+    }
+
+    /// Adds the gate's verified log, if it has one.
+    pub(crate) fn knowing(self, log: Option<&History>) -> Self {
+        Self { stays_alone: log.is_some_and(|log| self.here.stays_alone(log)), ..self }
     }
 
     /// Returns the program and the start of the file's `command`, with today's values, if it has one.
@@ -93,7 +104,10 @@ impl FileStart {
         }
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
         let runtime = runtime.map_err(|why| StartRefused::Unfinished(why.to_string()))?;
+        let has_data = || runtime.block_on(self.here.has_data(&self.values));
         match runtime.block_on(self.here.detect(&self.values)) {
+            // Without its data, the survivor would found an empty cluster.
+            Ok(Some(_)) if self.stays_alone && has_data() == Ok(true) => {}
             Ok(Some(setting)) => return Err(StartRefused::Alone(setting)),
             Ok(None) => {}
             Err(why) => {
@@ -104,18 +118,48 @@ impl FileStart {
             return Ok(launch.with_arguments(arguments.into_iter().map(Into::into)));
         }
         let is_readmitted = Place::look(gate).is_ok_and(|place| place.is_readmitted());
-        if is_readmitted && !mutant::is("readmitted-bootstraps") {
-            let has_data = runtime.block_on(self.here.has_data(&self.values));
-            if !has_data.map_err(StartRefused::WouldBootstrap)? {
-                let why = "it was readmitted, has no data, and no rejoin is under way";
-                return Err(StartRefused::WouldBootstrap(why.to_owned()));
-            }
+        if is_readmitted
+            && !mutant::is("readmitted-bootstraps")
+            && !has_data().map_err(StartRefused::WouldBootstrap)?
+        {
+            let why = "it was readmitted, has no data, and no rejoin is under way";
+            return Err(StartRefused::WouldBootstrap(why.to_owned()));
         }
         Ok(launch)
     }
 }
 
 impl Installation {
+    /// Returns whether this member survived an effective declaration, and no other has returned since.
+    pub(super) fn is_only_member(&self, log: &History) -> bool {
+        let Some(known) = log.cluster(&self.cluster) else { return false };
+        let (survivor, dead) = (&known.standing.survivor, &known.standing.dead_members);
+        let mut members = log.charter().members(&self.cluster).map(|line| &line.member);
+        survivor.as_ref().is_some_and(|survivor| survivor.runs && survivor.member == self.member)
+            && members.all(|member| *member == self.member || dead.contains_key(member))
+    }
+
+    /// Returns whether the member may start with the setting that its declaration has left. That founds
+    /// no second cluster while every other gate is closed (*one-survivor*).
+    pub(super) fn stays_alone(&self, log: &History) -> bool {
+        (self.is_only_member(log) || mutant::is("former-survivor-stays-alone"))
+            && self.state.join(LASTING).exists()
+    }
+
+    /// Records whether the start alone that has just worked has left such a setting.
+    pub(super) async fn note_lasting_setting(&self, values: &Values) {
+        let path = self.state.join(LASTING);
+        let noted = match self.detect(values).await {
+            Ok(None) if path.exists() => std::fs::remove_file(&path),
+            Ok(None) => Ok(()),
+            // One failure of the command must not lock the only member out.
+            Ok(Some(_)) | Err(_) => durable::replace(&path, b""),
+        };
+        if let Err(why) = noted {
+            tracing::warn!(%why, path = %path.display(), "the survivor's next start may be refused");
+        }
+    }
+
     /// Returns the setting that `[alone] detect` finds.
     pub(super) async fn detect(&self, values: &Values) -> Result<Option<String>, String> {
         let Some(script) = &self.file.alone.detect else { return Ok(None) };

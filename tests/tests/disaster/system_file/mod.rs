@@ -24,6 +24,17 @@ fn a_survivor_goes_on_alone_by_a_call_that_uses_the_gates_permission() {
 }
 
 #[test]
+fn doctor_names_the_limits_that_a_file_states_and_a_blocking_one_refuses_a_declaration() {
+    run("limits");
+}
+
+#[test]
+#[ignore = "rejoins three times"]
+fn a_static_member_list_grows_with_each_rejoin_and_its_survivor_can_restart() {
+    run("static_list");
+}
+
+#[test]
 #[ignore = "watches an agent that must start nothing; needs jq"]
 fn a_new_host_does_not_follow_the_first_start_and_joins_by_the_advised_rejoin() {
     run("new_host");
