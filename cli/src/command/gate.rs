@@ -119,6 +119,9 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     } else {
         (args.command.first().cloned(), Launch::new(&args.command, std::env::vars_os(), None))
     };
+    if gate.stands_aside(&config) {
+        return start_unchecked(program, launch, env);
+    }
     check_directory(&config, &launch)?;
     if args.wait || program.is_some() {
         gate = gate.before(launch.clone());
@@ -177,6 +180,17 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     Failpoint::MemberToStart.reach();
     // `exec` keeps the process id, so a pid file stays valid.
     Err(Failure::file(program.as_ref(), launch.exec()))
+}
+
+/// Lets the member of a watched host start as if it had no gate.
+fn start_unchecked(program: Option<OsString>, launch: Launch, env: &Env) -> CommandResult {
+    if let Some(program) = program {
+        return Err(Failure::file(program.as_ref(), launch.exec()));
+    }
+    let warnings = vec!["this host is only watched, so nothing was checked".to_owned()];
+    let (head_as_of, identity, ids) = (None, None, None);
+    env.printer.print(&Answer { start: "ordinary", head_as_of, identity, ids, warnings })?;
+    Ok(Exit::Ok)
 }
 
 /// Refuses a start on another data directory than the one that the gate judges. It comes first, so

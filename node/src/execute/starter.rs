@@ -119,7 +119,7 @@ impl Starter {
         let takes_part = self.readings.own().is_some_and(|note| {
             note.reading.participating == Some(true) || note.reading.serving == Some(true)
         });
-        if takes_part {
+        if takes_part || !self.adapters.agent().is_armed() {
             return Ok(());
         }
         let hold = self.journal.with(|journal| journal.held().cloned()).await?;

@@ -2,6 +2,8 @@
 //! shares with the gate.
 
 pub(crate) mod activity;
+#[doc(hidden)]
+pub mod arming;
 mod boot;
 pub(crate) mod certificate;
 pub mod clock;

@@ -207,7 +207,13 @@ impl Adapter for FileAdapter {
     }
 
     fn roles(&self) -> Roles<'_> {
-        Roles { cluster: Some(self), reader: Some(self), starts: Some(self), ..Roles::default() }
+        Roles {
+            cluster: Some(self),
+            reader: Some(self),
+            starts: Some(self),
+            rehearsal: Some(self),
+            ..Roles::default()
+        }
     }
 
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {

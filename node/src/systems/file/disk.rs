@@ -26,7 +26,7 @@ use crate::host::held::{self, HeldFile};
 use crate::host::orphan::kill_orphans;
 use crate::toolkit::wait::Wait;
 
-const READ_MAX: Duration = Duration::from_secs(600);
+pub(super) const READ_MAX: Duration = Duration::from_secs(600);
 /// The time for which a failure answers further requests, unless the data changes.
 const FAILURE_STANDS: Duration = Duration::from_secs(5);
 /// The time for which the files must not change before a request opens them.

@@ -28,6 +28,7 @@ mod pending;
 mod placeholder;
 mod quoting;
 mod reading;
+mod rehearse;
 mod relist;
 mod restart;
 mod script;

@@ -9,7 +9,6 @@ use std::time::Duration;
 
 use quorate_attest::history::History;
 use quorate_attest::id::{MemberId, ProposalId};
-use quorate_attest::watch::HostMode;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::adapter::FileAdapter;
@@ -184,7 +183,7 @@ impl FileAdapter {
 
     /// Somebody may be working on a stopped member's files, so it gets its list once it runs again.
     async fn may_relist(&self) -> bool {
-        self.agent.host_mode() == HostMode::Armed
+        self.agent.is_armed()
             && matches!(self.service.running().await, Ok(Some(run)) if !run.is_at_gate())
     }
 

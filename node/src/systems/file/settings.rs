@@ -184,12 +184,7 @@ impl SystemFile {
     /// Loads the file at `name`, or else the shipped file of that name. This call blocks.
     pub fn load(name: &str) -> Result<Self, SystemFileError> {
         let shipped = SHIPPED.iter().find(|(known, _)| *known == name);
-        // The system's own program has the same name, and may lie in the current folder.
-        let is_text = || {
-            file::read_edited(Path::new(name), file::TEXT_BYTES_MAX)
-                .is_ok_and(|text| !text.starts_with("#!") && !text.contains('\0'))
-        };
-        match shipped.filter(|_| !is_text()) {
+        match shipped.filter(|_| !Self::is_text(name)) {
             Some((_, text)) => Self::parse(name, text)?.checked(),
             None if Path::new(name).exists() => Self::read(Path::new(name))?.checked(),
             None => {
@@ -200,6 +195,13 @@ impl SystemFile {
                 )))
             }
         }
+    }
+
+    /// Returns whether there is a text file at `name`, and not the program of the system with that name.
+    #[doc(hidden)]
+    pub fn is_text(name: &str) -> bool {
+        file::read_edited(Path::new(name), file::TEXT_BYTES_MAX)
+            .is_ok_and(|text| !text.starts_with("#!") && !text.contains('\0'))
     }
 
     /// Returns whether a shipped file has this name.
