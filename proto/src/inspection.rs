@@ -17,6 +17,9 @@ use crate::tls::{self, CertificateInfo, TlsMaterial};
 
 /// The most checks of one inspection. The least severe are replaced by one that has their worst result.
 pub const CHECKS_MAX: usize = 32;
+/// The first part of the name of a [`HostCheck::not_tried`].
+#[doc(hidden)]
+pub const NOT_TRIED: &str = "not-tried";
 /// The longest fact or fix, in bytes.
 const TEXT_BYTES_MAX: usize = 600;
 const NAME_BYTES_MAX: usize = 64;
@@ -51,6 +54,12 @@ impl HostCheck {
     /// Returns a check that could not be made.
     pub fn unknown(name: &str, fact: impl Into<String>, fix: impl Into<String>) -> Self {
         Self::new(HostCheckResult::Unspecified, name, fact, fix)
+    }
+
+    /// Returns a warning that the steps behind the check `name` have not run on this host.
+    #[doc(hidden)]
+    pub fn not_tried(name: &str, why: &str, fix: impl Into<String>) -> Self {
+        Self::warning(&format!("{NOT_TRIED}:{name}"), format!("not tried: {why}"), fix)
     }
 
     /// Returns a check with any result.

@@ -21,8 +21,8 @@ Examples:
   quorate doctor
   quorate doctor --strict --ignore gate:agent/n3 -o json
 
-It changes nothing and needs no quorum. Exit codes: 0 ready, perhaps with warnings; 1 a check could
-not be made; 3 a check failed; 4 the coordinators have no quorum.")]
+It changes nothing and needs no quorum. Exit codes: 0 at most warnings, such as a recovery that
+was not tried; 1 a check could not be made; 3 a check failed; 4 the coordinators have no quorum.")]
 pub(crate) struct DoctorArgs {
     /// Also check this host's coordinator [default: the installed one, without a client context]
     #[arg(long, value_name = "FILE")]

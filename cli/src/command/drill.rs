@@ -11,8 +11,10 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_node::action::Permits;
+use quorate_node::app::rehearsal;
 use quorate_node::config::Config;
 use quorate_node::drill::Reports;
+use quorate_node::drill::recovery::Outcome;
 use quorate_node::gate::{AskFailed, ask_standing};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::{self, AGENT_CONFIG};
@@ -41,6 +43,16 @@ Examples:
 The drill changes nothing in the guarded system, and waits while a decision runs. The command waits
 for its report, and exits with 3 if it failed or missed a target.")]
     Run(RunArgs),
+    /// Start a private copy of this host's member alone, as a recovery would
+    #[command(after_help = "\
+Examples:
+  quorate drill recovery
+  quorate drill recovery --config agent.toml -o json
+
+Run it as root, while the agent runs. The steps get the agent's rights, in a sandbox that reaches
+neither the real member nor the network. `quorate doctor` then reports the result. The command exits
+with 3 if a step failed, and with 1 if the steps could not be tried.")]
+    Recovery(RecoveryArgs),
     /// List every agent's newest drill, or verify one signed report offline
     #[command(after_help = "\
 Examples:
@@ -59,6 +71,20 @@ pub(crate) struct RunArgs {
     /// Configuration file of the agent on this host
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
+}
+
+/// Arguments of `drill recovery`.
+#[derive(Debug, Args)]
+pub(crate) struct RecoveryArgs {
+    /// Configuration file of the agent on this host
+    #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
+    config: PathBuf,
+    /// Only print the directories that a recovery writes; run this as the agent's user
+    #[arg(long)]
+    list_directories: bool,
+    /// Run the one step that the calling drill has put into the environment
+    #[arg(long, hide = true)]
+    step: bool,
 }
 
 /// Arguments of `drill report`.
@@ -86,6 +112,7 @@ pub(crate) struct ReportArgs {
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Run(args) => drill(&args.config, env),
+        Verb::Recovery(args) => recovery(&args, env),
         Verb::Report(ReportArgs { file: Some(file), charter: Some(charter), .. }) => {
             show(&file, &read(&file)?, &files::read_charter(&charter)?, env)
         }
@@ -106,6 +133,29 @@ fn load(path: &Path) -> Result<Config, Failure> {
     Config::load(path).map_err(|error| service::refused(path, &error))
 }
 
+fn recovery(args: &RecoveryArgs, env: &Env) -> CommandResult {
+    let config = load(&args.config)?;
+    if args.step || args.list_directories {
+        return block_on(async {
+            let text = if args.step {
+                Box::pin(rehearsal::answer(config)).await
+            } else {
+                let listed = Box::pin(rehearsal::list_directories(&config)).await;
+                listed.map_err(|why| Failure::local(LocalReason::ConfigInvalid, why))?
+            };
+            env.printer.raw(text.as_bytes())?;
+            Ok(Exit::Ok)
+        });
+    }
+    let outcome = crate::lab::rehearsal::run(&args.config, &|stage| env.printer.explain(stage));
+    env.printer.print(&outcome)?;
+    Ok(match outcome {
+        Outcome::Passed(_) => Exit::Ok,
+        Outcome::Failed(_) => Exit::Negative,
+        Outcome::NotTried(_) => Exit::Error,
+    })
+}
+
 fn newest(config: &Config) -> Result<Option<PathBuf>, Failure> {
     Reports::new(&config.data_dir).newest().map_err(|why| Failure::file(&config.data_dir, why))
 }
@@ -115,7 +165,8 @@ fn drill(path: &Path, env: &Env) -> CommandResult {
     if !config.adapters(&Permits::default()).is_ok_and(|adapters| adapters.backups().is_some()) {
         let why =
             format!("{}: a drill restores a backup, and this agent has no store", path.display());
-        let help = "set `store` in [adapter.data], and restart the agent";
+        let help = "set `store` in [adapter.data], and restart the agent; `quorate drill recovery` \
+                    needs no store";
         return Err(Failure::local(LocalReason::ConfigInvalid, why).help(help));
     }
     let is_running = || match ask_standing(&config.data_dir) {

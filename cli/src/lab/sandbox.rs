@@ -25,8 +25,9 @@ use super::view::{self, View};
 /// The programs of util-linux, iproute2 and coreutils that a lab runs.
 pub(super) const TOOLS: [&str; 6] = ["unshare", "nsenter", "mount", "setsid", "ip", "timeout"];
 /// The mount point of the lab's file system. It exists everywhere, and hides nothing that a host sees.
-const BASE: &str = "/dev/shm";
-const DEVICES: [&str; 5] = ["/dev/full", "/dev/null", "/dev/random", "/dev/urandom", "/dev/zero"];
+pub(super) const BASE: &str = "/dev/shm";
+pub(super) const DEVICES: [&str; 5] =
+    ["/dev/full", "/dev/null", "/dev/random", "/dev/urandom", "/dev/zero"];
 /// The folders under `/lab` that all hosts have in common, with their mount options.
 const COMMON: [(&str, &str); 4] =
     [("backups", "bind"), ("shared", "bind"), ("bin", "bind,ro"), ("power", "bind,ro")];

@@ -35,8 +35,10 @@ impl View for DoctorPage {
             paper.heading("Expected recovery time, from the approval of a declaration");
             recovery.iter().for_each(|estimate| paper.line(recovery_line(estimate)));
         }
+        let is_untried = findings.iter().any(|it| it.not_tried && !it.ignored);
         let (tone, answer) = match verdict {
             Verdict::Ready => (Tone::Good, "Ready to recover"),
+            Verdict::Degraded if is_untried => (Tone::Warn, "Recovery not tried"),
             Verdict::Degraded => (Tone::Warn, "Ready to recover, with warnings"),
             Verdict::Unknown => (Tone::Warn, "Readiness unknown"),
             Verdict::NotReady => (Tone::Bad, "NOT ready to recover"),
@@ -56,6 +58,7 @@ fn draw_finding(paper: &mut Paper, finding: &Finding) {
     let (tone, word) = match finding.result {
         Outcome::Failed => (Tone::Bad, "FAILED     "),
         Outcome::Unknown => (Tone::Warn, "NOT CHECKED"),
+        Outcome::Warning if finding.not_tried => (Tone::Warn, "NOT TRIED  "),
         Outcome::Warning => (Tone::Warn, "WARNING    "),
         Outcome::Passed => (Tone::Good, "passed     "),
     };

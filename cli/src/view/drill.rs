@@ -8,12 +8,19 @@ use quorate_attest::drill::{DrillReport, Standing};
 use quorate_attest::id::Sentence;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::remediation::Kind;
+use quorate_node::drill::recovery::Outcome;
 use quorate_proto::pb::v1::Decision;
 use serde::Serialize;
 
 use super::{lasts, ms};
 use crate::output::time::{rfc3339, span};
 use crate::output::{Paper, Tone, View, items};
+
+impl View for Outcome {
+    fn draw(&self, paper: &mut Paper) {
+        paper.line(self);
+    }
+}
 
 /// A report whose signatures were verified.
 #[derive(Serialize)]

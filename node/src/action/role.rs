@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,6 +31,37 @@ pub struct Roles<'a> {
     pub starts: Option<&'a dyn Starts>,
     #[doc(hidden)]
     pub chain: Option<&'a dyn Chain>,
+    #[doc(hidden)]
+    pub rehearsal: Option<&'a dyn AloneSteps>,
+}
+
+/// The directories that a recovery writes.
+#[doc(hidden)]
+#[derive(Debug, Clone, Default)]
+pub struct Footprint {
+    /// Those with the member's data.
+    pub data: Vec<PathBuf>,
+    /// Further ones, as for its logs or settings.
+    pub other: Vec<PathBuf>,
+    /// The one for copies of the data.
+    pub copies: PathBuf,
+}
+
+/// The role of an adapter whose start alone can be rehearsed.
+///
+/// The steps change the data and ask for no permission, so only a sandbox may run them.
+#[doc(hidden)]
+#[async_trait]
+pub trait AloneSteps: Send + Sync + fmt::Debug {
+    /// Asks for the directories. It changes nothing.
+    async fn footprint(&self) -> Result<Footprint, String>;
+
+    /// Reads the stopped member and prepares its data. Returns its position, if the system can tell it.
+    async fn before_start(&self) -> Result<Option<u64>, String>;
+
+    /// Runs the remaining steps, and waits `within` that time until the member serves the data that was
+    /// at the position `kept`. Returns its new position.
+    async fn after_start(&self, kept: Option<u64>, within: Duration) -> Result<u64, String>;
 }
 
 /// An adapter's knowledge of the guarded cluster, which the agent and other adapters use.
@@ -125,6 +157,11 @@ pub trait Starts: Send + Sync + fmt::Debug {
     ///
     /// It may be repeated, also for a member that its service manager has started already.
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String>;
+
+    /// Updates the member's own list of members whenever another one rejoins, if the system needs that.
+    /// It runs for as long as the agent does.
+    #[doc(hidden)]
+    async fn keep_member_list(&self) {}
 }
 
 /// The role of an adapter that finds the faults which trigger playbooks.

@@ -6,6 +6,7 @@ mod cluster;
 mod failover;
 mod fence;
 mod reading;
+mod rights;
 
 use std::time::Duration;
 
@@ -13,12 +14,15 @@ use futures::future::OptionFuture;
 use quorate_attest::charter::Charter;
 use quorate_attest::id::AdapterName;
 use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
+use quorate_attest::watch::HostMode;
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection};
 
 use super::{Adapters, carrier_of};
 use crate::action::{
     Action, ConditionResult, Precondition, Preflight, PrepareRefused, measure_preflight, plan_of,
 };
+use crate::host::arming;
 use crate::host::launch::Launch;
 use crate::reading::Discard;
 use crate::systems;
@@ -43,10 +47,18 @@ pub(crate) struct Rehearsal<'a> {
 }
 
 impl Rehearsal<'_> {
-    /// Adds the checks `gate`, `restart`, `declare-dead`, `fence`, `failover`, `reading`, `disk-reading` and `adapter`.
+    /// Adds the checks `gate`, `rights`, `restart`, `declare-dead`, `fence`, `failover`, `reading`, `disk-reading` and `adapter`.
     pub(crate) async fn run(&self, inspection: &mut Inspection) {
+        inspection.checks.extend(self.unarmed());
+        if !self.is_armed() {
+            inspection.checks.extend(Box::pin(self.readings()).await);
+            return;
+        }
         inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
         inspection.checks.push(self.gate(inspection.declares).await);
+        inspection
+            .checks
+            .extend(Box::pin(self.unwritable()).await.into_iter().chain(self.netlink()));
         inspection.checks.extend(self.start_programs().await);
         inspection.checks.extend(super::unknown_adapter(self.system.as_str()).map(|fact| {
             HostCheck::warning("adapter", fact, "if restarts are enough, pass --ignore adapter")
@@ -78,6 +90,27 @@ impl Rehearsal<'_> {
                 format!("complete [adapter.{}], and restart the agent", self.system),
             ));
         }
+    }
+
+    pub(crate) fn is_armed(&self) -> bool {
+        arming::read(self.site.file) == HostMode::Armed
+    }
+
+    fn unarmed(&self) -> Option<HostCheck> {
+        if !self.is_armed() {
+            let arm = shell::quorate("system arm").option("--config", self.site.file.display());
+            let why = "this host is only watched, so its member cannot be restarted or recovered";
+            return Some(HostCheck::not_tried(
+                "gate",
+                why,
+                format!("run `sudo {arm}` on that host"),
+            ));
+        }
+        self.charter.is_watched(self.site.cluster).then(|| {
+            let fact =
+                "this host is armed, but the cluster is only watched, so it has no automation";
+            HostCheck::warning("charter", fact, "arm every host, and then run `quorate system arm`")
+        })
     }
 
     /// Foresees the rule `once-open`.

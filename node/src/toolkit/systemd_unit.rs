@@ -120,6 +120,17 @@ impl MemberUnit {
         self.ask("read", Box::pin(read)).await
     }
 
+    /// Returns the directories that systemd creates for each run, and removes after it.
+    pub(crate) async fn runtime_directories(&self) -> Vec<PathBuf> {
+        let read = async {
+            let bus = connect(&self.address).await?;
+            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
+            property::<Vec<String>>(&bus, &path, SERVICE, "RuntimeDirectory").await
+        };
+        let names = self.ask("read", Box::pin(read)).await.unwrap_or_default();
+        names.iter().map(|name| PathBuf::from("/run").join(name)).collect()
+    }
+
     /// Kills the unit's processes. If that fails, systemd's own stop timeout ends them.
     pub(crate) async fn kill(&self) {
         let all = (self.name.as_str(), "all", SIGKILL);

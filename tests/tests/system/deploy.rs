@@ -317,3 +317,8 @@ fn a_system_files_unit_gets_the_gate_and_its_agent_the_units_user() {
         assert!(rule.contains("\"store.service\"") && !rule.contains("etcd"), "{rule}");
     }
 }
+
+#[test]
+fn a_watching_agent_gets_the_gate_and_its_rights_only_while_it_is_armed() {
+    quorate_tests::manual::run_script(&["system/install_watching"], "", "2m");
+}

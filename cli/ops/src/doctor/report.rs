@@ -57,6 +57,7 @@ pub const CHECKS: &[&str] = &[
     "recovery-time",
     "restart",
     "restore",
+    "rights",
     "settlement",
     "signals",
     "sinks",

@@ -152,3 +152,15 @@ async fn a_restore_that_would_be_refused_is_found() {
 fn the_keys_of_a_busy_etcd_are_scanned_and_a_damaged_page_is_found() {
     manual::run_script(&["disaster/doctor/damaged_store"], "", "10m");
 }
+
+#[test]
+#[ignore = "needs root, jq and perl"]
+fn a_rehearsed_recovery_reaches_nothing_real_and_has_only_the_agents_rights() {
+    manual::run_script(&["disaster/system_file/site", "disaster/doctor/sandbox"], "", "10m");
+}
+
+#[test]
+#[ignore = "needs root, jq, etcd and etcdctl"]
+fn the_how_to_rehearses_the_recovery_of_a_running_etcd() {
+    manual::run_script(&["disaster/doctor/start_alone"], "", "10m");
+}

@@ -1,0 +1,219 @@
+//! The result of the last rehearsal of a start alone, in the file `rehearsal.state`.
+//!
+//! A result counts only while the start command and the files of settings that the rehearsal read
+//! are unchanged (*true-forecast*).
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use quorate_attest::id::Digest;
+use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
+use quorate_proto::pb::v1::HostCheck;
+use quorate_proto::{blocking, file};
+use serde::{Deserialize, Serialize};
+
+use crate::adapters::Adapters;
+use crate::config::Config;
+use crate::host::clock::Clock;
+use crate::host::durable;
+use crate::host::launch::Launch;
+use crate::host::place::{entries, resolved};
+use crate::toolkit::service::{MANAGERS, Manager, Service};
+
+const FILE: &str = "rehearsal.state";
+const FIRST_LINE: &str = "quorate-rehearsal-state/v1\n";
+const CHECK: &str = "declare-dead";
+/// The drop-ins that give an installed agent its rights.
+const DROP_INS: &str = "/etc/systemd/system/quorate-agent.service.d";
+pub(crate) const NO_STEPS: &str = "this agent's adapter has no start alone that can run on a copy";
+
+/// The result of a rehearsal, with its measurement or its cause.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "result", content = "message", rename_all = "kebab-case")]
+pub enum Outcome {
+    /// The copy has served alone.
+    Passed(String),
+    /// A step has failed, as it would in a recovery.
+    Failed(String),
+    /// The steps have not run, or their failure proves nothing.
+    NotTried(String),
+}
+
+impl fmt::Display for Outcome {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Passed(fact) => write!(out, "The rehearsal passed: {fact}"),
+            Self::Failed(why) => write!(out, "The rehearsal failed: {why}"),
+            Self::NotTried(why) => write!(out, "The recovery was not tried: {why}"),
+        }
+    }
+}
+
+#[derive(Debug, Serialize, Deserialize)]
+struct Record {
+    time: String,
+    outcome: Outcome,
+    /// The digest of the start command.
+    command: String,
+    /// The [`fingerprint`] of each file of settings.
+    files: BTreeMap<PathBuf, String>,
+}
+
+impl Record {
+    fn parse(text: &str) -> Option<Self> {
+        serde_json::from_str(text.strip_prefix(FIRST_LINE)?).ok()
+    }
+
+    fn check(&self, command: &str, drill: &str) -> HostCheck {
+        let time = &self.time;
+        let file = self.files.iter().find(|(path, was)| fingerprint(path) != **was);
+        let changed = file.map(|(path, _)| path.display().to_string());
+        let changed =
+            changed.or_else(|| (self.command != command).then(|| "the start command".into()));
+        if let Some(setting) = changed {
+            let why = format!("{setting} has changed since the rehearsal of {time}");
+            return HostCheck::not_tried(CHECK, &why, drill);
+        }
+        match &self.outcome {
+            Outcome::Passed(fact) => {
+                HostCheck::passed(CHECK, format!("the rehearsal of {time} passed: {fact}"))
+            }
+            Outcome::Failed(why) => {
+                let fact = format!("the rehearsal of {time} failed: {why}");
+                HostCheck::failed(CHECK, fact, format!("correct that, and {drill}"))
+            }
+            Outcome::NotTried(why) => HostCheck::not_tried(CHECK, why, drill),
+        }
+    }
+}
+
+/// Returns a digest of the owner, mode and contents of a file or directory. It is empty for a missing one.
+fn fingerprint(path: &Path) -> String {
+    let Ok(facts) = path.metadata() else { return String::new() };
+    let contents = if facts.is_dir() {
+        let names = BTreeSet::from_iter(entries(path).unwrap_or_default());
+        names.iter().flat_map(|name| [name.as_encoded_bytes(), b"/"].concat()).collect()
+    } else {
+        match facts.is_file().then(|| file::read(path, file::TEXT_BYTES_MAX)) {
+            // Certificates are renewed routinely, and have a check of their own.
+            Some(Ok(bytes)) if bytes.starts_with(b"-----BEGIN") => Vec::new(),
+            Some(Ok(bytes)) => bytes,
+            Some(Err(_)) | None => format!("{} {}", facts.len(), facts.mtime()).into_bytes(),
+        }
+    };
+    let rights = format!("{} {} {}\n", facts.uid(), facts.gid(), facts.mode());
+    Digest::of(&[rights.into_bytes(), contents].concat()).to_string()
+}
+
+/// Returns the member's manager and its own command, or the reason why no sandbox can start it.
+pub(crate) async fn start_of(
+    config: &Config,
+    adapters: &Adapters,
+) -> Result<(Manager, Launch), String> {
+    if !adapters.of(Kind::DeclareDead).is_ok_and(|it| it.roles().rehearsal.is_some()) {
+        return Err(NO_STEPS.to_owned());
+    }
+    let service = Service::leaving(config.remains());
+    let service = service.ok_or_else(|| format!("this agent lacks {MANAGERS}"))?;
+    if !matches!(service.manager, Manager::Commands(_)) {
+        let launch = service.launch().await?;
+        if launch.container().is_none() {
+            return Ok((service.manager, launch));
+        }
+    }
+    Err("a container engine or another manager starts the member, outside any sandbox".to_owned())
+}
+
+fn digest_of(manager: &Manager, launch: &Launch) -> String {
+    // A process inherits the agent's variables, some of which differ at every start.
+    let variables = launch.environment.iter().filter(|_| matches!(manager, Manager::Unit(_)));
+    let words = launch.command.iter().chain(variables.flat_map(|(name, value)| [name, value]));
+    let words: Vec<&[u8]> = words.map(|word| word.as_encoded_bytes()).collect();
+    Digest::of(&words.join(&0_u8)).to_string()
+}
+
+/// Stores the `outcome` of a rehearsal that has read these `files`.
+pub(crate) async fn record(
+    config: &Config,
+    adapters: &Adapters,
+    outcome: Outcome,
+    mut files: BTreeSet<PathBuf>,
+) -> Result<(), String> {
+    let (manager, launch) = start_of(config, adapters).await?;
+    files.extend([config.file.clone(), DROP_INS.into()]);
+    files.extend(launch.program().and_then(|program| launch.find(program)));
+    for (folder, kind) in [(file::parent(&config.file), "toml"), (Path::new(DROP_INS), "conf")] {
+        let paths = entries(folder).unwrap_or_default().into_iter().map(|name| folder.join(name));
+        files.extend(paths.filter(|path| path.extension().is_some_and(|it| it == kind)));
+    }
+    let record = Record {
+        time: Clock::system().now().utc().to_string(),
+        outcome,
+        command: digest_of(&manager, &launch),
+        files: files.iter().map(|path| (path.clone(), fingerprint(path))).collect(),
+    };
+    let json = serde_json::to_string(&record).map_err(|why| why.to_string())?;
+    let path = config.data_dir.join(FILE);
+    durable::replace(&path, format!("{FIRST_LINE}{json}\n").as_bytes())
+        .map_err(|why| format!("cannot write {}: {why}", path.display()))
+}
+
+/// Reports the last rehearsal to `quorate doctor`.
+pub(crate) async fn check(config: &Config, adapters: &Adapters) -> HostCheck {
+    let command = match start_of(config, adapters).await {
+        Ok((manager, launch)) => digest_of(&manager, &launch),
+        Err(why) => {
+            let fix =
+                "try `quorate declare-dead` on a staging cluster, and pass --ignore not-tried";
+            return HostCheck::not_tried(CHECK, &why, fix);
+        }
+    };
+    let (path, settings) = (config.data_dir.join(FILE), config.file.clone());
+    let checked = blocking::run(move || {
+        let drill =
+            shell::quorate("drill recovery").option("--config", resolved(&settings).display());
+        let drill = format!("run `sudo {drill}` on that host");
+        // A damaged record proves as little as a missing one, and has the same cure.
+        match Record::parse(&file::read_text(path, file::TEXT_BYTES_MAX).unwrap_or_default()) {
+            Some(record) => record.check(&command, &drill),
+            None => HostCheck::not_tried(CHECK, "no start alone was rehearsed on this host", drill),
+        }
+    });
+    checked
+        .await
+        .unwrap_or_else(|why| HostCheck::unknown(CHECK, why.to_string(), "read the agent's log"))
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::pb::v1::HostCheckResult;
+
+    use super::*;
+
+    #[test]
+    fn the_frozen_rehearsal_counts_until_a_setting_changes() {
+        let frozen = include_str!("../../tests/fixtures/rehearsal-state-1/rehearsal.state");
+        let mut record = Record::parse(frozen).unwrap();
+        assert_eq!(format!("{FIRST_LINE}{}\n", serde_json::to_string(&record).unwrap()), frozen);
+        assert!(record.check("other", "").fact.contains("the start command has changed"));
+
+        let folder = tempfile::tempdir().unwrap();
+        let at = |name| folder.path().join(name);
+        std::fs::write(at("member.conf"), "a").unwrap();
+        std::fs::write(at("member.pem"), "-----BEGIN a").unwrap();
+        for (name, text, result) in [
+            ("member.conf", "a", HostCheckResult::Passed),
+            ("member.pem", "-----BEGIN b", HostCheckResult::Passed),
+            ("member.conf", "b", HostCheckResult::Warning),
+            ("added.conf", "", HostCheckResult::Warning),
+        ] {
+            let read = ["", "member.conf", "member.pem"];
+            record.files = read.map(|name| (at(name), fingerprint(&at(name)))).into();
+            std::fs::write(at(name), text).unwrap();
+            assert_eq!(record.check(&record.command, "").result(), result, "{name}: {text}");
+        }
+    }
+}

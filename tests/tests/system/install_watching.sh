@@ -1,0 +1,37 @@
+# shellcheck shell=bash
+# Installs a watching agent into a staging directory, and then arms and disarms it.
+
+units=staged/etc/systemd/system
+rights=$units/quorate-agent.service.d/member.conf
+installer() { DESTDIR=$PWD/staged "$ROOT/deploy/systemd/install" "$@"; }
+only_watches() {
+    grep -qxF "ReadOnlyPaths=$expected" "$rights"
+    if grep -r '^ReadWritePaths' "${rights%/*}"; then exit 1; fi
+    [ -z "$(find staged -name quorate-gate.conf -o -name '*.rules')" ]
+}
+
+while IFS='|' read -r kind unit written expected; do
+    rm -rf staged folder
+    mkdir -p "$units" folder
+    printf '[Service]\nUser=etcd\nExecStart=/usr/bin/member\n' > "$units/$unit"
+    printf '[gate]\ndirectory = %s\n[adapter.systemd]\nunit = "%s"\n' "$written" "$unit" > folder/agent.toml
+    touch folder/watching
+    installer "$kind" folder
+    only_watches
+    for _ in 1 2; do
+        installer arm /etc/quorate/agent
+        [ "$(grep -F "$expected" "$rights")" = "ReadWritePaths=$expected" ]
+        grep -qx 'ExecStart=/usr/bin/quorate gate --config [^ ]* -- /usr/bin/member' "$units/$unit.d/quorate-gate.conf"
+        grep -q "\"$unit\"" staged/etc/polkit-1/rules.d/*
+    done
+    for _ in 1 2; do
+        installer disarm /etc/quorate/agent
+        only_watches
+    done
+done << 'END'
+etcd|etcd.service|"/srv/ana's data" # the "data"|"-/srv/ana's data"
+unit|store.service|'/srv/"100%"'|"-/srv/\"100%%\""
+unit|store.service|"/srv/a\\b\"'"|"-/srv/a\\b\"'"
+unit|store.service|'''/srv/"a"''''|"-/srv/\"a\"'"
+END
+refused 'is not the installed agent' installer arm folder
