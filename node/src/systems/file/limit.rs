@@ -1,11 +1,8 @@
 //! The tables `[limit.NAME]`: configurations that the file's recovery does not cover, with their checks.
 
-use std::path::Path;
 use std::time::Duration;
 
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult};
-use rustix::fs::{Access, AtFlags, CWD, accessat};
-use rustix::io::Errno;
 
 use super::adapter::FileAdapter;
 use super::cause::{check_name, clause};
@@ -69,18 +66,6 @@ pub(super) fn unchecked(why: &str) -> HostCheck {
     HostCheck::unknown(LIMIT, format!("a check of the system file gave no answer: {why}"), fix)
 }
 
-fn unwritable(directory: &Path) -> Option<HostCheck> {
-    let refused = accessat(CWD, directory, Access::WRITE_OK, AtFlags::EACCESS).err();
-    let why = refused.filter(|why| *why != Errno::NOENT)?;
-    let fix = if why == Errno::ROFS {
-        "run `sudo quorate-install arm /etc/quorate/agent`, which adds it to the agent's ReadWritePaths="
-    } else {
-        "let the agent's user write to that directory"
-    };
-    let fact = format!("a recovery writes to {}, but the agent cannot: {why}", directory.display());
-    Some(HostCheck::failed(LIMIT, fact, fix))
-}
-
 impl Installation {
     /// Checks the data directory, and the limits that are `wanted`.
     async fn check_limits(&self, values: &Values, wanted: fn(&Limit) -> bool) -> Vec<HostCheck> {
@@ -116,14 +101,7 @@ impl FileAdapter {
             Box::pin(self.here.directories(&values)),
             Box::pin(self.check_member_list())
         );
-        match directories {
-            // A local `doctor` has other rights than the agent, and an agent that only watches needs none.
-            Ok(all) if self.agent.data_dir().is_ok() && self.agent.is_armed() => {
-                found.extend(all.iter().filter_map(|directory| unwritable(directory)));
-            }
-            Ok(_) => {}
-            Err(why) => found.push(HostCheck::failed(LIMIT, why, EDIT)),
-        }
+        found.extend(directories.err().map(|why| HostCheck::failed(LIMIT, why, EDIT)));
         found.extend(list);
         found.extend(self.here.file.warnings.iter().map(|it| HostCheck::warning(LIMIT, it, EDIT)));
         found
