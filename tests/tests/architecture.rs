@@ -89,7 +89,7 @@ const SYSTEMS: &[(&str, &str)] = &[
     ("bitcoin", "bitcoin setban"),
     ("cometbft", "cometbft"),
     ("etcd", "etcd etcds etcdctl"),
-    ("file", "consul galera mongodb"),
+    ("file", "consul galera mongodb zookeeper"),
     ("ledger", "inferadb inferadbs"),
     ("neo", "neo"),
     ("nostr", "nostr nostream nip86"),

@@ -37,7 +37,7 @@ fn failure_of(name: &str, (right, wrong): (&str, &str), steps: &str) -> Value {
 
 #[test]
 fn each_file_is_accepted_by_init() {
-    for name in ["consul", "galera", "mongodb"] {
+    for name in ["consul", "galera", "mongodb", "zookeeper"] {
         let place = tempfile::tempdir().expect("a directory");
         let folder = place.path().join("prod");
         let init =
@@ -47,7 +47,8 @@ fn each_file_is_accepted_by_init() {
         let copy = std::fs::read_to_string(folder.join("agent-n1/system-file.toml"));
         let copy = copy.expect("the agent's copy");
         assert!(copy.replace("\n#+ ", "\n").starts_with(&shipped(name)), "{name}");
-        assert!(!copy.contains("\ndelete = "), "older agents refuse that key");
+        // Older agents refuse that key. They cannot run ZooKeeper's file at all.
+        assert!(name == "zookeeper" || !copy.contains("\ndelete = "), "{name}");
     }
 }
 
@@ -143,6 +144,21 @@ fn mongodb_passes_the_checks_and_random_histories() {
     passes("mongodb");
 }
 
+#[test]
+#[ignore = "needs Debian's zookeeper"]
+fn zookeeper_passes_the_checks_and_random_histories() {
+    passes("zookeeper");
+}
+
+/// The two new hosts can go on without the survivor only if both have the full server list.
+#[test]
+#[ignore = "needs Debian's zookeeper"]
+fn zookeeper_grows_back_on_new_hosts_and_then_spares_its_survivor() {
+    let (code, report) =
+        test(&["zookeeper", "--steps", "dedicated, lose n2 n3, recover, doctor, cut n1, serve"]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
+}
+
 /// With the old host as a fourth voter, two members would be no majority.
 #[test]
 #[ignore = "needs mongod, and mongosh or mongo"]
@@ -186,5 +202,5 @@ fn a_missing_step_of_the_start_alone_is_caught() {
 #[ignore = "needs MariaDB and Galera"]
 fn galera_with_a_stopped_position_that_is_always_1_is_caught() {
     let steps = "shared, lag n1, off n1 n2 n3, on, recover";
-    assert_eq!(failure_of("galera", (r"position=\2", "position=1"), steps), "position");
+    assert_eq!(failure_of("galera", ("position=$seqno", "position=1"), steps), "position");
 }

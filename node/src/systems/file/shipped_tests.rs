@@ -1,0 +1,206 @@
+//! Runs the commands of the shipped files, with FAKE programs.
+
+use std::path::Path;
+use std::process::{Command, Output};
+
+use super::reading::tests::read;
+use super::settings::Source;
+use super::{Script, SystemFile, Values, cause};
+
+/// Runs `script` on `data`, with the shell function `stub` in place of the system's program.
+fn run(script: &Script, stub: &str, values: Values, data: &Path) -> Output {
+    let values = values.with_data(&data.to_string_lossy());
+    let mut shell = Command::new("/bin/sh");
+    shell.arg("-c").arg(format!("{stub}\n{}", script.text()));
+    shell.envs(script.environment(&values)).output().unwrap()
+}
+
+/// A joining server writes its id only some time after its start.
+#[test]
+fn a_consul_server_participates_only_as_a_voter_that_has_an_entry_of_this_term() {
+    const CONSUL: &str = "consul() { echo 'leader_addr = a:8300'; echo 'latest_configuration = \
+        [{Suffrage:Voter ID:old Address:a:8300} {Suffrage:Nonvoter ID:new Address:b:8300}]'; \
+        echo last_log_term = 9; echo last_snapshot_term = 10; echo term = TERM; }";
+    let file = SystemFile::load("consul").unwrap();
+    let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
+    for (id, term, expected) in [
+        (None, "10", None),
+        (Some(""), "10", Some(false)),
+        (Some("new"), "10", Some(false)),
+        (Some("old"), "10", Some(true)),
+        (Some("old"), "11", Some(false)),
+    ] {
+        let data = tempfile::tempdir().unwrap();
+        if let Some(id) = id {
+            std::fs::write(data.path().join("node-id"), id).unwrap();
+        }
+        let fake = CONSUL.replace("TERM", term);
+        let output = run(script, &fake, Values::new("dc1", "n2"), data.path());
+        let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
+        assert_eq!(reading.participating, expected, "{id:?}");
+    }
+}
+
+#[test]
+fn an_unreadable_consul_disk_is_reported_with_its_cause() {
+    const CONSUL: &str = "consul() { echo 'T [ERROR] agent: Error creating agent: no id'; \
+        echo 'T [INFO]  agent: Exit code: code=1'; }";
+    let file = SystemFile::load("consul").unwrap();
+    let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
+    let data = tempfile::tempdir().unwrap();
+    std::fs::create_dir(data.path().join("raft")).unwrap();
+    std::fs::write(data.path().join("node-id"), "").unwrap();
+    let output = run(script, CONSUL, Values::new("dc1", "n2"), data.path());
+    assert!(!output.status.success());
+    assert!(String::from_utf8_lossy(&output.stderr).ends_with("Error creating agent: no id\n"));
+}
+
+/// The joiner's script removes `sst_in_progress` when it is stopped.
+#[test]
+fn a_galera_disk_without_a_uuid_or_in_a_transfer_has_no_position() {
+    const RECOVERY: &str = "galera_recovery() { echo --wsrep_start_position=7fec:49; }";
+    let file = SystemFile::load("galera").unwrap();
+    let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
+    for (state, is_copying, position) in [
+        (Some("uuid: 7fec\nseqno: -1\n"), false, Some(49)),
+        (Some("uuid: 7fec\nseqno: -1\n"), true, None),
+        (Some("uuid: 0000-0000\nseqno: -1\n"), false, None),
+        (Some(""), false, None),
+        (None, false, None),
+    ] {
+        let data = tempfile::tempdir().unwrap();
+        if let Some(state) = state {
+            std::fs::write(data.path().join("grastate.dat"), state).unwrap();
+        }
+        if is_copying {
+            std::fs::write(data.path().join("sst_in_progress"), "").unwrap();
+        }
+        let output = run(script, RECOVERY, Values::new("shop", "n1"), data.path());
+        let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
+        assert_eq!(reading.position, position, "{state:?}, copying: {is_copying}");
+    }
+}
+
+#[test]
+fn a_running_galera_member_is_durable_only_if_it_flushes_each_commit() {
+    let file = SystemFile::load("galera").unwrap();
+    let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
+    for (setting, copies) in [(0, 0), (1, 1), (2, 0), (3, 1)] {
+        let stub = format!("timeout() {{ printf 'innodb_flush_log_at_trx_commit\\t{setting}'; }}");
+        let output = run(script, &stub, Values::new("shop", "n1"), Path::new("/data"));
+        let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
+        assert_eq!(reading.copies, Some(copies), "{setting}");
+    }
+}
+
+#[test]
+fn flow_control_ends_a_galera_members_service_only_while_nothing_commits() {
+    let file = SystemFile::load("galera").unwrap();
+    let Source::Lines(script) = &file.read.running else { panic!("it has one command") };
+    for (later, is_slow, serving, cause) in [
+        (70, true, Some(false), Some("flow-control")),
+        (70, false, Some(false), None),
+        (71, true, None, None),
+    ] {
+        let stub = format!(
+            "sleep() {{ :; }}; timeout() {{ case $* in \
+             *processlist*) printf '%s\\t%s\\n' wsrep_last_committed 70 read_only OFF \
+             wsrep_cluster_status Primary wsrep_reject_queries NONE \
+             wsrep_flow_control_active true wsrep_flow_control_requested {is_slow};; \
+             *) printf 'wsrep_last_committed\\t{later}';; esac; }}"
+        );
+        let output = run(script, &stub, Values::new("shop", "n1"), Path::new("/data"));
+        let printed = String::from_utf8_lossy(&output.stdout);
+        let trouble = cause::printed_in(&printed, &file.causes, &Values::default());
+        assert_eq!(read(&printed).unwrap().serving, serving, "{printed}");
+        assert_eq!(trouble.as_ref().map(|it| it.cause.as_str()), cause);
+    }
+}
+
+#[test]
+fn a_galera_disk_is_durable_until_it_joins_a_cluster_after_its_clean_stop() {
+    const RECOVERY: &str = "galera_recovery() { echo --wsrep_start_position=7fec:49; }";
+    let file = SystemFile::load("galera").unwrap();
+    let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
+    for (saved, kept, has_view, copies) in [
+        (49, 4, false, Some(1)),
+        (-1, 49, false, Some(1)),
+        (-1, 49, true, None),
+        (-1, 4, false, None),
+    ] {
+        let data = tempfile::tempdir().unwrap();
+        let write = |name: &str, text: &str| std::fs::write(data.path().join(name), text);
+        write("grastate.dat", &format!("uuid: 7fec\nseqno:   {saved}\n")).unwrap();
+        write("clean_stop", &format!("seqno:   {kept}\n")).unwrap();
+        if has_view {
+            write("gvwstate.dat", "").unwrap();
+        }
+        let output = run(script, RECOVERY, Values::new("shop", "n1"), data.path());
+        let reading = read(&String::from_utf8_lossy(&output.stdout)).unwrap();
+        assert_eq!(reading.copies, copies, "{saved} {kept} {has_view}");
+    }
+}
+
+/// Returns the position that the shipped file `name` reads from the stopped member's `data`.
+fn stopped_position(name: &str, stub: &str, data: &Path) -> Option<u64> {
+    let file = SystemFile::load(name).unwrap();
+    let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
+    let output = run(script, stub, Values::new("shop", "n1"), data);
+    read(&String::from_utf8_lossy(&output.stdout)).unwrap().position
+}
+
+#[test]
+fn a_galera_position_may_be_followed_by_a_gtid() {
+    let data = tempfile::tempdir().unwrap();
+    std::fs::write(data.path().join("grastate.dat"), "uuid: 7fec\n").unwrap();
+    for (recovered, position) in [("7fec:23,7-1-22", Some(23)), ("7fec:-1,0-0-0", None), ("", None)]
+    {
+        let stub = format!("galera_recovery() {{ echo --wsrep_start_position={recovered}; }}");
+        assert_eq!(stopped_position("galera", &stub, data.path()), position, "{recovered}");
+    }
+}
+
+#[test]
+fn consul_has_data_in_either_of_its_log_stores() {
+    let script = SystemFile::load("consul").unwrap().has_data.unwrap();
+    for (name, has_data) in [("raft.db", true), ("wal/wal-meta.db", true), ("peers.info", false)] {
+        let data = tempfile::tempdir().unwrap();
+        std::fs::create_dir_all(data.path().join("raft/wal")).unwrap();
+        std::fs::write(data.path().join("raft").join(name), "").unwrap();
+        let output = run(&script, "", Values::new("dc1", "n1"), data.path());
+        assert_eq!(output.status.success(), has_data, "{name}");
+    }
+}
+
+#[test]
+fn a_zookeeper_position_counts_only_finished_records_and_snapshots() {
+    // This hides the host's own zoo.cfg.
+    const NO_SETTINGS: &str = "sed() { :; }";
+    let data = tempfile::tempdir().unwrap();
+    let folder = data.path().join("version-2");
+    std::fs::create_dir(&folder).unwrap();
+    let mut log = vec![0_u8; 16];
+    for (zxid, last_byte) in [(0x1_0000_0001_u64, b'B'), (0x1_0000_0002, 0)] {
+        log.extend([0; 8]);
+        log.extend(20_u32.to_be_bytes());
+        log.extend([0; 12]);
+        log.extend(zxid.to_be_bytes());
+        log.push(last_byte);
+    }
+    let steps: [(&str, &[u8], u64); 6] = [
+        ("currentEpoch", b"1", 0x1_0000_0000),
+        ("log.100000001", &log, 0x1_0000_0001),
+        ("log.100000003", &[0; 64], 0x1_0000_0001),
+        ("snapshot.100000009", b"unfinished", 0x1_0000_0001),
+        ("snapshot.100000007", b"\0\0\0\x01/", 0x1_0000_0007),
+        ("currentEpoch", b"2", 0x2_0000_0000),
+    ];
+    for (name, bytes, position) in steps {
+        std::fs::write(folder.join(name), bytes).unwrap();
+        assert_eq!(
+            stopped_position("zookeeper", NO_SETTINGS, data.path()),
+            Some(position),
+            "{name}"
+        );
+    }
+}
