@@ -19,6 +19,7 @@ mod logs;
 mod member;
 mod network;
 mod process;
+pub(crate) mod rehearsal;
 mod sandbox;
 mod subject;
 mod timers;

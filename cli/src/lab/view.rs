@@ -48,7 +48,7 @@ pub(super) struct Mount {
     pub path: PathBuf,
     pub is_read_only: bool,
     /// Looking into it would mount something, or wait for a server.
-    is_automatic: bool,
+    pub is_automatic: bool,
 }
 
 /// Reads the mounts of a process.

@@ -15,7 +15,7 @@ use crate::output::{Paper, Tone, View, items, wrap};
 /// The width at which a failure's lines are wrapped.
 const WIDTH: usize = 116;
 const NEVER_COVERED: [&str; 2] = [
-    "your hosts' own configuration, logins and rights: run `quorate doctor` on the deployment",
+    "your hosts' own configuration, logins and rights: run `quorate drill recovery` on each",
     "large data, the default timers, and writes that a power cut takes from a disk's cache",
 ];
 
