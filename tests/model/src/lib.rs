@@ -10,6 +10,7 @@
 //! * [`start`]: the first start and cold starts, after which the other members come back with their data.
 //! * [`data`]: emptied, rolled-back, foreign and unreadable disks. The product does not have these rules yet.
 //! * [`fence`]: fence devices that say "off" of a running host.
+//! * [`watch`]: hosts without a gate, their arming and disarming, and a declaration among them.
 //! * [`commit`]: a dBFT validator's Commit, the freeze before its restart, and the evidence that agents withhold.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
@@ -25,3 +26,4 @@ pub mod power;
 pub mod recovery;
 pub mod remediation;
 pub mod start;
+pub mod watch;

@@ -14,6 +14,7 @@ use quorate_model::power::{self, PowerOff};
 use quorate_model::recovery::{self, Recovery};
 use quorate_model::remediation::{self, Agents, Remediation};
 use quorate_model::start::{self, Starts};
+use quorate_model::watch::{self, Watching};
 use stateright::{Checker, HasDiscoveries, Model};
 
 /// Explores all there is; says how much that was.
@@ -109,6 +110,30 @@ fn removing_any_declaration_guard_breaks_a_guarantee() {
         (Guard::ConsumeFirst, "one-survivor"),
     ] {
         let model = Declaration { leaves: 3, without: Some(guard) };
+        assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+}
+
+#[test]
+fn a_watched_cluster_keeps_its_guarantees_in_every_order_of_events() {
+    explore("watch", Watching { without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_watched_clusters_breaks_a_guarantee() {
+    use watch::Guard;
+    for (guard, broken) in [
+        (Guard::GatedSurvivor, watch::GATED),
+        (Guard::GatedHold, watch::DEAD),
+        (Guard::AttestByCharter, watch::DEAD),
+        (Guard::AttestByReport, watch::DEAD),
+        (Guard::ReportFirst, watch::DEAD),
+        (Guard::TombstoneKeepsGate, watch::DEAD),
+        (Guard::HoldKeepsGate, watch::DEAD),
+        (Guard::OwnTurnSeen, watch::ONE_AT_A_TIME),
+        (Guard::TrueAttestation, watch::DEAD),
+    ] {
+        let model = Watching { without: Some(guard) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
     }
 }
