@@ -39,14 +39,17 @@ impl Env {
     }
 }
 
+/// Builds the runtime of one command.
+pub(crate) fn runtime() -> Result<tokio::runtime::Runtime, Failure> {
+    tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
+        Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
+    })
+}
+
 /// Runs a command until it completes or Ctrl-C. An interrupt does not cancel requests that were
 /// already sent.
 pub(crate) fn block_on(command: impl Future<Output = CommandResult>) -> CommandResult {
-    let runtime =
-        tokio::runtime::Builder::new_current_thread().enable_all().build().map_err(|error| {
-            Failure::local(LocalReason::FileFailed, format!("cannot start the runtime: {error}"))
-        })?;
-    runtime.block_on(async {
+    runtime()?.block_on(async {
         tokio::select! {
             // Poll the command first, because a watch prints its own message on Ctrl-C.
             biased;

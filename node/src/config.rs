@@ -4,6 +4,8 @@
 //! parsed here, once.
 
 mod include;
+#[doc(hidden)]
+pub mod managed;
 mod member;
 pub(crate) mod peer_statements;
 mod probe;
@@ -271,6 +273,7 @@ impl Config {
             None => adapters,
         };
         let adapters = adapters.with_addresses(&site);
+        adapters.agent().attach_config(file);
         Ok(adapters.judging_restarts().with_evidence(self.evidence.clone()))
     }
 

@@ -77,6 +77,8 @@ macro_rules! local_reasons {
 }
 
 local_reasons! {
+    ArmingRefused = "ARMING_REFUSED", Precondition,
+        "a host or cluster was not armed or disarmed; the message says why";
     BadArgument = "BAD_ARGUMENT", Usage, "a flag, an argument or a value is wrong";
     ChecklistOpen = "CHECKLIST_OPEN", Precondition,
         "a closing check did not pass automatically and was not signed off";

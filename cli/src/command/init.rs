@@ -5,7 +5,7 @@ mod input;
 pub(super) mod record;
 mod system;
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use clap::Args;
 use quorate_attest::id::NetworkName;
@@ -75,6 +75,10 @@ pub(crate) struct InitArgs {
     /// Operators, who sign charters and vote
     #[arg(long, value_delimiter = ',', default_value = "ana,ben,chen", value_name = "NAME,…")]
     operators: Vec<String>,
+    /// Only watch a running cluster: no gate, no action and no right to change a member, until
+    /// `quorate system arm`
+    #[arg(long)]
+    watch: bool,
     #[command(flatten)]
     guarded: Box<ClusterArgs>,
 }
@@ -167,9 +171,9 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> CommandResult {
             .collect(),
         playbooks: deployment.playbooks.iter().map(|pinned| pinned.file.clone()).collect(),
         shared_hosts: deployment.shared_hosts.iter().map(|(id, it)| format!("{id}={it}")).collect(),
-        recovery: is_complete.then_some(written.recovery),
+        recovery: (is_complete && !args.watch).then_some(written.recovery),
         warnings,
-        next_steps: next_steps(&args.dir, &deployment, args.guarded.system_file.as_deref()),
+        next_steps: next_steps(&args, &deployment),
         directory: args.dir,
     };
     env.printer.print(&view)?;
@@ -197,6 +201,9 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
         (false, true) => Vec::new(),
     };
     let mut policy = Policy::real(members.len());
+    if args.watch {
+        policy.watch_only();
+    }
     for member in members.iter().filter(|member| options.flags.is_full_node(&member.name)) {
         policy.add_enforcer(&member.name);
     }
@@ -217,8 +224,8 @@ fn deployment(args: &InitArgs) -> Result<Deployment, Failure> {
     })
 }
 
-fn next_steps(dir: &Path, deployment: &Deployment, file: Option<&SystemFile>) -> Vec<String> {
-    let dir = dir.display();
+fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
+    let (dir, file) = (args.dir.display(), args.guarded.system_file.as_deref());
     let command = |subcommand, role: &str, id: &dyn std::fmt::Display| {
         let config = format!("{dir}/{role}-{id}/{role}.toml");
         shell::quorate(subcommand).option("--config", config).to_string()
@@ -235,8 +242,8 @@ fn next_steps(dir: &Path, deployment: &Deployment, file: Option<&SystemFile>) ->
         let install = shell::command(["quorate-install", "unit", &format!("{dir}/agent-{name}")]);
         format!("{install} && systemctl enable --now quorate-agent  # as root on {name}")
     }));
-    let is_founded = file.is_some_and(SystemFile::needs_first_start);
-    let started = deployment.members.iter().filter(|_| !is_founded);
+    let is_founded = !args.watch && file.is_some_and(SystemFile::needs_first_start);
+    let started = deployment.members.iter().filter(|_| !is_founded && !args.watch);
     steps.extend(started.enumerate().filter_map(|(at, member)| {
         let start = command("agent start-member", "agent", &member.name);
         let Some(include) = &member.include else {
@@ -262,6 +269,7 @@ fn next_steps(dir: &Path, deployment: &Deployment, file: Option<&SystemFile>) ->
     let notes = system.into_iter().flat_map(|system| system.after_start);
     steps.extend(notes.map(|note| format!("# {note}")));
     steps.push("quorate status".to_owned());
+    steps.extend(args.watch.then(|| "quorate system arm --help  # when Quorate should act".into()));
     steps
 }
 

@@ -61,7 +61,7 @@ pub(crate) enum Command {
     Demo(demo::DemoArgs),
     /// Create a deployment: a charter, keys, and a directory per coordinator, agent and operator
     Init(init::InitArgs),
-    /// Start a guarded cluster, or test a system's disaster recovery
+    /// Arm or start a guarded cluster, or test a system's disaster recovery
     #[command(subcommand)]
     System(system::Verb),
     /// Add or replace coordinators, agents, operators and clusters, with keys made on their hosts

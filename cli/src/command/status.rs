@@ -110,6 +110,9 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> CommandResult 
     let status = Box::pin(page(session, status, env)).await;
     if args.watch.is_none() {
         env.printer.print(&status)?;
+        if env.printer.format() == Format::Table {
+            Box::pin(note_watched(session, env)).await;
+        }
     } else if env.printer.is_live() {
         let mut paper = env.printer.paper();
         status.draw(&mut paper);
@@ -121,6 +124,17 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> CommandResult 
         env.printer.event(&status)?;
     }
     Ok(worst(&status.readings))
+}
+
+/// Names the clusters in which nothing is repaired automatically.
+async fn note_watched(session: &Session, env: &Env) {
+    let Ok(charter) = session.charter().await else { return };
+    for line in charter.cluster.iter().filter(|line| charter.is_watched(&line.name)) {
+        let cluster = &line.name;
+        env.printer.explain(format!(
+            "Cluster {cluster} is only watched, so nothing is repaired; see `quorate system arm`."
+        ));
+    }
 }
 
 /// Returns the exit code of the worst verdict. A released coordinator gives none.

@@ -3,7 +3,7 @@
 use quorate_attest::charter::Charter;
 use quorate_attest::declaration::STAYS_OFF;
 use quorate_ops::proposal::bundle::Bundle;
-use quorate_ops::proposal::start_wait::attest_staying_off;
+use quorate_ops::proposal::start_wait::{attest_staying_off, attest_ungated};
 use quorate_proto::pb::v1::MemberPosition;
 use serde::Serialize;
 
@@ -87,6 +87,9 @@ impl BundleView {
             it.strip_suffix(STAYS_OFF)?.strip_suffix(" attest:")?.split(' ').nth(1)
         });
         lines.extend(attest_staying_off(&Vec::from_iter(staying.map(str::to_owned))));
+        let ungated =
+            self.params.iter().filter_map(|it| it.strip_prefix("ungated ")?.split(' ').next());
+        lines.extend(ungated.map(attest_ungated));
         let overrides = self.overrides.iter();
         lines.extend(overrides.map(|it| format!("You override {}: {}.", it.rule, it.reason)));
         lines

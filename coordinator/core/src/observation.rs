@@ -23,6 +23,7 @@ use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::shared::{Shared, SharedMap};
 use quorate_attest::signed::Signed;
 use quorate_attest::start::UNSTARTED_FACT;
+use quorate_attest::watch::{HOST_FACT, HostMode};
 
 use crate::message::outcome::Novelty;
 use crate::message::rejection::Rejection;
@@ -416,6 +417,11 @@ pub(crate) fn needs_no_restart(observe: &Observe, member: &MemberId) -> bool {
 /// Returns whether an observation says that the member does not participate.
 pub(crate) fn is_idle(observe: &Observe, member: &MemberId) -> bool {
     about(observe, IDLE_FACT, member).next().is_some()
+}
+
+/// Returns the mode that an observation gives the member's host.
+pub(crate) fn host_mode(observe: &Observe, member: &MemberId) -> Option<HostMode> {
+    about(observe, HOST_FACT, member).next()?.extra.as_ref()?.as_str().parse().ok()
 }
 
 fn digests<'a>(

@@ -9,6 +9,7 @@ use quorate_attest::id::{AdapterName, MemberId, Word};
 use quorate_attest::mutant;
 use quorate_attest::remediation::{Class, Kind};
 use quorate_attest::start::StartKind;
+use quorate_attest::watch::HostMode;
 
 use super::EvidenceCheck;
 use super::registry::is_capability;
@@ -80,9 +81,10 @@ impl Adapters {
         of_data.or_else(|| self.guarded.reader()).or_else(any)
     }
 
-    /// Returns the guarded system's reader that may write.
+    /// Returns the guarded system's reader that may write, unless this host is only watched.
     pub(crate) fn disk_opener(&self) -> Option<&dyn DiskOpener> {
-        self.guarded.reader()?.disk_opener()
+        let opener = self.guarded.reader()?.disk_opener();
+        opener.filter(|_| self.agent().host_mode() != HostMode::Watching)
     }
 
     /// Runs that reader for an operator's request, and returns whether it has a result. While this

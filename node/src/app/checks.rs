@@ -4,6 +4,7 @@ use std::fs::OpenOptions;
 use std::io;
 use std::path::{Path, PathBuf};
 
+use quorate_attest::watch::HostMode;
 use quorate_proto::file;
 
 use super::AgentError;
@@ -11,7 +12,7 @@ use crate::config::Config;
 use crate::execute::record::Records;
 use crate::gate::{GateState, NotKnown, used};
 use crate::host::place::resolved;
-use crate::host::{durable, held};
+use crate::host::{arming, durable, held};
 use crate::systems;
 use crate::voter::vote::Guard;
 
@@ -69,10 +70,16 @@ pub(super) fn permissions(config: &Config) -> Result<(), AgentError> {
     })
 }
 
+/// Returns whether the agent needs the right to change its member's data.
+fn is_armed(config: &Config) -> bool {
+    arming::read(&config.file) == HostMode::Armed
+}
+
 /// Neither fault is fatal: the agent can still vote, and restart its member.
 fn warn_of_member_directory(config: &Config) {
     let gate = config.gate.directory.as_deref();
     if let Some(directory) = gate
+        && is_armed(config)
         && let Err(why) = file::check_creatable(directory)
     {
         tracing::warn!(
@@ -99,7 +106,7 @@ fn warn_of_member_directory(config: &Config) {
 
 /// Returns the configured directories for forensic copies, each with its purpose.
 fn forensic_directories(config: &Config) -> impl Iterator<Item = (PathBuf, String)> {
-    systems::profiles().filter_map(move |system| {
+    systems::profiles().filter(move |_| is_armed(config)).filter_map(move |system| {
         let key = format!("{}.{}", system.name, system.forensic_key.as_ref()?);
         let path = file::parent(&config.file).join(system.forensic_dir(&config.adapter)?);
         Some((path, format!("forensic copies (adapter.{key})")))

@@ -25,6 +25,7 @@ use crate::action::{
     self, Action, Adapter, Armed, Carried, Execution, Measure, PrepareRefused, Prepared, Verdict,
     plan_of,
 };
+use crate::host::arming::NOT_ARMED;
 use crate::host::orphan::kill_orphans;
 use crate::host::{Contents, GateConfig, Place, patience};
 use crate::journal::{ArmedUndo, Phase};
@@ -77,6 +78,9 @@ impl Executor {
         else {
             return Err(waits("the charter no longer has this cluster"));
         };
+        if !self.adapters.agent().is_armed() {
+            return Err(PrepareError::Never(NOT_ARMED.to_owned()));
+        }
         // The voters usually have the same probe, but only the member's own agent can contradict it.
         if let Some(why) =
             self.adapters.agent().unreliable_probe(charter, &order.decision().proposal)

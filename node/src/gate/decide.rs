@@ -15,6 +15,7 @@ use quorate_attest::number::{DecisionNumber, FencingToken};
 use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
+use quorate_attest::watch::HostMode;
 use quorate_proto::hosts::WaitStatus;
 
 use super::ask::Agent;
@@ -27,6 +28,7 @@ use super::state::{GateState, Known, NotKnown};
 use super::wire::Answer;
 use super::{unsettled, used};
 use crate::config::Config;
+use crate::host::arming;
 use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
 use crate::host::hold::Hold;
@@ -181,6 +183,22 @@ impl Gate {
             || view.history().is_some_and(|log| log.tombstoned(cluster).contains(member))
     }
 
+    /// Returns whether every start passes unchecked, because the host is only watched. A gate that knows
+    /// of a hold, an isolation or a tombstone still refuses.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stands_aside(&self, config: &Config) -> bool {
+        arming::read(&config.file) == HostMode::Watching && !self.is_barred()
+    }
+
+    /// Returns the newest charter that this host has verified.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn newest_charter(&self) -> Charter {
+        let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
+        view.history().map_or(&self.charter.statement, History::charter).clone()
+    }
+
     /// Returns whether a decision holds the cluster's slot, by the state that the agent last wrote.
     #[must_use]
     pub fn is_slot_taken(&self) -> bool {
@@ -213,7 +231,7 @@ impl Gate {
             (&config.file, &config.data_dir),
             (&config.gate, charter),
         )
-        .map(Some)
+        .map(|start| Some(start.knowing(view.history())))
     }
 
     /// Decides once. After [`Start::Alone`] the caller must start the member at once; the decision

@@ -17,12 +17,14 @@ use quorate_proto::hosts::Wait;
 use quorate_proto::pb::v1::HostReport;
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::unix::OwnedWriteHalf;
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::disk::{open_for_gate, read_for_gate};
+use super::arming::participation;
+use super::disk::{open_for_gate, read_for_gate, read_stopped};
 use super::hold_requests::{HoldRequests, Holding};
 use super::judge::Who;
 use super::state::GateState;
@@ -31,6 +33,7 @@ use crate::action::Permits;
 use crate::action::permit::PermitState;
 use crate::adapters::Adapters;
 use crate::host::Boot;
+use crate::host::arming::NOT_ARMED;
 use crate::host::clock::Clock;
 use crate::host::identity::HostIdentity;
 use crate::journal::{JournalClosed, JournalError, JournalFault, JournalHandle};
@@ -323,7 +326,13 @@ async fn converse(
     flush: mpsc::Sender<Flush>,
 ) -> Result<(), GatekeeperHalt> {
     match tokio::time::timeout(CONVERSATION, talk(stream, &place, &flush)).await {
-        Ok(Ok(())) | Err(_) => Ok(()),
+        Ok(Ok(None)) | Err(_) => Ok(()),
+        Ok(Ok(Some(mut write))) => {
+            let read = Box::pin(read_stopped(&place.adapters, &place.context.who.cluster)).await;
+            let answer = read.map_or_else(|why| Answer::Failed { why }, |()| Answer::Ordinary);
+            let _gone = send(&mut write, &answer).await;
+            Ok(())
+        }
         Ok(Err(Disconnect::Gate(why))) => {
             tracing::debug!(%why, "a gate closed its connection");
             Ok(())
@@ -346,11 +355,18 @@ impl From<io::Error> for Disconnect {
     }
 }
 
+async fn send(write: &mut OwnedWriteHalf, answer: &Answer) -> io::Result<()> {
+    let mut line = serde_json::to_vec(answer).map_err(io::Error::other)?;
+    line.push(b'\n');
+    write.write_all(&line).await
+}
+
+/// Answers the questions. Returns the connection if it awaits the answer to [`Question::ReadStopped`].
 async fn talk(
     stream: UnixStream,
     place: &Place,
     flush: &mpsc::Sender<Flush>,
-) -> Result<(), Disconnect> {
+) -> Result<Option<OwnedWriteHalf>, Disconnect> {
     let context = &place.context;
     let peer = stream.peer_cred()?.uid();
     if peer != 0 && peer != rustix::process::geteuid().as_raw() {
@@ -363,7 +379,7 @@ async fn talk(
         let mut line = Vec::new();
         (&mut read).take(QUESTION_BYTES_MAX).read_until(b'\n', &mut line).await?;
         if line.is_empty() {
-            return Ok(());
+            return Ok(None);
         }
         let answer = match serde_json::from_slice(&line) {
             Ok(Question::Start { cluster, member }) => {
@@ -377,6 +393,11 @@ async fn talk(
             Ok(Question::OpenDisk) => {
                 open_for_gate(&place.adapters).await;
                 Answer::Ordinary
+            }
+            Ok(Question::ReadStopped) => return Ok(Some(write)),
+            Ok(Question::Participates) => participation(&place.adapters, &context.who.member),
+            Ok(Question::Hold { .. }) if !place.adapters.agent().is_armed() => {
+                Answer::Failed { why: NOT_ARMED.to_owned() }
             }
             Ok(Question::Hold { reason }) => {
                 place.hold_requests().hold(&reason).await.map_err(Disconnect::Halt)?
@@ -393,11 +414,9 @@ async fn talk(
             }
             Err(failure) => Answer::Failed { why: failure.to_string() },
         };
-        let mut line = serde_json::to_vec(&answer).map_err(io::Error::other)?;
-        line.push(b'\n');
-        write.write_all(&line).await?;
+        send(&mut write, &answer).await?;
     }
-    Ok(())
+    Ok(None)
 }
 
 /// Returns how the member may start, after writing all verified state to the file.

@@ -13,6 +13,7 @@
 //! process, verifies both, and needs no agent for a normal start. Its rules are pure:
 //! [`judge_start`] and [`judge_alone`].
 
+mod arming;
 mod ask;
 mod closed;
 mod decide;
@@ -31,6 +32,8 @@ pub(crate) mod used;
 mod wire;
 
 #[doc(hidden)]
+#[doc(hidden)]
+pub use self::arming::{ask_participation, ask_to_read_stopped};
 pub use self::ask::agent_process;
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
 #[doc(hidden)]

@@ -51,6 +51,10 @@ pub(super) enum Question {
     Disk,
     /// Run the reader that may write. The gate has released its lock.
     OpenDisk,
+    /// Read the stopped member's disk as for a declaration. Only this answer may outlast a conversation.
+    ReadStopped,
+    /// Does the member participate?
+    Participates,
     /// Keep the member stopped.
     Hold { reason: String },
     /// Exchange confirmations of shared hosts.

@@ -13,9 +13,11 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::ClusterReadings;
 use quorate_attest::reading::data::Era;
 use quorate_attest::remediation::Kind;
+use quorate_attest::watch::HostMode;
 use tokio::sync::watch;
 
 use super::own_health::OwnHealth;
+use crate::host::arming;
 use crate::host::confirmations::{Check, Confirmations, Unreliable};
 use crate::host::last_run::LastRun;
 use crate::log::trust::View;
@@ -27,6 +29,7 @@ use crate::reading::{ChainSight, Readings};
 pub(crate) struct AgentState {
     log: Arc<OnceLock<(watch::Receiver<View>, PathBuf)>>,
     readings: Arc<OnceLock<Readings>>,
+    config_file: Arc<OnceLock<PathBuf>>,
     chain: Arc<watch::Sender<ChainSight>>,
     unstarted: Arc<AtomicBool>,
     last_run: Arc<watch::Sender<LastRun>>,
@@ -45,6 +48,19 @@ const NOT_RUNNING: &str = "the agent is not running";
 impl AgentState {
     pub(crate) fn attach(&self, view: watch::Receiver<View>, data_dir: &Path) {
         self.log.get_or_init(|| (view, data_dir.to_owned()));
+    }
+
+    pub(crate) fn attach_config(&self, file: &Path) {
+        self.config_file.get_or_init(|| file.to_owned());
+    }
+
+    /// Returns this host's present mode, which changes while the agent runs.
+    pub(crate) fn host_mode(&self) -> HostMode {
+        self.config_file.get().map_or(HostMode::Armed, |file| arming::read(file))
+    }
+
+    pub(crate) fn is_armed(&self) -> bool {
+        self.host_mode() == HostMode::Armed
     }
 
     pub(crate) fn attach_readings(&self, readings: Readings) {

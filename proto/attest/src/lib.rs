@@ -89,6 +89,8 @@ pub mod text;
 pub mod tiles;
 mod version;
 pub mod vote;
+#[doc(hidden)]
+pub mod watch;
 mod word;
 #[doc(hidden)]
 pub mod wording;

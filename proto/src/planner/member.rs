@@ -10,6 +10,7 @@ use quorate_attest::reading::{
 };
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{STARTING_FACT, STOPPED_FACT};
+use quorate_attest::watch::{HOST_FACT, HostMode};
 use quorate_attest::wording::DiskProblem;
 
 use super::answers::Answers;
@@ -33,6 +34,8 @@ pub struct Member {
     /// Whether the member's agent is live, and has sent facts.
     pub(super) is_heard: bool,
     pub(super) is_starting: bool,
+    /// Whether the member's agent has last reported that its host is not armed.
+    pub(super) is_unarmed: bool,
     /// Whether the member has answered without participating for more than a moment.
     pub(super) stays_idle: bool,
     /// The last reading, however old.
@@ -119,6 +122,9 @@ impl Member {
             }),
             is_heard: status.agent_state() == AgentState::Live && facts().next().is_some(),
             is_starting: facts().any(|fact| fact.key == STARTING_FACT),
+            is_unarmed: says(HOST_FACT)
+                .and_then(|fact| fact.values.last())
+                .is_some_and(|mode| mode != HostMode::Armed.as_str()),
             stays_idle: is_idle(status, &answers.readings)
                 && (says(IDLE_FACT).is_some() || counts_unreported_idleness(answers)),
             note: note.cloned(),

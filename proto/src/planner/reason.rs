@@ -121,6 +121,10 @@ pub enum Reason {
     PrimaryLost,
     NeedsCopy { primary: MemberId, is_isolated: bool, is_held: bool },
 
+    // A watched host.
+    OnlyWatched,
+    RestartByHand,
+
     // A chain.
     ValidatorStopped { is_held: bool },
 }

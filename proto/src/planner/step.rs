@@ -44,6 +44,8 @@ pub enum Operation {
     Remove { member: MemberId, operators: Vec<String> },
     /// Withdraw the proposal with this id, as its proposer `operator`.
     Withdraw { proposal: String, operator: String },
+    /// Give a watched member's host its gate, and its agent the right to act.
+    Arm(MemberId),
     /// Start a member on its own data.
     StartMember(MemberId),
     /// Stop a member, and have its agent sign that.
@@ -113,6 +115,7 @@ impl Operation {
             | Self::Hold(member, _)
             | Self::Cure { member, .. }
             | Self::Repair(member)
+            | Self::Arm(member)
             | Self::Remove { member, .. }
             | Self::Restart(member, _)
             | Self::Enrol { member, .. }
@@ -153,6 +156,7 @@ impl Operation {
                 | Enrol { .. }
                 | Copy { .. }
                 | Self::Cure { .. }
+                | Self::Arm(_)
         ) {
             Place::MemberHost
         } else if matches!(self, Join { .. }) {

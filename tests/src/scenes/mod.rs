@@ -71,6 +71,7 @@ mod stops;
 mod truncated_facts;
 mod two_recoveries;
 mod vote_reversal;
+mod watched;
 mod whole_cluster;
 mod wrong_clocks;
 mod wrong_data;
@@ -187,6 +188,7 @@ pub const ALL: &[Scene] = &[
     scene("rolled-back", "a coordinator starts again after it has found its disk rolled back", rolled_back::play),
     scene("wiped-disk", "a coordinator's disk is wiped, and its key survives", joining::wiped_disk),
     scene("false-successor", "coordinators show `join` forged charters", joining::false_successor),
+    scene("watched", "a cluster without gates is to be restarted and declared dead", watched::play),
     scene("former-host", "a host is replaced or gets a new key, and returns", former_host::play),
     scene("old-majority", "two of three shared hosts return after a recovery", old_majority::play),
     scene("restored", "a backup lacks a failover, new keys or an incarnation", restored::play),

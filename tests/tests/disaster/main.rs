@@ -1,6 +1,7 @@
 //! Quorate's own disasters and maintenance, through the command line: lost quorums, backups, new
 //! members, certificates and charter changes.
 
+mod adopt;
 mod advice;
 mod backup;
 mod declare_dead;

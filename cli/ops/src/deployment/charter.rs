@@ -17,6 +17,9 @@ use serde::Serialize;
 use super::{Deployment, Patience};
 use crate::amendment::fleet;
 
+/// The entry of [`Policy::rules`] that [`Policy::watch_only`] adds.
+const WATCH_ONLY: &str = "watch-only";
+
 /// One budget: a burst, one more unit every `period_ms`, and a cooldown after each action.
 #[derive(Debug, Clone, Copy)]
 pub struct Budget {
@@ -79,6 +82,12 @@ impl Policy {
                 (VERSION_RULE, Version::LATEST.to_string()),
             ],
         }
+    }
+
+    /// Makes the deployment's cluster a watched one.
+    #[doc(hidden)]
+    pub fn watch_only(&mut self) {
+        self.rules.push((WATCH_ONLY, String::new()));
     }
 
     /// Makes one of the deployment's members an enforcer, which applies bans and does not vote.
@@ -171,6 +180,9 @@ pub(crate) fn first(
     for (_, member) in deployment.policy.rules.iter().filter(|(rule, _)| *rule == ENFORCER_ROLE) {
         charter.set_enforcer(&deployment.cluster, &member.parse()?)?;
     }
+    if deployment.policy.rules.iter().any(|(rule, _)| *rule == WATCH_ONLY) {
+        charter.set_watched(&deployment.cluster, true);
+    }
     fit_defaults(&mut charter, &deployment.cluster)?;
     Ok(charter)
 }
@@ -257,7 +269,7 @@ fn numbers(policy: &Policy) -> Result<super::Numbers, IdError> {
     let rules = policy
         .rules
         .iter()
-        .filter(|(rule, _)| *rule != ENFORCER_ROLE)
+        .filter(|(rule, _)| ![ENFORCER_ROLE, WATCH_ONLY].contains(rule))
         .map(|(rule, value)| {
             Ok(RuleLine { scope: Scope::All, rule: rule.parse()?, value: value.parse()? })
         })

@@ -13,6 +13,7 @@ use quorate_attest::key::{KeyType, NoteSigner};
 use quorate_attest::number::Incarnation;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
+use quorate_attest::watch::HostMode;
 use quorate_node::config::journal_path;
 use quorate_node::journal::{Journal, Owner};
 use quorate_proto::authority::{Authority, VALIDITY_DEFAULT};
@@ -131,6 +132,9 @@ impl Writer<'_> {
             enrol(&data, name, self.deployment.cluster.clone())?;
             let text = config::agent(self.deployment, member);
             self.file(&format!("{folder}/agent.toml"), text.as_bytes())?;
+            if charter.is_watched(&self.deployment.cluster) {
+                self.file(&format!("{folder}/{}", HostMode::Watching), b"")?;
+            }
             if let Some(include) = &member.include {
                 self.file(&format!("{folder}/{}", include.file), include.text.as_bytes())?;
                 if let Some(script) = &include.setup {

@@ -12,6 +12,7 @@ use quorate_attest::id::CharterId;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::mutant;
 use quorate_attest::signed::Signed;
+use quorate_attest::watch::HostMode;
 use quorate_coordinator::Coordinator;
 use quorate_node::Agent;
 use quorate_node::config::journal_path;
@@ -150,6 +151,9 @@ impl<'a> Folder<'a> {
         }
         write(&key_file::vkey_path(&key_path), &format!("{}\n", self.key))?;
         write(&self.path.join("charter.leaf"), &grant.charter)?;
+        if charter.agent(self.key.name()).is_some_and(|line| charter.is_watched(&line.cluster)) {
+            write(&self.path.join(HostMode::Watching.as_str()), "")?;
+        }
         for (name, text) in &self.part.files {
             let path = if name == self.main { unfinished.clone() } else { self.path.join(name) };
             write(&path, text)?;

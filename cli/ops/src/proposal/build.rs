@@ -9,6 +9,7 @@ use quorate_attest::id::{ClusterId, Digest, IncidentId, KeyName, Sentence, Word}
 use quorate_attest::proposal::{Param, Proposal, TTL_PARAM};
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
+use quorate_attest::watch::{attestation, kept_out};
 use quorate_node::detect::Agreement;
 use quorate_node::plan::plan;
 use quorate_node::voter::executors::Roster;
@@ -58,10 +59,22 @@ impl Draft {
 const EXPIRES: Duration = Duration::from_secs(600);
 
 /// Completes a draft with the origin, epoch, charter, executors and plan. Every agent computes the
-/// same plan.
-pub fn open_draft(draft: Draft, charter: &Charter, proposer: KeyName) -> Result<Proposal, Failure> {
+/// same plan. In a watched cluster, the proposal also attests the hosts that no gate may keep out.
+pub fn open_draft(
+    mut draft: Draft,
+    charter: &Charter,
+    proposer: KeyName,
+) -> Result<Proposal, Failure> {
     let cluster =
         charter.cluster(&draft.cluster).ok_or_else(|| unknown(charter, &draft.cluster))?;
+    if charter.is_watched(&draft.cluster) {
+        for member in kept_out(draft.kind, &draft.target, &draft.params) {
+            let param = attestation(&member);
+            if !draft.params.contains(&param) {
+                draft.params.push(param);
+            }
+        }
+    }
     let plan = plan(&cluster.adapter, draft.kind, &draft.target, &draft.params);
     let mut params = draft.params.clone();
     params.extend(plan.rollback_param());

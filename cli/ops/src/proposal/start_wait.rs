@@ -29,6 +29,16 @@ pub fn attest_staying_off(hosts: &[String]) -> Vec<String> {
     ]
 }
 
+/// Returns the sentence that every signer of the attestation for the ungated `member` reads.
+#[doc(hidden)]
+pub fn attest_ungated(member: &str) -> String {
+    format!(
+        "You attest that {member} does not start again, even AFTER the recovery, until its host is \
+         armed or its data is wiped. That host may have no gate, so a boot can bring the old \
+         cluster back."
+    )
+}
+
 /// Says whether the survivor of a declaration waits, and why; `None` for other proposals.
 pub fn describe(charter: &Charter, proposal: &Proposal) -> Option<String> {
     if !Declaration::declares(proposal) {

@@ -10,6 +10,7 @@ use super::report::Obstacle;
 use super::roster::Reports;
 use crate::clock;
 use crate::failure::Failure;
+use crate::files::AGENT_CONFIG;
 use crate::proposal::bundle::Bundle;
 use crate::proposal::overrides::INTERVAL;
 
@@ -72,6 +73,10 @@ pub(super) fn lift(
             Some(_) => "this plan overrides it, but the charter's waits may outlast an override; \
                         `quorate proposal show` then prints the next step"
                 .to_owned(),
+            None if rule == "watched" => format!(
+                "before the plan is applied, run `quorate system arm --config {AGENT_CONFIG} \
+                 --no-restart` as root on the host of {survivor}, unless that host is armed already"
+            ),
             None => "it is not overridden; after `recover verify`, `quorate proposal show` prints \
                      the next step"
                 .to_owned(),

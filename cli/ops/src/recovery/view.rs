@@ -141,6 +141,8 @@ pub enum Action {
     Remove,
     /// Withdraw a proposal whose preflight keeps failing.
     Withdraw,
+    /// Arm a host that is only watched.
+    Arm,
 }
 
 /// One command, and when to run it.
@@ -223,6 +225,7 @@ impl Action {
             Operation::Cure { .. } => Self::Cure,
             Operation::Remove { .. } => Self::Remove,
             Operation::Withdraw { .. } => Self::Withdraw,
+            Operation::Arm(_) => Self::Arm,
             Operation::Upgrade => Self::Upgrade,
             Operation::Collect => Self::Collect,
             Operation::Release(_) => Self::Release,

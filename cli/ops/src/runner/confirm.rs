@@ -10,11 +10,12 @@
 use quorate_attest::declaration::{Declaration, How};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
+use quorate_attest::watch::UNGATED_PARAM;
 
 use super::console::Console;
 use crate::failure::{Failure, LocalReason};
 use crate::proposal::former;
-use crate::proposal::start_wait::attest_staying_off;
+use crate::proposal::start_wait::{attest_staying_off, attest_ungated};
 
 /// The flag `--confirm`, if it is given, with the name that may follow it.
 pub type Confirm = Option<Option<String>>;
@@ -192,6 +193,9 @@ pub fn warn_of_attestations(proposal: &Proposal, console: &dyn Console) {
     }
     for line in attest_staying_off(&former::staying_off(proposal)) {
         console.explain(&line);
+    }
+    for param in proposal.params(UNGATED_PARAM) {
+        console.say(&attest_ungated(param.value.as_str()));
     }
 }
 

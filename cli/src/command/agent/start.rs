@@ -208,7 +208,7 @@ async fn await_gate<F: Future<Output = bool>>(
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?
         .before(launch_of(config));
     let (mut waiter, mut data_refused) = (Waiter::new(&gate, env), None::<Instant>);
-    while !runs().await {
+    while !gate.stands_aside(config) && !runs().await {
         let has_time = args.wait_for_permit.is_none() || waiter.is_young();
         let status = gate.check_hosts();
         if has_time && waiter.awaits_hosts(&gate, &status) {

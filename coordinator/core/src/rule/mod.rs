@@ -41,6 +41,7 @@
 //! | `survivor-known` | | a survivor that joined later, until an older member's agent has reported it |
 //! | `veto-window` | | a decision before its class's veto span is over |
 //! | `view-forward` | | forcing a view that is not ahead of every reported one |
+//! | `watched` | | automation in a watched cluster; an action on a host that is not armed, or that relies on its gate (version 4) |
 
 mod abandon_wait;
 mod addresses;
@@ -77,6 +78,7 @@ mod survivor_known;
 mod veto_window;
 mod view_forward;
 mod voting_power;
+mod watched;
 
 pub(crate) use context::{Context, ProposalProgress};
 pub(crate) use executor_silent::is_silent;
@@ -119,6 +121,7 @@ impl Denial {
 
 /// All rules in display order, starting with those that need an operator.
 const RULES: &[Rule] = &[
+    ("watched", watched::check),
     ("fail-closed", fail_closed::check),
     ("once-open", once_open::check),
     ("one-survivor", one_survivor::check),
@@ -161,8 +164,15 @@ const ON_FACTS: &[&str] = &[
 
 /// The rules checked when a proposal is opened: neither time nor an operator changes their result,
 /// or the proposal itself cites their facts.
-const AT_OPENING: &[&str] =
-    &["cluster-start", "fail-closed", "former-hosts", "left-alone", "stop-proven", "view-forward"];
+const AT_OPENING: &[&str] = &[
+    "cluster-start",
+    "fail-closed",
+    "former-hosts",
+    "left-alone",
+    "stop-proven",
+    "view-forward",
+    "watched",
+];
 
 /// Returns the refusals of all rules that are not overridden.
 pub(crate) fn refusals(context: &Context<'_>) -> Vec<Rejection> {
@@ -216,10 +226,10 @@ pub(crate) fn rule_name(name: &'static str) -> quorate_attest::id::RuleName {
     name.parse().expect("a rule's name is a label")
 }
 
-/// Returns how a rule can be lifted. The veto window, the abandon wait and a settlement cannot be.
+/// Returns how a rule can be lifted. Those that are named here cannot be.
 pub(crate) fn lift(name: &'static str) -> Lift {
     match name {
-        "veto-window" | "abandon-wait" | "settlement" => Lift::Nothing,
+        "veto-window" | "abandon-wait" | "settlement" | "watched" => Lift::Nothing,
         other => match Override::operators_needed(&rule_name(other)) {
             Some(operators) => Lift::Override(operators),
             None => Lift::Nothing,

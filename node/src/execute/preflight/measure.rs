@@ -27,6 +27,7 @@ use crate::adapters::Adapters;
 use crate::execute::hosts_off::ask_about_attested;
 use crate::execute::versions::Versions;
 use crate::gate::disk::restart_condition;
+use crate::host::arming::NOT_ARMED;
 use crate::offline::Statements;
 use crate::reading::{Discard, Forecast, Readings};
 use crate::systems;
@@ -118,6 +119,9 @@ impl Measurer {
         purpose: Purpose,
     ) -> Result<action::Preflight, Check> {
         let refused = |why: String| Check::new(CheckResult::Failed, REQUEST_CHECK, &why);
+        if !self.adapters.agent().is_armed() {
+            return Err(Check::new(CheckResult::Unknown, "armed", NOT_ARMED));
+        }
         let line = charter.cluster(&proposal.cluster);
         let line = line.ok_or_else(|| refused("the charter has no such cluster".to_owned()))?;
         let action = Action::of(proposal);

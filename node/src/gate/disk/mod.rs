@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 use quorate_attest::mutant;
 use quorate_attest::reading::data::{DiskClass, Replication, Start};
 
-pub(super) use self::read::{open_for_gate, read_for_gate};
+pub(super) use self::read::{READ_STOPPED_MAX, open_for_gate, read_for_gate, read_stopped};
 pub(super) use self::report::DiskReport;
 pub use self::report::{Awaited, WrongData};
 pub use self::restart::refuses_restart;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::id::ClusterId;
 use quorate_attest::reading::Reading;
-use quorate_attest::reading::data::Replication;
+use quorate_attest::reading::data::{Replication, Start};
 use quorate_attest::wording::DiskProblem;
 use tokio::time::timeout;
 
@@ -24,6 +24,10 @@ pub(super) const READ_MAX: Duration = Duration::from_secs(3);
 const ANSWER_MAX: Duration = Duration::from_secs(1);
 /// The longest wait of a new agent for the coordinators' memory of its member.
 const HEAR_MAX: Duration = Duration::from_secs(2);
+/// The longest reading of a member that was stopped for arming.
+pub(in crate::gate) const READ_STOPPED_MAX: Duration = Duration::from_secs(600);
+/// The time that the files of such a member get to stop changing.
+const SETTLE_MAX: Duration = Duration::from_secs(15);
 const POLL: Duration = Duration::from_millis(50);
 
 /// Reads and classifies the disk in the running agent.
@@ -58,6 +62,38 @@ pub(in crate::gate) async fn open_for_gate(adapters: &Adapters) {
         }
     });
     drop(timeout(READ_MAX, opening).await);
+}
+
+/// Reads a member that has just been stopped, also with the reader that may write. The member was
+/// healthy, so a disk that seems unreadable or wrong shows a fault in the agent's settings or rights.
+pub(in crate::gate) async fn read_stopped(
+    adapters: &Adapters,
+    cluster: &ClusterId,
+) -> Result<(), String> {
+    let Some(reader) = adapters.reader() else { return Ok(()) };
+    let read = async {
+        let wait = Wait::at_most(SETTLE_MAX, ANSWER_MAX);
+        loop {
+            adapters.open_disk().await;
+            let disk = reader.read_disk(READ_STOPPED_MAX).await;
+            let problem = disk.as_ref().err().and_then(|why| DiskProblem::decode(why));
+            let is_early = matches!(problem, Some(DiskProblem::Pending | DiskProblem::InUse));
+            if !(is_early && wait.again().await) {
+                return (disk, problem);
+            }
+        }
+    };
+    let late = |_| format!("the reading took more than {} s", READ_STOPPED_MAX.as_secs());
+    let (disk, problem) = timeout(READ_STOPPED_MAX, read).await.map_err(late)?;
+    if problem == Some(DiskProblem::Unsupported) {
+        return Ok(());
+    }
+    let disk = Ok(disk?);
+    let (data_dir, cluster) = (adapters.agent().data_dir()?.to_owned(), cluster.clone());
+    let classified = quorate_proto::blocking::run(move || classify(&data_dir, &cluster, &disk));
+    let report = classified.await.map_err(|why| why.to_string())?;
+    let is_wrong = !matches!(report.start, Start::Allowed | Start::Decided);
+    report.fact.filter(|_| is_wrong).map_or(Ok(()), Err)
 }
 
 /// Reads and classifies the disk in the gate's own process. This call blocks.

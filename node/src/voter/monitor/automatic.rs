@@ -134,6 +134,7 @@ impl Monitor {
     pub(super) fn may_open<'v>(&self, view: &'v View, now: LogTime) -> Option<&'v History> {
         let history = view.history()?;
         let silent = self.automation == Automation::Off
+            || history.charter().is_watched(&self.cluster)
             || view.alarm().is_some()
             || !view.differences().is_empty()
             || history.paused(&self.cluster, now).is_some();

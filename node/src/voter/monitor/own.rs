@@ -7,6 +7,7 @@ use quorate_attest::memory::UNSETTLED_FACT;
 use quorate_attest::reading::IDLE_FACT;
 use quorate_attest::remediation::Kind;
 use quorate_attest::start::{STOPPED_BY_HAND_FACT, UNSTARTED_FACT};
+use quorate_attest::watch::{HOST_FACT, HostMode};
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside, candidates};
@@ -80,6 +81,10 @@ impl Monitor {
                 facts.extend(format!("{UNSETTLED_FACT} {open}").parse::<Fact>().ok());
             }
             facts.extend(self.recovery_facts(history));
+            let mode = self.adapters.agent().host_mode();
+            if mode != HostMode::Armed || history.charter().is_watched(&self.cluster) {
+                facts.extend(format!("{HOST_FACT} {} {mode}", self.member).parse::<Fact>().ok());
+            }
             // Nothing is decided for a silent agent, so one without probes still reports.
             if facts.is_empty() && history.charter().is_v2() {
                 facts.extend(format!("agent {} running", self.member).parse::<Fact>().ok());

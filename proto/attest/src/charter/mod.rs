@@ -20,6 +20,7 @@ mod settlement;
 mod timing;
 mod validate;
 mod version;
+mod watched;
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;

@@ -12,6 +12,7 @@ mod refused;
 mod regrow;
 mod second_choice;
 mod start;
+mod watched;
 mod wrong_data;
 
 use quorate_attest::wording::FirstStep;
@@ -89,9 +90,10 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     if !plan.is_outage {
         plan.steps.extend(state.alignment());
     }
+    state.fit_to_watching(&mut plan.steps);
     if !state.answers.has_leader {
         plan.steps.retain(|step| {
-            matches!(step.reason, Reason::Cure { .. } | Reason::Runs)
+            matches!(step.reason, Reason::Cure { .. } | Reason::Runs | Reason::OnlyWatched)
                 || matches!(step.operation, Operation::StartMember(_) | Operation::RunAgent(_))
                 || matches!(step.reason, Reason::RunsOnWrongData(_) | Reason::WrongDisk { .. })
         });

@@ -18,8 +18,14 @@ impl ClusterState {
         if let Some(plan) = self.only_member_down() {
             return Some(plan);
         }
-        let missing = self
+        let mut missing = self
             .select(|member| (member.is_missing() || member.is_joining) && !self.has_left(member));
+        // A probe can fail while the only voter takes writes. Any step for it would cause an outage.
+        if let [only] = self.voters()[..]
+            && self.takes_writes()
+        {
+            missing.retain(|member| member.id != only.id);
+        }
         let idle = if self.takes_writes() { self.idle_members() } else { Vec::new() };
         if missing.is_empty() && idle.is_empty() {
             return None;

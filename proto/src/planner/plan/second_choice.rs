@@ -83,7 +83,7 @@ impl ClusterState {
     /// Returns the plan if the cluster's only voter is down. A tombstoned member could take its place.
     pub(super) fn only_member_down(&self) -> Option<RecoveryPlan> {
         let [only] = self.voters()[..] else { return None };
-        if !only.is_failing() || self.answers.system.reseats {
+        if !only.is_failing() || self.takes_writes() || self.answers.system.reseats {
             return None;
         }
         let mut steps = Vec::new();

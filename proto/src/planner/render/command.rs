@@ -87,6 +87,7 @@ impl Renderer {
                 let withdraw = quorate("proposal withdraw").argument(short(proposal));
                 self.signed_by(withdraw.option("--reason", "its preflight fails"), operator)
             }
+            Operation::Arm(_) => on_host("system arm").flag("--no-restart"),
             Operation::StartMember(_) => on_host("agent start-member"),
             Operation::Hold(_, symptom) => {
                 on_host("agent hold").option("--reason", symptom).flag("--wait")

@@ -196,6 +196,15 @@ impl Renderer {
             Reason::StoppedByHand => {
                 format!("{name} was stopped by hand. When that work is done, start it on its host:")
             }
+            Reason::OnlyWatched => format!(
+                "Quorate only watches {name}, and cannot act on it. Follow the system's own \
+                 procedure, or arm the host of {name}, which stops and starts nothing. Run this \
+                 there as root, and then look again:"
+            ),
+            Reason::RestartByHand => format!(
+                "Quorate only watches {name}. If {name} hangs or stays out of the cluster, restart \
+                 it with its service manager. Then look again:"
+            ),
             Reason::Unguarded => format!(
                 "The system has a member that the charter lacks, so no agent guards it. To add it \
                  as {name}, run this on its host, and then the commands that it prints:"

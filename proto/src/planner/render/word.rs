@@ -8,6 +8,7 @@ impl Operation {
     pub const fn word(&self) -> &'static str {
         match self {
             Self::StartMember(..) => "start-member",
+            Self::Arm(..) => "arm",
             Self::Cure { .. } => "cure",
             Self::Repair(..) => "repair",
             Self::Remove { .. } => "remove",

@@ -6,6 +6,7 @@
 //! | `n2 WORDS`, `all WORDS` | more words for one member, or for each |
 //! | `system ADAPTER`, `rules N`, `bft` | the charter; by default, a system that declares, under version 3 |
 //! | `recovery WORDS` | the agents' fact of that name: `first`, `cold`, `declare`, `has-run` |
+//! | `watching MEMBERS` | the members whose hosts are not armed |
 //! | `verdict STATE [CAUSE]` | the coordinator's verdict; by default none, as from an older one |
 //! | `proposal ID KIND TARGET [start] [signed] [approved] [held-up] [refused] [unreported] [running] [survivor=MEMBER] [fenced=MEMBER] [lacks=OPERATOR]...` | oldest first |
 //! | `slot KIND TARGET [stuck] [rebooted] [awaits=MEMBER]` | the decision in the slot |
@@ -122,6 +123,9 @@ impl Scene {
             }
             ["hosts-wait"] => {
                 "quorate hosts permit".clone_into(&mut answers.verdict.as_mut().unwrap().command)
+            }
+            ["watching", ref members @ ..] => {
+                answers.facts.extend(members.iter().map(|it| fact(it, "host", &[it, "watching"])));
             }
             ["keys"] => self.has_keys = true,
             ["no-leader"] => answers.has_leader = false,

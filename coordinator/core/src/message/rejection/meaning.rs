@@ -228,6 +228,20 @@ impl RuleRefused {
         self.facts.iter().map(readable).collect()
     }
 
+    fn arm_or_attest(&self) -> Option<String> {
+        if let Some(who) = self.fact("unarmed") {
+            return Some(format!(
+                "quorate system arm --config /etc/quorate/agent/agent.toml, as root on the host of \
+                 {who}; in an outage, add --no-restart"
+            ));
+        }
+        let who = self.fact("unattested")?;
+        Some(format!(
+            "make sure that {who} stays off until its host is armed or its data is wiped, and \
+             propose it again with --param 'ungated={who} attest:off-until-armed'"
+        ))
+    }
+
     fn remedy(&self) -> Option<Remedy> {
         if self.rule.as_str() == CLOSING_RULE {
             let close = shell::quorate("incident close").argument(self.fact("incident")?);
@@ -250,6 +264,7 @@ impl RuleRefused {
                 shell::quorate("system start").option("--cluster", &self.cluster).into()
             }
             "peer-minimum" => self.more_peers(proposal)?,
+            "watched" => self.arm_or_attest()?,
             "stop-proven" => self.stop_or_attest(),
             "executor-silent" => {
                 let who = self.fact("who").unwrap_or("the executor");

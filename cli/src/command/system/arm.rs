@@ -1,0 +1,244 @@
+//! `quorate system arm` and `disarm`: change a cluster, or this host, between watched and armed.
+
+use std::fs::{File, TryLockError};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use quorate_attest::id::ClusterId;
+use quorate_node::clock::Clock;
+use quorate_node::config::Config;
+use quorate_node::drill::recovery::Outcome;
+use quorate_node::gate::Gate;
+use quorate_ops::failure::{Failure, LocalReason, chain};
+use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::runner::arm;
+use quorate_ops::runner::arm::host::{Host, Programs, Restart};
+use quorate_ops::runner::console::Pending;
+use quorate_proto::file;
+use serde::Serialize;
+use tokio::process::Command;
+use tokio::signal::unix::{SignalKind, signal};
+
+use crate::command::charter::edit::DraftArgs;
+use crate::env::{Env, block_on, interrupted, runtime};
+use crate::exit::{CommandResult, Exit};
+use crate::lab::rehearsal;
+use crate::output::time::parse_span;
+use crate::output::{Paper, View};
+use crate::service;
+
+/// Arguments of `system arm`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct ArmArgs {
+    /// Only install the gate and the agent's rights, and try nothing; works in an outage
+    #[arg(long, requires = "config")]
+    no_restart: bool,
+    /// Stop the member even if the cluster takes no writes without it
+    #[arg(long, requires = "config", conflicts_with = "no_restart")]
+    accept_downtime: bool,
+    /// Skip the rehearsal, as for a member that cannot start without a network
+    #[arg(long, requires = "config")]
+    no_rehearsal: bool,
+    /// Time that the member gets to participate again
+    #[arg(long, value_name = "SPAN", default_value = "15m", value_parser = parse_span)]
+    start_timeout: Duration,
+    #[command(flatten)]
+    subject: Subject,
+}
+
+/// The host or the cluster that changes.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Subject {
+    /// Change this host, whose agent has this configuration, instead of amending the charter
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "keys", "file", "dry_run"])]
+    config: Option<PathBuf>,
+    /// The script that changes the units [default: quorate-install, for an agent in /etc/quorate]
+    #[arg(long, value_name = "FILE", requires = "config")]
+    installer: Option<PathBuf>,
+    /// The guarded cluster; optional if there is only one
+    #[arg(long, value_name = "NAME")]
+    cluster: Option<ClusterId>,
+    #[command(flatten)]
+    drafting: DraftArgs,
+}
+
+#[derive(Serialize)]
+struct ModeView {
+    cluster: String,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    member: Option<String>,
+    armed: bool,
+}
+
+impl View for ModeView {
+    fn draw(&self, paper: &mut Paper) {
+        let mode = if self.armed { "armed" } else { "only watched" };
+        match &self.member {
+            Some(member) => paper.line(format_args!("The host of {member} is {mode}.")),
+            None => paper.line(format_args!("Cluster {} is {mode}.", self.cluster)),
+        }
+    }
+}
+
+pub(super) fn arm(args: &ArmArgs, env: &Env) -> CommandResult {
+    change(&args.subject, Some(args), env)
+}
+
+pub(super) fn disarm(subject: &Subject, env: &Env) -> CommandResult {
+    change(subject, None, env)
+}
+
+fn change(subject: &Subject, arming: Option<&ArmArgs>, env: &Env) -> CommandResult {
+    let armed = arming.is_some();
+    let Some(path) = &subject.config else { return block_on(Box::pin(amend(subject, armed, env))) };
+    let config = &Config::load(path).map_err(|error| service::refused(path, &error))?;
+    let _lock = lock(path)?;
+    let gate = &Gate::of(config, Clock::system())
+        .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
+    let is_installed = path.canonicalize().is_ok_and(|path| path == Path::new(AGENT_CONFIG));
+    let installer = subject.installer.as_deref();
+    let installer = installer.or(is_installed.then_some(Path::new("quorate-install")));
+    let rehearses = arming.is_some_and(|args| !args.no_rehearsal);
+    let programs = &HostPrograms { config, installer, rehearses, env };
+    let start_limit = arming.map_or(Duration::ZERO, |args| args.start_timeout);
+    let host = Host { config, gate, console: env, programs, start_limit };
+    match arming {
+        Some(args) => {
+            let restart = match (args.no_restart, args.accept_downtime) {
+                (true, _) => Restart::Never,
+                (false, true) => Restart::Always,
+                (false, false) => Restart::IfSpared,
+            };
+            // Ctrl-C must not end this command while the member is stopped.
+            runtime()?.block_on(Box::pin(host.arm(restart, Box::pin(interrupt()))))?;
+        }
+        None => runtime()?.block_on(Box::pin(host.disarm()))?,
+    }
+    let (cluster, member) = (config.cluster.to_string(), Some(config.member.to_string()));
+    env.printer.print(&ModeView { cluster, member, armed })?;
+    if armed && gate.newest_charter().is_watched(&config.cluster) {
+        env.printer.explain(
+            "Once every host is armed, operators run `quorate system arm --key FILE --key FILE`.",
+        );
+    }
+    Ok(Exit::Ok)
+}
+
+async fn amend(subject: &Subject, armed: bool, env: &Env) -> CommandResult {
+    let session = env.session()?;
+    let charter = session.charter().await?;
+    let cluster = session.cluster(subject.cluster.as_ref(), &charter)?;
+    if charter.cluster(&cluster).is_none() {
+        return Err(Failure::usage(format!("the charter has no cluster {cluster}"))
+            .help("`quorate status` lists the clusters"));
+    }
+    if charter.is_watched(&cluster) != armed {
+        env.printer.print(&ModeView { cluster: cluster.to_string(), member: None, armed })?;
+        return Ok(Exit::Ok);
+    }
+    if armed {
+        arm::check_hosts(&session, &charter, &cluster).await?;
+    } else {
+        env.printer.explain(format!(
+            "This amendment ends the automation of {cluster}, and lifts no tombstone. Each host \
+             keeps its gate until root runs `quorate system disarm --config {AGENT_CONFIG}` there."
+        ));
+    }
+    Box::pin(subject.drafting.run(|old| arm::draft(old, &cluster, !armed), env)).await
+}
+
+/// Keeps a second command from changing this host at the same time.
+fn lock(config: &Path) -> Result<File, Failure> {
+    let file = File::open(config).map_err(|why| Failure::file(config, why))?;
+    match file.try_lock() {
+        Ok(()) => Ok(file),
+        Err(TryLockError::Error(why)) => Err(Failure::file(config, why)),
+        Err(TryLockError::WouldBlock) => {
+            let why = "another command is arming or disarming this host; wait for its end";
+            Err(Failure::local(LocalReason::ArmingRefused, why))
+        }
+    }
+}
+
+/// Fails at Ctrl-C, at SIGTERM, or when the terminal is lost.
+async fn interrupt() -> Result<(), Failure> {
+    let listen = |kind| signal(kind).map_err(|why| interrupted(Some(why)));
+    let mut ctrl_c = listen(SignalKind::interrupt())?;
+    let (mut term, mut hangup) = (listen(SignalKind::terminate())?, listen(SignalKind::hangup())?);
+    tokio::select! {
+        _ = ctrl_c.recv() => {}
+        _ = term.recv() => {}
+        _ = hangup.recv() => {}
+    }
+    Err(Failure::local(LocalReason::Interrupted, "interrupted"))
+}
+
+struct HostPrograms<'a> {
+    config: &'a Config,
+    installer: Option<&'a Path>,
+    rehearses: bool,
+    env: &'a Env,
+}
+
+impl Programs for HostPrograms<'_> {
+    fn install(&self, verb: &'static str) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let Some(installer) = self.installer else { return Ok(()) };
+            let help =
+                "run this as root; without the package, give --installer deploy/systemd/install";
+            let printed =
+                run(Command::new(installer).arg(verb).arg(file::parent(&self.config.file))).await;
+            printed.map_err(|it| it.help(help))?.lines().for_each(|it| self.env.printer.say(it));
+            Ok(())
+        })
+    }
+
+    fn rehearse(&self) -> Pending<'_, ()> {
+        let (config, printer) = (self.config.file.clone(), self.env.printer);
+        Box::pin(async move {
+            if !self.rehearses {
+                return Ok(());
+            }
+            let failed = |why: String| Failure::local(LocalReason::ArmingRefused, why);
+            let rehearse = move || rehearsal::run(&config, &|line| printer.say(line));
+            let outcome = tokio::task::spawn_blocking(rehearse).await;
+            let outcome = outcome.map_err(|why| failed(why.to_string()))?;
+            if matches!(outcome, Outcome::Failed(_)) {
+                return Err(failed(outcome.to_string())
+                    .help("correct that and repeat this command, or add --no-rehearsal"));
+            }
+            printer.say(outcome.to_string());
+            Ok(())
+        })
+    }
+
+    fn start_process(&self) -> Pending<'_, ()> {
+        Box::pin(async move {
+            let own = std::env::current_exe();
+            let own = own.map_err(|why| Failure::file(Path::new("/proc/self/exe"), why))?;
+            let Config { file, data_dir, .. } = self.config;
+            let agent = data_dir.metadata().map_err(|why| Failure::file(data_dir, why))?;
+            let mut command = Command::new(own);
+            // The member must run as its agent's user, and not as root.
+            if agent.uid() != rustix::process::geteuid().as_raw() {
+                command.uid(agent.uid()).gid(agent.gid());
+            }
+            run(command.args(["agent", "start-member", "--config"]).arg(file)).await.map(drop)
+        })
+    }
+}
+
+/// Runs `command` out of the reach of Ctrl-C, and returns its output.
+async fn run(command: &mut Command) -> Result<String, Failure> {
+    let program = &PathBuf::from(command.as_std().get_program());
+    command.stdin(Stdio::null()).process_group(0).kill_on_drop(true);
+    let output = command.output().await.map_err(|why| Failure::file(program, why))?;
+    if output.status.success() {
+        return Ok(String::from_utf8_lossy(&output.stdout).into_owned());
+    }
+    let cause = String::from_utf8_lossy(&output.stderr);
+    let why = format!("{} failed: {}", program.display(), cause.trim());
+    Err(Failure::local(LocalReason::ArmingRefused, why))
+}

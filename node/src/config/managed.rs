@@ -1,0 +1,50 @@
+//! The member and its manager, for `quorate system arm`.
+
+use quorate_attest::remediation::Kind;
+
+use super::Config;
+use crate::action::Permits;
+use crate::toolkit::service::{Manager, Service};
+
+/// A member whose recovery relies on its gate.
+#[derive(Debug)]
+pub struct GatedMember(Service);
+
+impl GatedMember {
+    /// Returns the member of `config`, unless it has no manager, or neither declarations nor fences.
+    pub fn of(config: &Config) -> Result<Option<Self>, String> {
+        let adapters = config.adapters(&Permits::default()).map_err(|why| why.to_string())?;
+        let needs_gate = adapters.of(Kind::DeclareDead).is_ok() || config.is_fenceable();
+        Ok(Service::leaving(config.remains()).filter(|_| needs_gate).map(Self))
+    }
+
+    /// Checks that the next start will pass the gate, and that the agent's own command has a program.
+    pub async fn check_start(&self) -> Result<(), String> {
+        let service = &self.0;
+        match (&service.manager, service.command().await?.behind_gate()) {
+            (Manager::Process(_), Some(launch))
+                if launch.program().is_some() && !service.finds_program(&launch) =>
+            {
+                Err(format!("the program of {} is missing", service.command_setting()))
+            }
+            (_, Some(_)) => service.check_directory().await,
+            (Manager::Unit(unit), None) if unit.has_gate_condition().await? => Ok(()),
+            (_, None) => Err(format!("it would start without the gate; {}", service.gate_advice())),
+        }
+    }
+
+    /// Returns false only if the member is known not to run, and no start is queued.
+    pub async fn is_active(&self) -> bool {
+        self.0.is_starting_or_running().await
+    }
+
+    /// Stops the member, and waits until nothing of it remains.
+    pub async fn stop(&self) -> Result<(), String> {
+        Box::pin(self.0.stop()).await
+    }
+
+    /// Starts the member. It may not serve yet when this returns.
+    pub async fn start(&self) -> Result<(), String> {
+        self.0.start().await
+    }
+}

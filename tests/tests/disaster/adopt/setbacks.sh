@@ -1,0 +1,50 @@
+# shellcheck shell=bash
+# Arming is refused, fails, is interrupted and is killed.
+
+# Sends the signal $1 to the arming of n1, once that has stopped the member.
+signal_arming() {
+    : > arming.log
+    quorate system arm --config "$(config 1)" >> arming.log 2>&1 &
+    local pid=$!
+    POLL_SECONDS=0.02 eventually grep -q 'reads the disk' arming.log
+    kill "-$1" "$pid"
+    if wait "$pid"; then exit 1; fi
+}
+
+# shellcheck disable=SC2119 # It needs no further flag.
+running_cluster
+watch_it
+BEFORE=$(pid_of 1)
+
+kill_member 3
+refused 'kv cannot spare n1.*was not stopped' arm 1
+refused 'no process of n3.*--no-restart' arm 3
+by_hand serve 3
+eventually all_participate
+
+# A FAKE installer fails.
+printf '%s\n' '#!/bin/sh' "[ \$1 = disarm ] || { echo 'no polkit' >&2; exit 1; }" > installer
+chmod +x installer
+refused 'no polkit.*was not stopped' arm 1 --installer ./installer
+is_watching 1
+[ "$(pid_of 1)" = "$BEFORE" ]
+holds_all 1
+
+signal_arming TERM
+says 'its member runs again' cat arming.log
+is_watching 1
+holds_all 1
+
+# A killed command keeps the turn, and its repetition goes on.
+signal_arming KILL
+refused 'Waiting for the host of n1.*was not stopped' timeout 20 quorate system arm --config "$(config 2)"
+says 'n1 is armed' arm 1
+BEFORE=$(pid_of 1)
+says 'n1 is armed' arm 1
+[ "$(pid_of 1)" = "$BEFORE" ]
+holds_all 1
+
+quorate agent hold --config "$(config 1)" --reason test --wait
+refused 'only its gate keeps it stopped' disarm 1
+exits 7 start_member 1
+echo passed
