@@ -219,7 +219,10 @@ impl Programs for HostPrograms<'_> {
             let own = std::env::current_exe();
             let own = own.map_err(|why| Failure::file(Path::new("/proc/self/exe"), why))?;
             let Config { file, data_dir, .. } = self.config;
-            let agent = data_dir.metadata().map_err(|why| Failure::file(data_dir, why))?;
+            // Root must not run a command that another user can edit.
+            let editor = file.metadata().ok().filter(|it| it.uid() != 0);
+            let agent = editor.map_or_else(|| data_dir.metadata(), Ok);
+            let agent = agent.map_err(|why| Failure::file(data_dir, why))?;
             let mut command = Command::new(own);
             // The member must run as its agent's user, and not as root.
             if agent.uid() != rustix::process::geteuid().as_raw() {
