@@ -76,10 +76,12 @@ impl EtcdAdapter {
 
     /// Returns the forensic copies, with a log outside the data directory if the agent could put it back.
     pub(super) async fn copies_with_log(&self) -> Copies {
-        let (data, is_writable) =
-            (resolved(&self.copies.data_dir), self.unwritable_log().await.is_none());
-        let log =
-            self.separate_wal_dir().await.filter(|log| is_writable && !log.starts_with(&data));
+        let is_writable = self.unwritable_log().await.is_none();
+        let (data, copies) = (resolved(&self.copies.data_dir), resolved(&self.copies.forensic_dir));
+        let is_apart = |log: &Path| {
+            !(log.starts_with(&data) || data.starts_with(log) || copies.starts_with(log))
+        };
+        let log = self.separate_wal_dir().await.filter(|log| is_writable && is_apart(log));
         self.copies.clone().with_others(Vec::from_iter(log))
     }
 
