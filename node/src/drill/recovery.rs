@@ -63,6 +63,11 @@ struct Record {
 }
 
 impl Record {
+    /// A damaged record proves as little as a missing one, and has the same cure.
+    fn read(path: &Path) -> Option<Self> {
+        Self::parse(&file::read_text(path, file::TEXT_BYTES_MAX).ok()?)
+    }
+
     fn parse(text: &str) -> Option<Self> {
         serde_json::from_str(text.strip_prefix(FIRST_LINE)?).ok()
     }
@@ -142,7 +147,14 @@ pub(crate) async fn record(
     outcome: Outcome,
     mut files: BTreeSet<PathBuf>,
 ) -> Result<(), String> {
+    let path = config.data_dir.join(FILE);
+    let has_failed = Record::read(&path).is_some_and(|it| matches!(it.outcome, Outcome::Failed(_)));
+    if has_failed && matches!(outcome, Outcome::NotTried(_)) {
+        return Ok(());
+    }
     let (manager, launch) = start_of(config, adapters).await?;
+    // Arming changes the names in this folder.
+    files.remove(file::parent(&config.file));
     files.extend([config.file.clone(), DROP_INS.into()]);
     files.extend(launch.program().and_then(|program| launch.find(program)));
     for (folder, kind) in [(file::parent(&config.file), "toml"), (Path::new(DROP_INS), "conf")] {
@@ -156,7 +168,6 @@ pub(crate) async fn record(
         files: files.iter().map(|path| (path.clone(), fingerprint(path))).collect(),
     };
     let json = serde_json::to_string(&record).map_err(|why| why.to_string())?;
-    let path = config.data_dir.join(FILE);
     durable::replace(&path, format!("{FIRST_LINE}{json}\n").as_bytes())
         .map_err(|why| format!("cannot write {}: {why}", path.display()))
 }
@@ -176,8 +187,7 @@ pub(crate) async fn check(config: &Config, adapters: &Adapters) -> HostCheck {
         let drill =
             shell::quorate("drill recovery").option("--config", resolved(&settings).display());
         let drill = format!("run `sudo {drill}` on that host");
-        // A damaged record proves as little as a missing one, and has the same cure.
-        match Record::parse(&file::read_text(path, file::TEXT_BYTES_MAX).unwrap_or_default()) {
+        match Record::read(&path) {
             Some(record) => record.check(&command, &drill),
             None => HostCheck::not_tried(CHECK, "no start alone was rehearsed on this host", drill),
         }
