@@ -4,7 +4,7 @@
 //! cancels it, because a late restore could replace the data of a running member (*single-effect*).
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,6 +13,9 @@ use quorate_attest::id::{Digest, ProposalId};
 use tokio::sync::{Mutex, watch};
 
 use super::forensic::{self, ForensicError};
+
+/// The folder in which the copies of each further directory lie below that directory's own path.
+const OTHER_DATA: &str = "other-data";
 
 /// A data directory, and where its copies are kept.
 #[derive(Debug, Clone)]
@@ -84,7 +87,7 @@ impl Copies {
     pub(crate) fn with_others(self, directories: Vec<PathBuf>) -> Self {
         let with_folder = |directory: PathBuf| {
             let relative = directory.strip_prefix("/").unwrap_or(&directory);
-            let folder = self.forensic_dir.join("other-data").join(relative);
+            let folder = self.forensic_dir.join(OTHER_DATA).join(relative);
             (directory, folder)
         };
         let others = directories.into_iter().map(with_folder).collect();
@@ -95,12 +98,25 @@ impl Copies {
         self.others.iter().filter(|(directory, _)| !matches!(directory.try_exists(), Ok(false)))
     }
 
-    /// Returns the further directories that differ from their copy `name`.
-    fn changed_others(&self, name: &str) -> Result<Vec<&(PathBuf, PathBuf)>, ForensicError> {
-        let mut changed = Vec::new();
-        for other @ (directory, folder) in &self.others {
-            if folder.join(name).is_dir() && !forensic::is_back(directory, folder, name)? {
-                changed.push(other);
+    /// Returns the further directories that differ from their copy `name`. The copies themselves name
+    /// them, because the action may have changed the configuration that did.
+    fn changed_others(&self, name: &str) -> Result<Vec<(PathBuf, PathBuf)>, ForensicError> {
+        let (root, mut changed) = (self.forensic_dir.join(OTHER_DATA), Vec::new());
+        if !root.exists() {
+            return Ok(changed);
+        }
+        let is_copy = |path: &Path| path.join("manifest").is_file();
+        let walk = walkdir::WalkDir::new(&root).into_iter();
+        for entry in walk.filter_entry(|entry| entry.file_type().is_dir() && !is_copy(entry.path()))
+        {
+            let disk = |why: walkdir::Error| ForensicError::Disk {
+                path: root.clone(),
+                source: why.into(),
+            };
+            let folder = entry.map_err(disk)?.into_path();
+            let directory = Path::new("/").join(folder.strip_prefix(&root).unwrap_or(&folder));
+            if is_copy(&folder.join(name)) && !forensic::is_back(&directory, &folder, name)? {
+                changed.push((directory, folder));
             }
         }
         Ok(changed)
@@ -202,7 +218,7 @@ impl Copies {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
             for (directory, folder) in here.changed_others(&name)? {
-                forensic::put_back(directory, folder, &name, awaited)?;
+                forensic::put_back(&directory, &folder, &name, awaited)?;
             }
             forensic::put_back(&here.data_dir, &here.forensic_dir, &name, awaited)
         })
@@ -298,7 +314,7 @@ mod tests {
         // A re-issue keeps the first copy.
         copies.keep(&proposal, Duration::MAX).await.unwrap();
         assert!(!copies.is_back(&proposal).await.unwrap());
-        copies.put_back(&proposal, Duration::MAX).await.unwrap();
+        Copies::new(at("data"), at("forensic")).put_back(&proposal, Duration::MAX).await.unwrap();
         assert_eq!(fs::read(at("wal/file")).unwrap(), b"before");
         copies.set_aside(&proposal, Duration::MAX).await.unwrap();
         assert!(!at("wal/file").exists() && !at("data/file").exists());

@@ -68,7 +68,7 @@ pub(super) struct FileAdapter {
     pub(super) config: PathBuf,
     pub(super) own: Probe,
     pub(super) service: Service,
-    /// Those of the main data directory; see [`Self::all_copies`].
+    /// It restores every data directory, but only [`Self::all_copies`] copies them all.
     pub(super) copies: Copies,
     pub(super) permits: PermitOffers,
     pub(super) agent: AgentState,

@@ -212,7 +212,7 @@ impl FileAdapter {
             return Ok(());
         };
         self.service.kill().await?;
-        let restored = self.all_copies().await?.put_back(&proposal, within).await;
+        let restored = self.copies.put_back(&proposal, within).await;
         restored
             .map_err(|why| format!("the copy from before the start alone is not back: {why}"))?;
         Pending::remove(&self.here.state)
@@ -356,28 +356,17 @@ impl FileAdapter {
 
     pub(super) async fn roll_back(&self, order: &Order) -> Execution {
         let _disk = self.disk.take(PATIENCE).await;
-        let why = match self.all_copies().await {
-            Ok(copies) if copies.has(&order.proposal) => {
-                return put_back(Some(&self.service), &copies, order).await;
-            }
-            Ok(_) => NO_COPY.to_owned(),
-            Err(why) => why,
-        };
+        if self.copies.has(&order.proposal) {
+            return put_back(Some(&self.service), &self.copies, order).await;
+        }
         match self.service.stop().await {
-            Ok(()) => Execution::failed(format!("stopped; {why}")),
+            Ok(()) => Execution::failed(format!("stopped; {NO_COPY}")),
             Err(why) => Execution::unknown(why),
         }
     }
 
     pub(super) async fn verify_roll_back(&self, proposal: &ProposalId) -> Verdict {
-        let copies = match self.all_copies().await {
-            Ok(copies) => copies,
-            Err(difference) => {
-                let after = Witness::default();
-                return Verdict { effect: Effect::Inconclusive, after, difference };
-            }
-        };
-        let verdict = verify_put_back(Some(&self.service), &copies, proposal).await;
+        let verdict = verify_put_back(Some(&self.service), &self.copies, proposal).await;
         if self.copies.has(proposal) || self.service.is_starting_or_running().await {
             return verdict;
         }

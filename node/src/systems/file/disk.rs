@@ -64,6 +64,8 @@ pub(super) struct Disk {
     last: Arc<Mutex<Option<LastReading>>>,
     /// Ends the command, while one runs.
     command: Arc<watch::Sender<Option<CancellationToken>>>,
+    /// The further data directories as of the last reading. Asking for them at every look would be costly.
+    other_data: watch::Sender<Vec<PathBuf>>,
 }
 
 /// Ends what is left of a command, also if its future is dropped.
@@ -225,6 +227,9 @@ impl FileAdapter {
         deadline: Duration,
         beside: Beside,
     ) -> Result<LastReading, String> {
+        if let Ok(others) = Box::pin(self.here.other_data(&self.values())).await {
+            self.disk.other_data.send_replace(others);
+        }
         let _no_start = self.exclude_starts(beside).await?;
         let stop = CancellationToken::new();
         let result = self.run_stopped(source, deadline, &stop).await;
@@ -298,7 +303,7 @@ impl FileAdapter {
     }
 
     async fn stamp(&self) -> u64 {
-        let others = Box::pin(self.here.other_data(&self.values())).await.unwrap_or_default();
+        let others = self.disk.other_data.borrow().clone();
         stamp([vec![self.here.data.clone()], others].concat()).await
     }
 

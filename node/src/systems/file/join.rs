@@ -185,7 +185,10 @@ impl Joiner {
         let mut preflight = Preflight::new(conditions);
         Box::pin(it.add_relisting(&mut preflight)).await;
         preflight.estimate = Some(USUAL);
-        if it.has_data().await != Ok(false) {
+        let emptied =
+            others.iter().map(|path| format!("{} counts as its old data too", path.display()));
+        preflight.warnings.extend(emptied);
+        if !others.is_empty() || it.has_data().await != Ok(false) {
             let (data, aside) = (&it.here.data, &it.copies.forensic_dir);
             preflight
                 .warnings

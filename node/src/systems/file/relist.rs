@@ -22,6 +22,7 @@ use crate::probe::{Presence, Probe};
 use crate::profile::HostPort;
 use crate::remediations::declare::survivor::PROBE;
 use crate::toolkit::text::list;
+use crate::toolkit::wait::Wait;
 
 const POLL: Duration = Duration::from_millis(500);
 /// The pause after a failed update.
@@ -195,9 +196,12 @@ impl FileAdapter {
         tracing::warn!(list = values.get(LIST), "updating the member's list of members");
         self.run(Some(&relist.update), &values, None).await?;
         if relist.restart {
+            // No later look would repeat the restart, because the list is current now.
+            let wait = Wait::at_most(self.here.file.start_timeout, RETRY);
+            let stopped = wait.retry(|| self.service.stop()).await;
+            let started = wait.retry(|| self.service.start()).await;
             let advice = |why| format!("{why}; restart the member, which has its new list");
-            self.service.stop().await.map_err(advice)?;
-            self.service.start().await.map_err(advice)?;
+            stopped.and(started).map_err(advice)?;
         }
         Ok(())
     }
