@@ -446,9 +446,7 @@ impl Adapter for EtcdAdapter {
             Ok(Act::Declare(declared)) if declared.restores => {
                 self.roll_back_restore(prepared).await
             }
-            Ok(Act::Declare(_)) => {
-                put_back(self.service.as_ref(), &self.copies_with_log().await, order).await
-            }
+            Ok(Act::Declare(_)) => put_back(self.service.as_ref(), &self.copies, order).await,
             Ok(Act::Add { .. } | Act::Remove { .. } | Act::Lead { .. }) => {
                 Execution::refused("this action has no rollback; propose a new decision")
             }
@@ -467,8 +465,7 @@ impl Adapter for EtcdAdapter {
                 self.verify_restore_undone(prepared).await
             }
             Ok(Act::Declare(_)) => {
-                verify_put_back(self.service.as_ref(), &self.copies_with_log().await, proposal)
-                    .await
+                verify_put_back(self.service.as_ref(), &self.copies, proposal).await
             }
             Ok(_) | Err(_) => self.verify(prepared, deadline).await,
         }
