@@ -116,7 +116,8 @@ impl Site {
             let search = shell::command(command.search(&self.values(hosts[0])));
             let printed = self.execute(hosts[0], &search, &[], ANSWER_MAX).stdout;
             if let Some(name) = printed.lines().find_map(|line| line.strip_prefix("missing ")) {
-                return Err(refusal(command, format!("needs {name}, which is not installed")));
+                let cure = "install it, or guard it with `command -v` or `test -x`";
+                return Err(refusal(command, format!("needs {name}, which is missing; {cure}")));
             }
         }
         for command in &commands {

@@ -20,7 +20,7 @@ impl Operator<'_, '_> {
         let Some(member) = rejoin.and_then(|it| it.target.rsplit([':', '/']).next()) else {
             return Ok(());
         };
-        let subject = format!("rejoin of {member}");
+        let subject = format!("rejoin {}", page.token());
         if page.participates(member) {
             self.waits.remove(&subject);
             return Ok(());

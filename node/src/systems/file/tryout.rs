@@ -50,7 +50,9 @@ impl FileCommand<'_> {
             || self.name.starts_with("[service]");
         let is_needed = |name: &&str| {
             own.commands.contains(*name)
-                && !own.text.contains(&format!("-x {name}"))
+                && !["-x", "-v", "which", "type"]
+                    .iter()
+                    .any(|it| own.text.contains(&format!("{it} {name}")))
                 && (name.starts_with('/') || !(has_own_path || name.contains('/')))
         };
         let names = Vec::from_iter(self.script.programs().filter(is_needed)).join(" ");
