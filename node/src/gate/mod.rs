@@ -32,8 +32,8 @@ pub(crate) mod used;
 mod wire;
 
 #[doc(hidden)]
-#[doc(hidden)]
 pub use self::arming::{ask_participation, ask_to_read_stopped};
+#[doc(hidden)]
 pub use self::ask::agent_process;
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};
 #[doc(hidden)]

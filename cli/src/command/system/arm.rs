@@ -112,7 +112,11 @@ fn change(subject: &Subject, arming: Option<&ArmArgs>, env: &Env) -> CommandResu
                 (false, false) => Restart::IfSpared,
             };
             // Ctrl-C must not end this command while the member is stopped.
-            runtime()?.block_on(Box::pin(host.arm(restart, Box::pin(interrupt()))))?;
+            let runtime = runtime()?;
+            let ended = runtime.block_on(Box::pin(host.arm(restart, Box::pin(interrupt()))));
+            // An interrupted rehearsal ends with this process.
+            runtime.shutdown_background();
+            ended?;
         }
         None => runtime()?.block_on(Box::pin(host.disarm()))?,
     }

@@ -88,7 +88,11 @@ pub(in crate::gate) async fn read_stopped(
     if problem == Some(DiskProblem::Unsupported) {
         return Ok(());
     }
-    let disk = Ok(disk?);
+    let disk = disk?;
+    if let (None, Some(problem)) = (disk.position, &disk.problem) {
+        return Err(problem.clone());
+    }
+    let disk = Ok(disk);
     let (data_dir, cluster) = (adapters.agent().data_dir()?.to_owned(), cluster.clone());
     let classified = quorate_proto::blocking::run(move || classify(&data_dir, &cluster, &disk));
     let report = classified.await.map_err(|why| why.to_string())?;

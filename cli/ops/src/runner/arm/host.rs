@@ -57,7 +57,15 @@ impl Host<'_> {
         }
         let member = GatedMember::of(self.config).map_err(refused)?;
         let Some(member) = member.as_ref().filter(|_| restart != Restart::Never) else {
-            self.install_gate(member.as_ref()).await?;
+            if let Err(failure) = self.install_gate(member.as_ref()).await {
+                // The gate of a host that was being disarmed may still keep its member out.
+                if before == HostMode::Watching
+                    && let Err(second) = self.programs.install("disarm").await
+                {
+                    self.console.say(&format!("The agent may keep its rights: {}", second.message));
+                }
+                return Err(failure);
+            }
             self.console.say("The member was not restarted, and no recovery was tried.");
             return set_mode(self.config, HostMode::Armed);
         };
