@@ -198,10 +198,9 @@ impl FileAdapter {
         if relist.restart {
             // No later look would repeat the restart, because the list is current now.
             let wait = Wait::at_most(self.here.file.start_timeout, RETRY);
-            let stopped = wait.retry(|| self.service.stop()).await;
-            let started = wait.retry(|| self.service.start()).await;
             let advice = |why| format!("{why}; restart the member, which has its new list");
-            stopped.and(started).map_err(advice)?;
+            wait.retry(|| self.service.stop()).await.map_err(advice)?;
+            wait.retry(|| self.service.start()).await.map_err(advice)?;
         }
         Ok(())
     }
