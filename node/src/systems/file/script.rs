@@ -20,7 +20,7 @@ pub struct Script {
     pub(super) line: usize,
     pub(super) own: Rewritten,
     /// The file's `functions`, which run first.
-    functions: Rewritten,
+    functions: Box<Rewritten>,
     /// Its words, if it needs no shell.
     words: Option<Vec<Text>>,
     file_values: FileValues,
@@ -40,7 +40,7 @@ impl Script {
             setting,
             line,
             own,
-            functions: functions.clone(),
+            functions: Box::new(functions.clone()),
             words,
             file_values: FileValues::default(),
         })
@@ -107,7 +107,7 @@ impl Script {
 
     /// Returns it for a shell that lacks the file's functions. The error is a function that it calls.
     pub(super) fn without_functions(self) -> Result<Self, String> {
-        let alone = Self { functions: Rewritten::default(), ..self.clone() };
+        let alone = Self { functions: Box::default(), ..self.clone() };
         let called = alone.programs().find(|word| self.defines(word)).map(str::to_owned);
         called.map_or(Ok(alone), Err)
     }
