@@ -57,6 +57,14 @@ impl Operator<'_, '_> {
         } else {
             self.waits.remove("election");
         }
+        // A rejoin may restart the other members. `check_join` limits this wait.
+        is_starting |= self.joining(page).is_some();
+        // A member that was cured gets its whole time again after a later fault.
+        for member in page.members().map(|status| status.member.as_str()) {
+            if page.participates(member) && advice.iter().all(|step| step.name() != member) {
+                self.waits.retain(|subject, _| !subject.starts_with(&format!("cure of {member}:")));
+            }
+        }
         if advice.iter().all(|step| step.disk_request().is_none()) {
             self.waits.remove("disk");
         }

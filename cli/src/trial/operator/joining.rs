@@ -11,15 +11,18 @@ use crate::output::time::{ms_of, span};
 const JOIN_MIN: Duration = Duration::from_secs(30);
 
 impl Operator<'_, '_> {
+    /// Returns the member whose rejoin by a file's steps is under way, unless a fault has struck it.
+    pub(super) fn joining<'p>(&self, page: &'p Page) -> Option<&'p str> {
+        let is_judged = self.testbed.subject.file().is_some() && self.testbed.interrupted.is_none();
+        let rejoin =
+            page.decision().filter(|it| is_judged && Part::of(&it.kind) == Some(Part::Join))?;
+        rejoin.target.rsplit([':', '/']).next()
+    }
+
     /// Fails if the member that is being rejoined has had its time. An agent waits much longer, because
     /// a real member may have a large copy to make.
     pub(super) fn check_join(&mut self, page: &Page) -> Checked {
-        let is_judged = self.testbed.subject.file().is_some() && self.testbed.interrupted.is_none();
-        let rejoin =
-            page.decision().filter(|it| is_judged && Part::of(&it.kind) == Some(Part::Join));
-        let Some(member) = rejoin.and_then(|it| it.target.rsplit([':', '/']).next()) else {
-            return Ok(());
-        };
+        let Some(member) = self.joining(page) else { return Ok(()) };
         let subject = format!("rejoin {}", page.token());
         if page.participates(member) {
             self.waits.remove(&subject);
