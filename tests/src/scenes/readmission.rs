@@ -80,8 +80,9 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         let at_ms = replicas.now.get();
         replicas.checkers.see(&Event::MemberStarted { member: MEMBER, alone: bootstraps, at_ms });
     }
+    let stays_alone = survivor_stays_alone(&replicas);
     let mut violations = replicas.checkers.verdict();
-    if survivor_stays_alone(&replicas) {
+    if stays_alone {
         violations
             .push("one-survivor: the survivor starts alone beside a readmitted member".to_owned());
     }
