@@ -86,10 +86,11 @@ fn a_command_with_the_wrong_answer_is_named_before_any_fault() {
 #[ignore = "needs user namespaces, iproute2 and etcd"]
 fn a_wrong_join_is_named_while_its_agent_still_tries() {
     let (start, rest) = ETCD.split_once("[join]").unwrap();
-    // With a new name for the cluster, the member runs and finds no peer.
-    let join = "[join]\narguments = ['--initial-cluster-token=other']\n\
+    // A fake stands in for a member that runs and waits to be added.
+    let start = start.replace("exec etcd", "test ! -e /etc/waits || exec sleep 1000\nexec etcd");
+    let join = "[join]\nbefore = 'touch /etc/waits'\narguments = ['--initial-cluster-state=existing']\n\
                 on_survivor = 'ask {survivor_address} member add --no-such-flag'\n";
-    let file = [start, join, &rest[rest.find("[test]").unwrap()..]].concat();
+    let file = [start.as_str(), join, &rest[rest.find("[test]").unwrap()..]].concat();
     let result = failure_of(&file, "dedicated, erase n2, recover");
     assert_has(&result, "cause", "after its rejoin began");
     assert_has(&result, "cause", "unknown flag: --no-such-flag");
