@@ -35,3 +35,4 @@ unit|store.service|"/srv/a\\b\"'"|"-/srv/a\\b\"'"
 unit|store.service|'''/srv/"a"''''|"-/srv/\"a\"'"
 END
 refused 'is not the installed agent' installer arm folder
+echo passed

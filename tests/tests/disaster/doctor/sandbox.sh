@@ -65,3 +65,4 @@ exits 3 rehearse
 has 'before ended with .*Read-only file system'
 finds failed 'Read-only file system'
 [ "$(real_files)" = "$before" ]
+echo passed

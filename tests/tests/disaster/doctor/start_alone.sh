@@ -13,3 +13,4 @@ eventually says 'Ready to recover' quorate doctor
 [ "$(pid_of 1)" = "$member" ]
 [ "$(etcd_at 1 member list | wc -l)" = 3 ]
 etcd_at 1 get first -w json | jq -e '.header.revision == 2'
+echo passed
