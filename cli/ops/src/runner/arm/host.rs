@@ -132,6 +132,14 @@ impl Host<'_> {
     }
 
     async fn take_back(&self, member: &GatedMember, is_stopped: bool) -> Result<(), Failure> {
+        // A decision may have shut the member out while it was being armed.
+        if self.gate.is_barred() {
+            return Err(refused(format!(
+                "{} is now declared dead, isolated or held, so its gate stays; repeat this command \
+                 with --no-restart",
+                self.config.member
+            )));
+        }
         // The gate stands aside from here on, so the member starts even if the installer fails.
         set_mode(self.config, HostMode::Watching)?;
         let removed = self.programs.install("disarm").await;
