@@ -122,8 +122,14 @@ impl FileAdapter {
     }
 
     async fn rejoins(&self, has_data: bool) -> Result<String, String> {
-        let (file, others) = (&self.here.file, self.others().await);
+        let file = &self.here.file;
         let needs_start = if has_data { file.alone.cold_start } else { file.first.is_some() };
+        let is_stopped = !self.service.is_starting_or_running().await;
+        // A look at the others would wait for every lost host, and could not change the result.
+        if is_stopped && !needs_start {
+            return Ok("it is stopped, and finds its cluster by itself".to_owned());
+        }
+        let others = self.others().await;
         if needs_start && others.present == 0 {
             let start = shell::quorate("system start");
             return Err(format!(
@@ -131,7 +137,7 @@ impl FileAdapter {
                 others.fact()
             ));
         }
-        if others.make_a_quorum() || !self.service.is_starting_or_running().await {
+        if others.make_a_quorum() || is_stopped {
             return Ok(others.fact());
         }
         Err(format!(
