@@ -23,8 +23,6 @@ const VERDICT_BYTES_MAX: usize = 560;
 /// within which a page is due for a late reading, the next look and the delivery.
 pub(super) const PAGED_AFTER: Span = Span::from_secs(14);
 const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
-/// The time for which the verdict allows an election.
-const ELECTION: Span = Span::from_secs(10);
 
 /// The meaning of a verdict for a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -181,12 +179,13 @@ impl Streak {
         let is_electing = verdict.cause == Some(Cause::Electing);
         let is_down = Condition::of(verdict.state, verdict.cause, true) == Condition::Down;
         if is_electing && self.condition == Condition::Up {
-            self.paused = verdict.since.map(|since| since.max(now.saturating_sub(ELECTION)));
+            self.paused =
+                verdict.since.map(|since| since.max(now.saturating_sub(Cause::ELECTION_TIME)));
         }
         self.paused =
             self.paused.filter(|since| is_electing || is_down && now.since(*since) <= PAGED_AFTER);
         if let Some(since) =
-            self.paused.filter(|since| is_electing && now.since(*since) >= ELECTION)
+            self.paused.filter(|since| is_electing && now.since(*since) >= Cause::ELECTION_TIME)
         {
             (verdict.state, verdict.cause) = (ServiceState::NotServing, Some(Cause::NoWrites));
             verdict.since = Some(since);

@@ -167,24 +167,23 @@ impl Link {
     }
 }
 
-/// Sends an observation to one coordinator, and returns its answer if it accepts.
-async fn send_observation(
-    client: Client,
-    id: u64,
-    request: pb::ObserveRequest,
-) -> Option<pb::ObserveResponse> {
-    let send = |channel: tonic::transport::Channel,
-                request: tonic::Request<pb::ObserveRequest>|
-     -> tonic::codegen::BoxFuture<_, _> {
-        Box::pin(
-            async move { pb::agents_client::AgentsClient::new(channel).observe(request).await },
-        )
-    };
-    let answer = client.call(Route::Only(id), "", request, send).await;
-    if let Err(error) = &answer {
-        tracing::debug!(coordinator = id, %error, "coordinator did not accept an observation");
+/// Collects the successful answers to `calls`. Given their number so far, `patience` says how long
+/// to wait for the next one. Calls that take longer stay in the set.
+async fn gather<T: 'static>(
+    calls: &mut JoinSet<Result<T, CallError>>,
+    patience: impl Fn(usize) -> Duration,
+) -> Vec<T> {
+    let mut answers = Vec::new();
+    while let Ok(Some(joined)) =
+        tokio::time::timeout(patience(answers.len()), calls.join_next()).await
+    {
+        match joined {
+            Ok(Ok(answer)) => answers.push(answer),
+            Ok(Err(error)) => tracing::debug!(%error, "a call to a coordinator failed"),
+            Err(error) => tracing::debug!(%error, "a call to a coordinator was lost"),
+        }
     }
-    answer.ok()
+    answers
 }
 
 /// Asks one coordinator for its readings, or a released one for its positions.
@@ -312,22 +311,16 @@ impl Quorum for Link {
         let request = pb::ObserveRequest { note: observe.to_bytes() };
         let mut calls = JoinSet::new();
         for id in self.coordinators() {
-            calls.spawn(send_observation(self.quick.clone(), id, request.clone()));
+            let (client, request) = (self.quick.clone(), request.clone());
+            calls.spawn(async move { client.observe_at(id, request).await });
         }
         // The next observation waits for this one, so a lost host must not delay it. A release counts every answer.
         let needed =
             if observe.statement.withdraws_stop() { calls.len() } else { calls.len() / 2 + 1 };
-        let mut taken = Taken { held: 0, replicated: 0 };
-        loop {
-            let limit = if taken.held < needed { Duration::MAX } else { STRAGGLERS };
-            let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
-                break;
-            };
-            if let Ok(Some(answer)) = joined {
-                taken.held += 1;
-                taken.replicated += usize::from(answer.replicated);
-            }
-        }
+        let patience = |held: usize| if held < needed { Duration::MAX } else { STRAGGLERS };
+        let answers = gather(&mut calls, patience).await;
+        let replicated = answers.iter().filter(|answer| answer.replicated).count();
+        let taken = Taken { held: answers.len(), replicated };
         // A slow coordinator must still get it, because each checks observations before it cosigns.
         calls.detach_all();
         self.count("observation", taken.held > 0);
@@ -502,14 +495,8 @@ impl Quorum for Link {
             calls.spawn(list_readings(self.quick.clone(), id, cluster.to_string()));
         }
         let majority = calls.len() / 2 + 1;
-        let mut answers: Vec<pb::ListReadingsResponse> = Vec::new();
-        loop {
-            let limit = if answers.len() < majority { QUICK * 2 } else { STRAGGLERS };
-            let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
-                break;
-            };
-            answers.extend(joined.ok().and_then(Result::ok));
-        }
+        let patience = |answered: usize| if answered < majority { QUICK * 2 } else { STRAGGLERS };
+        let answers = gather(&mut calls, patience).await;
         if answers.len() < majority {
             let why = format!("{} listed readings, and {majority} are needed", answers.len());
             return Err(Unanswered { why }.into());
@@ -533,18 +520,12 @@ impl Quorum for Link {
             calls.spawn(async move { client.data_notes(Route::Only(id), &cluster, own).await });
         }
         let majority = calls.len() / 2 + 1;
-        let mut answers: Vec<Vec<Signed<DataNote>>> = Vec::new();
-        loop {
-            let limit = match answers.len() {
-                0 => QUICK * 2,
-                some if some < majority => STRAGGLERS * 4,
-                _ => STRAGGLERS,
-            };
-            let Ok(Some(joined)) = tokio::time::timeout(limit, calls.join_next()).await else {
-                break;
-            };
-            answers.extend(joined.ok().and_then(Result::ok));
-        }
+        let patience = |answered: usize| match answered {
+            0 => QUICK * 2,
+            some if some < majority => STRAGGLERS * 4,
+            _ => STRAGGLERS,
+        };
+        let answers = gather(&mut calls, patience).await;
         if answers.is_empty() {
             return Err(Unanswered { why: "no coordinator listed the marks".to_owned() }.into());
         }
@@ -599,6 +580,23 @@ pub fn peer_fact(wire: &pb::Fact) -> Option<PeerFact> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn gathering_waits_for_a_slow_majority_but_not_for_a_lost_host() {
+        let mut calls = JoinSet::new();
+        calls.spawn(async {
+            Err(CallError::Refused(Problem::new(ErrorCode::StoreQuota, "no").into()))
+        });
+        for seconds in [0, 30, 60] {
+            calls.spawn(async move {
+                tokio::time::sleep(Duration::from_secs(seconds)).await;
+                Ok(seconds)
+            });
+        }
+        let patience = |held: usize| if held < 2 { Duration::MAX } else { STRAGGLERS };
+        assert_eq!(gather(&mut calls, patience).await, [0, 30]);
+        assert_eq!(calls.len(), 1, "the late call must go on");
+    }
 
     #[test]
     fn an_unknown_decision_is_a_rejection_but_a_full_store_is_retried() {

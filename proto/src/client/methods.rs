@@ -198,6 +198,22 @@ impl Client {
         self.call_each(message, send).await
     }
 
+    /// Sends an observation to one coordinator.
+    ///
+    /// # Errors
+    /// A refusal or a timeout.
+    #[doc(hidden)]
+    pub async fn observe_at(
+        &self,
+        coordinator: u64,
+        message: pb::ObserveRequest,
+    ) -> Result<pb::ObserveResponse, CallError> {
+        let send = sender!(
+            pb::agents_client::AgentsClient.observe(ObserveRequest) -> ObserveResponse
+        );
+        self.call(Route::Only(coordinator), "", message, send).await
+    }
+
     /// Sends the same claim to every coordinator, since one may be Byzantine
     /// (*no-double-execution*).
     pub async fn claim_everywhere(

@@ -9,8 +9,11 @@ use crate::reading::report::{ClusterReport, Condition, MemberReport, Seat, votes
 use crate::reading::{AlarmKind, FRESH, ReadingNote, Role};
 use crate::wording::FirstStep;
 
-/// An election, or a restart of the writer, ends within this time. Only a longer pause is an outage.
-const ELECTION: Span = Span::from_secs(10);
+impl Cause {
+    /// An election, or a restart of the writer, ends within this time. Only a longer pause is an outage.
+    #[doc(hidden)]
+    pub const ELECTION_TIME: Span = Span::from_secs(10);
+}
 
 /// A cluster's failure to serve, before it is explained by a halt or a start that is due.
 pub(super) struct Outage {
@@ -58,7 +61,7 @@ impl ClusterReport {
     }
 
     fn is_young(&self, since: Option<LogTime>) -> bool {
-        since.is_some_and(|since| self.now.since(since) < ELECTION)
+        since.is_some_and(|since| self.now.since(since) < Cause::ELECTION_TIME)
     }
 
     /// Returns whether a voter serves although a quorum has been gone since `loss`. Right after a loss,
