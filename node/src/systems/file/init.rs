@@ -105,10 +105,14 @@ impl Template for Init {
         self.file.port.unwrap_or(0)
     }
 
-    fn probe(&self, address: &str, _is_tls: bool) -> String {
+    fn probe(&self, address: &str, is_tls: bool) -> String {
         match (&self.file.probe, address.parse::<HostPort>()) {
             (Probe::Url(url), Ok(address)) => {
-                url.fill(&Values::new(&self.cluster, "{member}").at(&address))
+                let url = url.fill(&Values::new(&self.cluster, "{member}").at(&address));
+                match url.strip_prefix("http://") {
+                    Some(rest) if is_tls => format!("https://{rest}"),
+                    Some(_) | None => url,
+                }
             }
             (Probe::Url(_) | Probe::Command(_), _) => format!("{NAME}://{address}"),
         }
