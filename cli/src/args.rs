@@ -47,6 +47,10 @@ pub(crate) struct Global {
         help_heading = "Output"
     )]
     pub time_format: TimeFormat,
+    /// Attest that these members stay stopped until their hosts are armed or their data is wiped
+    // Any command that approves may need it, but only in a watched cluster. Its refusal names the flag.
+    #[arg(long, global = true, hide = true, value_delimiter = ',', value_name = "MEMBER,…")]
+    pub off_until_armed: Vec<String>,
     /// Options for commands that call coordinators.
     #[command(flatten)]
     pub connection: Connection,

@@ -25,6 +25,10 @@ impl Console for Env {
         typed_words().collect()
     }
 
+    fn off_until_armed(&self) -> &[String] {
+        &self.global.off_until_armed
+    }
+
     fn is_nested(&self) -> bool {
         self.printer.is_nested()
     }

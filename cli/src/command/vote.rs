@@ -11,7 +11,7 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files;
 use quorate_ops::proposal::former;
-use quorate_ops::runner::confirm::not_staying_off;
+use quorate_ops::runner::confirm::{confirm_ungated, not_staying_off};
 use quorate_ops::runner::vote;
 use quorate_ops::signing::Signer;
 
@@ -102,6 +102,9 @@ fn sign_offline(args: &SignArgs, env: &Env) -> CommandResult {
     let staying = former::staying_off(&proposal);
     if !(args.reject || args.stays_off || staying.is_empty()) {
         return Err(not_staying_off("this approval", &staying, "--stays-off"));
+    }
+    if !args.reject {
+        confirm_ungated(&proposal, env)?;
     }
     let signer = Signer::open(&args.key)?;
     let note = vote::signed(&signer, &proposal, verdict, env)?;

@@ -34,8 +34,8 @@ pub struct Member {
     /// Whether the member's agent is live, and has sent facts.
     pub(super) is_heard: bool,
     pub(super) is_starting: bool,
-    /// Whether the member's agent has last reported that its host is not armed.
-    pub(super) is_unarmed: bool,
+    /// The mode that the member's agent has last reported for its host.
+    pub(super) host: Option<HostMode>,
     /// Whether the member has answered without participating for more than a moment.
     pub(super) stays_idle: bool,
     /// The last reading, however old.
@@ -122,9 +122,7 @@ impl Member {
             }),
             is_heard: status.agent_state() == AgentState::Live && facts().next().is_some(),
             is_starting: facts().any(|fact| fact.key == STARTING_FACT),
-            is_unarmed: says(HOST_FACT)
-                .and_then(|fact| fact.values.last())
-                .is_some_and(|mode| mode != HostMode::Armed.as_str()),
+            host: says(HOST_FACT).and_then(|fact| fact.values.last()?.parse().ok()),
             stays_idle: is_idle(status, &answers.readings)
                 && (says(IDLE_FACT).is_some() || counts_unreported_idleness(answers)),
             note: note.cloned(),
@@ -202,6 +200,10 @@ impl Member {
 
     pub(super) fn is_tombstoned(&self) -> bool {
         !self.status.tombstoned_by.is_empty()
+    }
+
+    pub(super) fn is_unarmed(&self) -> bool {
+        self.host.is_some_and(|mode| mode != HostMode::Armed)
     }
 
     /// Returns whether the member is declared dead, and has to come back.

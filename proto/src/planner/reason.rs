@@ -123,6 +123,7 @@ pub enum Reason {
 
     // A watched host.
     OnlyWatched,
+    Ungated,
     RestartByHand,
 
     // A chain.
@@ -141,6 +142,7 @@ pub enum Caution {
     DiskBeingRead { member: MemberId, needs_request: bool },
     KeepFenced(Vec<MemberId>),
     KeepPoweredOff(Vec<MemberId>),
+    KeepOffUntilArmed(Vec<MemberId>),
     MayAttestStaysOff { saves_seconds: u64 },
     MayNeedBackup,
     SecondChoice { survivor: MemberId, former: String },

@@ -12,7 +12,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Class;
 use quorate_attest::watch::UNGATED_PARAM;
 
-use super::console::Console;
+use super::console::{Console, command_with};
 use crate::failure::{Failure, LocalReason};
 use crate::proposal::former;
 use crate::proposal::start_wait::{attest_staying_off, attest_ungated};
@@ -194,9 +194,27 @@ pub fn warn_of_attestations(proposal: &Proposal, console: &dyn Console) {
     for line in attest_staying_off(&former::staying_off(proposal)) {
         console.explain(&line);
     }
-    for param in proposal.params(UNGATED_PARAM) {
-        console.say(&attest_ungated(param.value.as_str()));
+}
+
+/// Takes the signer's word for each member of `proposal` that no gate keeps stopped. That promise
+/// outlasts the recovery, so no other flag or answer gives it.
+pub fn confirm_ungated(proposal: &Proposal, console: &dyn Console) -> Result<(), Failure> {
+    const WORD: &str = "off-until-armed";
+    let mut members = Vec::from_iter(proposal.params(UNGATED_PARAM).map(|it| it.value.to_string()));
+    members.iter().for_each(|member| console.say(&attest_ungated(member)));
+    members.retain(|member| !console.off_until_armed().contains(member));
+    let question = format!("If you have made sure of that, type {WORD}: ");
+    if members.is_empty() || (console.can_ask() && console.ask(&question)? == WORD) {
+        return Ok(());
     }
+    let names = members.join(",");
+    let cause = format!(
+        "nothing is signed without your word that these members stay stopped until their hosts are \
+         armed or their data is wiped: {names}"
+    );
+    let flags = [format!("--{WORD}"), names.clone()];
+    let failure = unconfirmed(cause, &flags.join(" ")).with(UNGATED_PARAM, names);
+    Err(failure.help(command_with(console.typed_words(), flags)))
 }
 
 #[cfg(test)]

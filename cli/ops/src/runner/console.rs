@@ -56,6 +56,10 @@ pub trait Console {
     fn options(&self) -> Options;
     /// Returns the typed arguments, for a command that repeats them.
     fn typed_words(&self) -> Vec<String>;
+    /// Returns the members that `--off-until-armed` names.
+    fn off_until_armed(&self) -> &[String] {
+        &[]
+    }
     /// Returns whether this is one step of another command, which reports the result.
     fn is_nested(&self) -> bool;
     /// Returns whether a person is there to answer a prompt.

@@ -17,7 +17,7 @@ use quorate_proto::pb::v1::{
 };
 use quorate_proto::planner::{Member, takes_precedence};
 
-use super::confirm::{Question, danger_of, warn_of_attestations};
+use super::confirm::{Question, confirm_ungated, danger_of, warn_of_attestations};
 use super::console::{Console, Output, Pending};
 use super::disks::read_disks;
 use super::exit::{CommandResult, Exit};
@@ -154,6 +154,9 @@ async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) ->
     let answering = asked
         .settle(&submit.confirm, submit.expect.answering, console)
         .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+    if signer.is_some() {
+        confirm_ungated(&proposal, console)?;
+    }
     Box::pin(check_no_new_rival(&session, &proposal, submit)).await?;
     let sent = request(&proposal, submit, answering, Some(submit.request_id()));
     let mut response = session.client.open_proposal(sent).await?;

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_attest::charter::Charter;
 use quorate_proto::shell;
 
-use super::confirm::{Danger, Question};
+use super::confirm::{Danger, Question, confirm_ungated};
 use super::console::Console;
 use crate::failure::{Failure, FailureKind, LocalReason};
 use crate::files;
@@ -71,6 +71,9 @@ pub fn sign_after(
         console.explain(&format!("warning: {warning}"));
     }
     ask(plan)?;
+    for declaration in plan.declarations() {
+        confirm_ungated(declaration.proposal(), console)?;
+    }
     plan.sign(&signer, &guard, &release)
 }
 

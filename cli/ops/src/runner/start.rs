@@ -19,7 +19,7 @@ use quorate_proto::pb::v1::{self as pb, DecisionRef, OpenProposalRequest, OpenPr
 use quorate_proto::planner::{ClusterState, Member, Renderer, StartNeed, VerifiedLog};
 use tokio::time::Instant;
 
-use super::confirm::{Confirm, Danger, Question, warn_of_attestations};
+use super::confirm::{Confirm, Danger, Question, confirm_ungated, warn_of_attestations};
 use super::console::{Console, Output};
 use super::disks::read_disks;
 use super::exit::{CommandResult, Exit};
@@ -432,6 +432,7 @@ impl Start<'_> {
         self.confirm(plan, text)?;
         let signer = Signer::of(self.args.key.as_deref(), &self.session.context)?;
         let mut response = OpenProposalResponse::default();
+        confirm_ungated(text, self.console)?;
         approve_own(text, &signer, &self.session, &mut response, self.console).await?;
         let shown = response.proposal.as_ref().unwrap_or(shown);
         let mut view =

@@ -11,7 +11,7 @@ use quorate_proto::client::request_id;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{self as pb, OpenProposalResponse, ProposalState, SubmitVoteRequest};
 
-use super::confirm::{Danger, Question, danger_of, warn_of_attestations};
+use super::confirm::{Danger, Question, confirm_ungated, danger_of, warn_of_attestations};
 use super::console::{Console, Output};
 use super::exit::{CommandResult, Exit};
 use super::preflight::{show_before_vote, show_cost, with_cost};
@@ -83,6 +83,7 @@ pub async fn cast(
         }
         confirm(&statement, stays_off, submit, console)
             .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+        confirm_ungated(&statement, console)?;
     }
     send(&session, &signed(&signer, &statement, verdict, console)?, submit, console).await
 }

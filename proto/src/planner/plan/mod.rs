@@ -93,7 +93,8 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     state.fit_to_watching(&mut plan.steps);
     if !state.answers.has_leader {
         plan.steps.retain(|step| {
-            matches!(step.reason, Reason::Cure { .. } | Reason::Runs | Reason::OnlyWatched)
+            matches!(step.reason, Reason::Cure { .. } | Reason::Runs)
+                || matches!(step.operation, Operation::Arm(_))
                 || matches!(step.operation, Operation::StartMember(_) | Operation::RunAgent(_))
                 || matches!(step.reason, Reason::RunsOnWrongData(_) | Reason::WrongDisk { .. })
         });

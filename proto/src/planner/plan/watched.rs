@@ -5,17 +5,36 @@ use quorate_attest::reading::Role;
 use quorate_attest::reading::health::MemberCondition;
 
 use super::look_again;
-use crate::planner::member::Member;
-use crate::planner::reason::Reason;
+use crate::planner::member::{Member, ids};
+use crate::planner::reason::{Caution, Reason};
 use crate::planner::state::{ClusterState, Strategy};
-use crate::planner::step::{Operation, PlannedStep};
+use crate::planner::step::{Operation, PlannedStep, StopEvidence, When};
 
 impl ClusterState {
     /// Replaces each step that needs a watched host's agent by one that a person takes there.
     pub(super) fn fit_to_watching(&self, steps: &mut Vec<PlannedStep>) {
-        for step in std::mem::take(steps) {
-            let unarmed = self.select(|it| it.is_unarmed && needs_agent(&step.operation, it));
-            for member in &unarmed {
+        let planned = std::mem::take(steps);
+        // Only the operators' word keeps these stopped, so every plan begins with them.
+        let loose = ids(&self.select(|it| {
+            let is_wiped = it.has_agent() && it.data.position == Some(0);
+            (it.is_dead() || self.is_isolated(it)) && self.may_lack_gate(it) && !is_wiped
+        }));
+        for member in self.select(|it| loose.contains(&it.id)) {
+            let arm = Operation::Arm(member.id.clone()).because(Reason::Ungated);
+            steps.push(if member.has_agent() { arm } else { arm.when(When::IfHostReturns) });
+        }
+        for mut step in planned {
+            let is_loose = step.operation.member().is_some_and(|id| loose.contains(id));
+            if is_loose && step.reason == Reason::HostMayReturn {
+                continue;
+            }
+            let ungated =
+                self.select(|it| self.may_lack_gate(it) && shuts_out(&step.operation, it));
+            if !ungated.is_empty() {
+                step.cautions.push(Caution::KeepOffUntilArmed(ids(&ungated)));
+            }
+            let unarmed = self.select(|it| it.is_unarmed() && needs_agent(&step.operation, it));
+            for member in unarmed.iter().filter(|it| !loose.contains(&it.id)) {
                 let instead = if matches!(step.operation, Operation::Restart(..)) {
                     look_again(Some(member), Reason::RestartByHand)
                 } else {
@@ -30,6 +49,17 @@ impl ClusterState {
                 steps.push(step);
             }
         }
+    }
+
+    /// A recovery of the coordinators forgets the reports of lost hosts, so the charter then decides.
+    fn may_lack_gate(&self, member: &Member) -> bool {
+        let is_watched = self.answers.charter.as_ref().is_some_and(|it| it.is_watched(&self.id));
+        member.is_unarmed() || (is_watched && member.host.is_none())
+    }
+
+    /// Returns whether the member `id` is declared dead or isolated.
+    pub fn is_shut_out(&self, id: &MemberId) -> bool {
+        self.member(id.as_str()).is_some_and(|it| it.is_tombstoned() || self.is_isolated(it))
     }
 
     /// Returns whether the cluster goes on taking writes while the member `id` is stopped. A voter that
@@ -49,6 +79,16 @@ impl ClusterState {
         let left: usize = voters.into_iter().filter(works).map(votes).sum();
         self.in_slot().is_none() && left >= report.quorum.of(all)
     }
+}
+
+/// Returns whether `member` must not run after `operation`, and has signed no stop.
+fn shuts_out(operation: &Operation, member: &Member) -> bool {
+    if let Operation::Declare(declare) = operation {
+        let mut others = declare.others.iter();
+        return others.any(|it| it.member == member.id && it.evidence != StopEvidence::SignedStop);
+    }
+    matches!(operation, Operation::Start { absent, .. } if absent.contains(&member.id))
+        || matches!(operation, Operation::Failover(id) | Operation::Isolate(id) if *id == member.id)
 }
 
 /// Returns whether the agent of `member` has to act for `operation`.

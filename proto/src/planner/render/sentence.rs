@@ -130,6 +130,11 @@ fn caution(renderer: &Renderer, caution: &Caution, reason: &Reason, name: &str) 
              host is not off.\n",
             names(members)
         ),
+        Caution::KeepOffUntilArmed(members) => format!(
+            "No gate is known to hold back {}. Even AFTER the recovery, each must stay stopped \
+             until its host is armed or its data is wiped, or two clusters may take writes.\n",
+            names(members)
+        ),
         Caution::MayAttestStaysOff { saves_seconds } => format!(
             "The survivor waits {saves_seconds} s in case one of them boots. If nothing can boot \
              them until it has started, write attest:{STAYS_OFF} for each instead: it then does \
@@ -200,6 +205,12 @@ impl Renderer {
                 "Quorate only watches {name}, and cannot act on it. Follow the system's own \
                  procedure, or arm the host of {name}, which stops and starts nothing. Run this \
                  there as root, and then look again:"
+            ),
+            Reason::Ungated => format!(
+                "{name} MUST NOT START on its old data: no gate is known to hold it back, so two \
+                 clusters could take writes. Keep its host off the network, even if you replace \
+                 that host, until you have wiped the data, or stopped {name} and run this there as \
+                 root:"
             ),
             Reason::RestartByHand => format!(
                 "Quorate only watches {name}. If {name} hangs or stays out of the cluster, restart \

@@ -73,6 +73,7 @@ impl Caution {
             Self::DiskBeingRead { .. } => "disk-being-read",
             Self::KeepFenced(..) => "keep-fenced",
             Self::KeepPoweredOff(..) => "keep-powered-off",
+            Self::KeepOffUntilArmed(..) => "keep-off-until-armed",
             Self::MayAttestStaysOff { .. } => "may-attest-stays-off",
             Self::MayNeedBackup => "may-need-backup",
             Self::SecondChoice { .. } => "second-choice",

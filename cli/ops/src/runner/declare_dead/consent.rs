@@ -2,6 +2,7 @@
 //! how far the flags that give it reach.
 
 use quorate_attest::declaration::STAYS_OFF;
+use quorate_attest::watch::UNGATED_PARAM;
 
 use super::Guide;
 use super::attested::Attested;
@@ -95,7 +96,10 @@ impl Guide<'_> {
 
     /// Gives a missing confirmation the complete command, which also attests `hosts`.
     pub(super) fn completed(&self, mut failure: Failure, hosts: &Attested) -> Failure {
-        if failure.kind != FailureKind::NotConfirmed || !failure.metadata.contains_key("flags") {
+        if failure.kind != FailureKind::NotConfirmed
+            || !failure.metadata.contains_key("flags")
+            || failure.metadata.contains_key(UNGATED_PARAM)
+        {
             return failure;
         }
         let name = failure.metadata.get("cluster").map_or(self.cluster.as_str(), String::as_str);
