@@ -1,4 +1,4 @@
-//! Rehearses the start alone of this host's real member, on a copy of its data.
+//! Rehearses the start alone or the promotion of this host's real member, on a copy of its data.
 //!
 //! The agent's unit forbids namespaces and mounts, so root runs this beside it:
 //!
@@ -28,7 +28,7 @@ use serde::de::DeserializeOwned;
 
 use self::mirror::Mirror;
 use self::reads::Reads;
-use self::rights::Rights;
+pub(crate) use self::rights::Rights;
 use super::process::{self, Output};
 
 const POLL: Duration = Duration::from_millis(100);
@@ -79,7 +79,8 @@ fn rehearse(path: &Path, say: &dyn Fn(&str)) -> Result<Outcome, String> {
     reads.collect();
     let outcome = match served {
         Ok(position) => Outcome::Passed(format!(
-            "a copy of {member} started alone, and served position {position}"
+            "a copy of {member} {}, and served position {position}",
+            if plan.is_promotion { "was promoted" } else { "started alone" }
         )),
         Err(why) if mirror.is_torn => Outcome::NotTried(format!(
             "a step failed, but the data changed while it was copied; repeat this while {member} is \

@@ -47,7 +47,7 @@ pub struct Footprint {
     pub copies: PathBuf,
 }
 
-/// The role of an adapter whose start alone can be rehearsed.
+/// The role of an adapter whose start alone or promotion can be rehearsed.
 ///
 /// The steps change the data and ask for no permission, so only a sandbox may run them.
 #[doc(hidden)]

@@ -5,6 +5,7 @@ mod member;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::remediation::Kind;
 use quorate_proto::inspection::{self, causes};
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection, SubmitInspectionRequest};
 use quorate_proto::tls::TlsMaterial;
@@ -119,7 +120,8 @@ async fn inspect(
         Box::pin(hindrances::checks(config, charter, adapters))
     );
     inspection.checks.extend(restore.into_iter().chain(hindrances));
-    if inspection.declares {
+    let fails_over = rehearsal.is_armed() && adapters.named_by(system, Kind::Failover).is_ok();
+    if inspection.declares || fails_over {
         inspection.checks.push(Box::pin(crate::drill::recovery::check(config, adapters)).await);
     }
     if let Ok(shelf) = shelf(config.playbooks.as_deref(), Some(system), adapters) {

@@ -47,6 +47,8 @@ pub struct Plan {
     pub command: MemberCommand,
     /// Whether the agent starts the member, which then has no more rights than the agent.
     pub is_child: bool,
+    /// Whether the copy is promoted, instead of started alone.
+    pub is_promotion: bool,
     /// The directories of data, none of which lies in another.
     pub data: Vec<PathBuf>,
     /// The directory that has room for their copies.
@@ -99,7 +101,8 @@ async fn run(mut config: Config) -> Result<Value, String> {
     let adapters = config.adapters(&Permits::default()).map_err(text)?;
     let view = gate.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
     adapters.agent().attach(watch::channel(view).1, &config.data_dir);
-    let adapter = adapters.of(Kind::DeclareDead).map_err(|_| NO_STEPS)?;
+    let kind = recovery::kind_of(&adapters);
+    let adapter = adapters.of(kind).map_err(|_| NO_STEPS)?;
     let steps = adapter.roles().rehearsal.ok_or(NO_STEPS)?;
     match step {
         Step::Plan => {
@@ -108,7 +111,7 @@ async fn run(mut config: Config) -> Result<Value, String> {
         }
         Step::Before(_) => steps.before_start().await.map(Value::from),
         Step::Start(command) => {
-            let launch = command.alone(&config, &gate)?;
+            let launch = command.launch(kind, &config, &gate)?;
             let program = launch.program().unwrap_or(Path::new("the member")).display();
             Err(format!("cannot start {program}: {}", launch.exec()))
         }
@@ -133,10 +136,13 @@ impl MemberCommand {
         }
     }
 
-    fn alone(self, config: &Config, gate: &Gate) -> Result<Launch, String> {
+    fn launch(self, kind: Kind, config: &Config, gate: &Gate) -> Result<Launch, String> {
         let own = self.environment.into_iter().map(|(name, value)| (name.into(), value.into()));
         let mut launch =
             Launch::new(self.words, std::env::vars_os().chain(own), Some(self.directory));
+        if kind == Kind::Failover {
+            return Ok(launch);
+        }
         let Some(file) = gate.file_start(config)? else {
             return alone_launch(config, &launch, &[]).ok_or(NO_STEPS)?.map_err(text);
         };
@@ -170,6 +176,7 @@ async fn plan(config: &Config, adapters: &Adapters, footprint: Footprint) -> Res
             directory: resolved(&launch.path(Path::new("."))),
         },
         is_child: matches!(manager, Manager::Process(_)),
+        is_promotion: recovery::kind_of(adapters) == Kind::Failover,
         named_files: named.collect(),
         data: data.iter().filter(|directory| directory.exists()).cloned().collect(),
         copies,

@@ -4,7 +4,14 @@ use quorate_attest::remediation::Kind;
 
 use super::Config;
 use crate::action::Permits;
+use crate::host::place::entries;
 use crate::toolkit::service::{Manager, Service};
+
+/// Returns whether the member's data directory is missing, or has only hidden files such as the gate's.
+pub fn is_wiped(config: &Config) -> bool {
+    let names = config.gate.directory.as_deref().and_then(|directory| entries(directory).ok());
+    names.is_some_and(|all| all.iter().all(|name| name.as_encoded_bytes().starts_with(b".")))
+}
 
 /// A member whose recovery relies on its gate.
 #[derive(Debug)]

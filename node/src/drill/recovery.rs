@@ -1,4 +1,4 @@
-//! The result of the last rehearsal of a start alone, in the file `rehearsal.state`.
+//! The result of the last rehearsal of a start alone or a promotion, in the file `rehearsal.state`.
 //!
 //! A result counts only while the start command and the files of settings that the rehearsal read
 //! are unchanged (*true-forecast*).
@@ -25,10 +25,9 @@ use crate::toolkit::service::{MANAGERS, Manager, Service};
 
 const FILE: &str = "rehearsal.state";
 const FIRST_LINE: &str = "quorate-rehearsal-state/v1\n";
-const CHECK: &str = "declare-dead";
 /// The drop-ins that give an installed agent its rights.
 const DROP_INS: &str = "/etc/systemd/system/quorate-agent.service.d";
-pub(crate) const NO_STEPS: &str = "this agent's adapter has no start alone that can run on a copy";
+pub(crate) const NO_STEPS: &str = "this agent's adapter has no recovery that can run on a copy";
 
 /// The result of a rehearsal, with its measurement or its cause.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,7 +71,7 @@ impl Record {
         serde_json::from_str(text.strip_prefix(FIRST_LINE)?).ok()
     }
 
-    fn check(&self, command: &str, drill: &str) -> HostCheck {
+    fn check(&self, name: &str, command: &str, drill: &str) -> HostCheck {
         let time = &self.time;
         let file = self.files.iter().find(|(path, was)| fingerprint(path) != **was);
         let changed = file.map(|(path, _)| path.display().to_string());
@@ -80,17 +79,17 @@ impl Record {
             changed.or_else(|| (self.command != command).then(|| "the start command".into()));
         if let Some(setting) = changed {
             let why = format!("{setting} has changed since the rehearsal of {time}");
-            return HostCheck::not_tried(CHECK, &why, drill);
+            return HostCheck::not_tried(name, &why, drill);
         }
         match &self.outcome {
             Outcome::Passed(fact) => {
-                HostCheck::passed(CHECK, format!("the rehearsal of {time} passed: {fact}"))
+                HostCheck::passed(name, format!("the rehearsal of {time} passed: {fact}"))
             }
             Outcome::Failed(why) => {
                 let fact = format!("the rehearsal of {time} failed: {why}");
-                HostCheck::failed(CHECK, fact, format!("correct that, and {drill}"))
+                HostCheck::failed(name, fact, format!("correct that, and {drill}"))
             }
-            Outcome::NotTried(why) => HostCheck::not_tried(CHECK, why, drill),
+            Outcome::NotTried(why) => HostCheck::not_tried(name, why, drill),
         }
     }
 }
@@ -113,12 +112,17 @@ fn fingerprint(path: &Path) -> String {
     Digest::of(&[rights.into_bytes(), contents].concat()).to_string()
 }
 
+/// Returns the kind of recovery that a rehearsal stands for.
+pub(crate) fn kind_of(adapters: &Adapters) -> Kind {
+    if adapters.of(Kind::DeclareDead).is_ok() { Kind::DeclareDead } else { Kind::Failover }
+}
+
 /// Returns the member's manager and its own command, or the reason why no sandbox can start it.
 pub(crate) async fn start_of(
     config: &Config,
     adapters: &Adapters,
 ) -> Result<(Manager, Launch), String> {
-    if !adapters.of(Kind::DeclareDead).is_ok_and(|it| it.roles().rehearsal.is_some()) {
+    if !adapters.of(kind_of(adapters)).is_ok_and(|it| it.roles().rehearsal.is_some()) {
         return Err(NO_STEPS.to_owned());
     }
     let service = Service::leaving(config.remains());
@@ -174,12 +178,12 @@ pub(crate) async fn record(
 
 /// Reports the last rehearsal to `quorate doctor`.
 pub(crate) async fn check(config: &Config, adapters: &Adapters) -> HostCheck {
+    let name = kind_of(adapters).as_str();
     let command = match start_of(config, adapters).await {
         Ok((manager, launch)) => digest_of(&manager, &launch),
         Err(why) => {
-            let fix =
-                "try `quorate declare-dead` on a staging cluster, and pass --ignore not-tried";
-            return HostCheck::not_tried(CHECK, &why, fix);
+            let fix = "try the recovery on a staging cluster, and pass --ignore not-tried";
+            return HostCheck::not_tried(name, &why, fix);
         }
     };
     let (path, settings) = (config.data_dir.join(FILE), config.file.clone());
@@ -188,13 +192,13 @@ pub(crate) async fn check(config: &Config, adapters: &Adapters) -> HostCheck {
             shell::quorate("drill recovery").option("--config", resolved(&settings).display());
         let drill = format!("run `sudo {drill}` on that host");
         match Record::read(&path) {
-            Some(record) => record.check(&command, &drill),
-            None => HostCheck::not_tried(CHECK, "no start alone was rehearsed on this host", drill),
+            Some(record) => record.check(name, &command, &drill),
+            None => HostCheck::not_tried(name, "no recovery was rehearsed on this host", drill),
         }
     });
     checked
         .await
-        .unwrap_or_else(|why| HostCheck::unknown(CHECK, why.to_string(), "read the agent's log"))
+        .unwrap_or_else(|why| HostCheck::unknown(name, why.to_string(), "read the agent's log"))
 }
 
 #[cfg(test)]
@@ -208,7 +212,9 @@ mod tests {
         let frozen = include_str!("../../tests/fixtures/rehearsal-state-1/rehearsal.state");
         let mut record = Record::parse(frozen).unwrap();
         assert_eq!(format!("{FIRST_LINE}{}\n", serde_json::to_string(&record).unwrap()), frozen);
-        assert!(record.check("other", "").fact.contains("the start command has changed"));
+        assert!(
+            record.check("failover", "other", "").fact.contains("the start command has changed")
+        );
 
         let folder = tempfile::tempdir().unwrap();
         let at = |name| folder.path().join(name);
@@ -223,7 +229,11 @@ mod tests {
             let read = ["", "member.conf", "member.pem"];
             record.files = read.map(|name| (at(name), fingerprint(&at(name)))).into();
             std::fs::write(at(name), text).unwrap();
-            assert_eq!(record.check(&record.command, "").result(), result, "{name}: {text}");
+            assert_eq!(
+                record.check("failover", &record.command, "").result(),
+                result,
+                "{name}: {text}"
+            );
         }
     }
 }

@@ -22,6 +22,11 @@ pub fn read(config: &Path) -> HostMode {
     modes.find(|mode| config.with_file_name(mode.as_str()).exists()).unwrap_or(HostMode::Armed)
 }
 
+/// Returns whether the host is armed, or was armed before a change that has not ended.
+pub fn was_armed(config: &Path) -> bool {
+    !config.with_file_name(HostMode::Watching.as_str()).exists()
+}
+
 /// Sets the mode durably. After a crash, the host has either its old or its new mode.
 ///
 /// # Errors
@@ -29,6 +34,10 @@ pub fn read(config: &Path) -> HostMode {
 pub fn write(config: &Path, mode: HostMode) -> io::Result<()> {
     if mode != HostMode::Armed {
         file::replace(&config.with_file_name(mode.as_str()), b"", Replace::DURABLE)?;
+    }
+    // `watching` stays beside `arming`, and so tells an unfinished arming from an unfinished disarming.
+    if mode == HostMode::Arming {
+        return Ok(());
     }
     for other in MARKED.into_iter().rev().filter(|other| *other != mode) {
         let path = config.with_file_name(other.as_str());
@@ -53,6 +62,9 @@ mod tests {
                 write(&config, *before).unwrap();
                 write(&config, *after).unwrap();
                 assert_eq!(read(&config), *after);
+                if *after == HostMode::Arming && before != after {
+                    assert_eq!(was_armed(&config), *before == HostMode::Armed);
+                }
             }
         }
     }

@@ -1,7 +1,7 @@
 //! `quorate system arm` and `disarm`: change a cluster, or this host, between watched and armed.
 
+use std::cell::OnceCell;
 use std::fs::{File, TryLockError};
-use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -24,7 +24,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use crate::command::charter::edit::DraftArgs;
 use crate::env::{Env, block_on, interrupted, runtime};
 use crate::exit::{CommandResult, Exit};
-use crate::lab::rehearsal;
+use crate::lab::rehearsal::{self, Rights};
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
 use crate::service;
@@ -48,9 +48,25 @@ pub(crate) struct ArmArgs {
     subject: Subject,
 }
 
+/// Arguments of `system disarm`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct DisarmArgs {
+    /// Disarm a host whose data is wiped, or whose coordinators are gone; you attest that it holds no data that a recovery left behind
+    #[arg(long, requires = "config")]
+    force: bool,
+    #[command(flatten)]
+    subject: Subject,
+}
+
+#[derive(Clone, Copy)]
+enum Change<'a> {
+    Arm(&'a ArmArgs),
+    Disarm { is_forced: bool },
+}
+
 /// The host or the cluster that changes.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Subject {
+struct Subject {
     /// Change this host, whose agent has this configuration, instead of amending the charter
     #[arg(long, value_name = "FILE", conflicts_with_all = ["cluster", "keys", "file", "dry_run"])]
     config: Option<PathBuf>,
@@ -83,14 +99,15 @@ impl View for ModeView {
 }
 
 pub(super) fn arm(args: &ArmArgs, env: &Env) -> CommandResult {
-    change(&args.subject, Some(args), env)
+    change(&args.subject, Change::Arm(args), env)
 }
 
-pub(super) fn disarm(subject: &Subject, env: &Env) -> CommandResult {
-    change(subject, None, env)
+pub(super) fn disarm(args: &DisarmArgs, env: &Env) -> CommandResult {
+    change(&args.subject, Change::Disarm { is_forced: args.force }, env)
 }
 
-fn change(subject: &Subject, arming: Option<&ArmArgs>, env: &Env) -> CommandResult {
+fn change(subject: &Subject, asked: Change<'_>, env: &Env) -> CommandResult {
+    let arming = if let Change::Arm(args) = asked { Some(args) } else { None };
     let armed = arming.is_some();
     let Some(path) = &subject.config else { return block_on(Box::pin(amend(subject, armed, env))) };
     let config = &Config::load(path).map_err(|error| service::refused(path, &error))?;
@@ -101,11 +118,11 @@ fn change(subject: &Subject, arming: Option<&ArmArgs>, env: &Env) -> CommandResu
     let installer = subject.installer.as_deref();
     let installer = installer.or(is_installed.then_some(Path::new("quorate-install")));
     let rehearses = arming.is_some_and(|args| !args.no_rehearsal);
-    let programs = &HostPrograms { config, installer, rehearses, env };
+    let programs = &HostPrograms { config, installer, rehearses, agent: OnceCell::new(), env };
     let start_limit = arming.map_or(Duration::ZERO, |args| args.start_timeout);
     let host = Host { config, gate, console: env, programs, start_limit };
-    match arming {
-        Some(args) => {
+    match asked {
+        Change::Arm(args) => {
             let restart = match (args.no_restart, args.accept_downtime) {
                 (true, _) => Restart::Never,
                 (false, true) => Restart::Always,
@@ -118,7 +135,7 @@ fn change(subject: &Subject, arming: Option<&ArmArgs>, env: &Env) -> CommandResu
             runtime.shutdown_background();
             ended?;
         }
-        None => runtime()?.block_on(Box::pin(host.disarm()))?,
+        Change::Disarm { is_forced } => runtime()?.block_on(Box::pin(host.disarm(is_forced)))?,
     }
     let (cluster, member) = (config.cluster.to_string(), Some(config.member.to_string()));
     env.printer.print(&ModeView { cluster, member, armed })?;
@@ -183,6 +200,7 @@ struct HostPrograms<'a> {
     config: &'a Config,
     installer: Option<&'a Path>,
     rehearses: bool,
+    agent: OnceCell<Rights>,
     env: &'a Env,
 }
 
@@ -218,20 +236,30 @@ impl Programs for HostPrograms<'_> {
         })
     }
 
+    fn note_rights(&self) -> Result<(), Failure> {
+        // Any other user who reaches the agent's socket is the agent's user.
+        let is_root = rustix::process::geteuid().is_root();
+        if is_root && self.config.member_process.is_some() && self.agent.get().is_none() {
+            let rights = Rights::of_agent(self.config).map_err(|why| {
+                let why = format!("cannot take the agent's rights for the member's start: {why}");
+                Failure::local(LocalReason::ArmingRefused, why)
+            })?;
+            self.agent.get_or_init(|| rights);
+        }
+        Ok(())
+    }
+
     fn start_process(&self) -> Pending<'_, ()> {
         Box::pin(async move {
             let own = std::env::current_exe();
             let own = own.map_err(|why| Failure::file(Path::new("/proc/self/exe"), why))?;
-            let Config { file, data_dir, .. } = self.config;
-            // Root must not run a command that another user can edit.
-            let editor = file.metadata().ok().filter(|it| it.uid() != 0);
-            let agent = editor.map_or_else(|| data_dir.metadata(), Ok);
-            let agent = agent.map_err(|why| Failure::file(data_dir, why))?;
-            let mut command = Command::new(own);
-            // The member must run as its agent's user, and not as root.
-            if agent.uid() != rustix::process::geteuid().as_raw() {
-                command.uid(agent.uid()).gid(agent.gid());
-            }
+            let file = &self.config.file;
+            let file = std::path::absolute(file).map_err(|why| Failure::file(file, why))?;
+            self.note_rights()?;
+            let mut command = match self.agent.get() {
+                Some(agent) => Command::from(agent.on_this_host(&own)),
+                None => Command::new(own),
+            };
             run(command.args(["agent", "start-member", "--config"]).arg(file)).await.map(drop)
         })
     }

@@ -31,7 +31,7 @@ Examples:
 
 The second line, as root on each member's host, removes the gate and the agent's rights. It restarts
 no member, and refuses one that is declared dead, isolated or held.")]
-    Disarm(Box<arm::Subject>),
+    Disarm(Box<arm::DisarmArgs>),
     /// Start a guarded cluster for the first time, or after all its members have stopped
     Start(Box<start::Args>),
     /// Test a system's disaster recovery on throw-away members on this host
@@ -41,7 +41,7 @@ no member, and refuses one that is declared dead, isolated or held.")]
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Arm(args) => arm::arm(&args, env),
-        Verb::Disarm(subject) => arm::disarm(&subject, env),
+        Verb::Disarm(args) => arm::disarm(&args, env),
         Verb::Start(args) => block_on(start::run(*args, env)),
         Verb::Test(args) => test::run(*args, env),
     }

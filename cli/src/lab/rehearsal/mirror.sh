@@ -31,7 +31,7 @@ copy() {
     needed=$((needed * 5 / 4 + 256))
     free=$(($(df -m --output=avail "$BASE/copies" | tail -n 1)))
     if ((needed > free)); then
-        echo "a copy needs $needed MiB and $free are free; make room in forensic_dir" >&2
+        echo "a copy needs $needed MiB and $free are free; make room on the volume of the copy" >&2
         exit 1
     fi
     for _ in 1 2 3; do

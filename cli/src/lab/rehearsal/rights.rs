@@ -4,6 +4,7 @@ use std::fs::{self, File};
 use std::io;
 use std::os::fd::AsRawFd as _;
 use std::os::unix::fs::MetadataExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use quorate_attest::shell;
@@ -48,9 +49,9 @@ impl Namespaces {
     }
 }
 
-pub(super) struct Rights {
+pub(crate) struct Rights {
     pub pid: i32,
-    pub namespaces: Namespaces,
+    pub(super) namespaces: Namespaces,
     pub user: String,
     pub group: String,
     /// The options of `setpriv` for the other groups and the capabilities.
@@ -60,7 +61,7 @@ pub(super) struct Rights {
 }
 
 impl Rights {
-    pub(super) fn of_agent(config: &Config) -> io::Result<Self> {
+    pub(crate) fn of_agent(config: &Config) -> io::Result<Self> {
         let pid = agent_process(&config.data_dir)
             .map_err(|why| io::Error::other(format!("it does not answer ({why}); start it")))?;
         let status = file::read_text(format!("/proc/{pid}/status"), file::TEXT_BYTES_MAX)?;
@@ -108,10 +109,24 @@ impl Rights {
         })
     }
 
-    /// Appends the words that give up root's rights for the agent's. The variables are set only after
-    /// that, because one such as `LD_PRELOAD` would otherwise act on root's programs.
+    /// Appends the words that give up root's rights for the agent's, within a sandbox.
     pub(super) fn assume(&self, command: &mut Command) {
         command.args(["setpriv", "--no-new-privs", "--inh-caps=-all"]).args(&self.options);
+        self.change_user(command);
+    }
+
+    /// Returns a command that runs `program` with the agent's user, groups and variables.
+    pub(crate) fn on_this_host(&self, program: &Path) -> Command {
+        let [groups, _] = &self.options;
+        let mut command = process::command("setpriv");
+        self.change_user(command.arg(groups));
+        command.arg(program);
+        command
+    }
+
+    /// Completes a call of `setpriv`. The variables are set only behind it, because one such as
+    /// `LD_PRELOAD` would otherwise act on root's programs.
+    fn change_user(&self, command: &mut Command) {
         command.args(["--reuid", &self.user, "--regid", &self.group]);
         command.args(["sh", "-c", r#"eval "unset SETTINGS; $SETTINGS"; exec "$@""#, "sh"]);
         command.env("SETTINGS", &self.settings);

@@ -350,6 +350,7 @@ impl Adapter for Promote {
             cluster: (is_member && self.group.driver.reads_disks()).then_some(group),
             detector: Some(self),
             reader: is_member.then_some(reader),
+            rehearsal: self.group.driver.rehearsal(),
             ..Roles::default()
         }
     }

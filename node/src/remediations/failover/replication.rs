@@ -10,6 +10,7 @@ use quorate_attest::id::MemberId;
 use quorate_attest::reading::{Reading, Role};
 
 use super::route::Route;
+use crate::action::role::AloneSteps;
 use crate::action::{Execution, MemberReader, Order};
 
 /// A member's answer to a survey.
@@ -76,6 +77,11 @@ pub(crate) trait Replication: MemberReader {
     /// Returns whether an agent reads its member's position from the disk once that has stopped.
     fn reads_disks(&self) -> bool {
         false
+    }
+
+    /// Returns the steps that promote a copy of this agent's member.
+    fn rehearsal(&self) -> Option<&dyn AloneSteps> {
+        None
     }
 
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String>;

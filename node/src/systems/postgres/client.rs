@@ -16,6 +16,12 @@ use crate::transport::secret;
 /// The standby's password file, in its data directory. The server logs every new `primary_conninfo`,
 /// so that must not hold the password.
 pub(super) const PASSFILE: &str = "quorate.pgpass";
+const AUTO_CONF: &str = "postgresql.auto.conf";
+/// Keeps a session's statements, one of which holds the password, out of logs and statistics.
+const UNLOGGED: &str = "SET log_statement = none; SET log_min_error_statement = panic;
+    SET log_min_duration_statement = -1; SET log_min_duration_sample = -1;
+    SET log_transaction_sample_rate = 0; SET track_activities = off;
+    SET pg_stat_statements.track = none; SET pgaudit.log = none;";
 
 #[derive(Debug)]
 pub(super) struct Client {
@@ -41,6 +47,17 @@ pub(super) fn quoted(value: &str) -> String {
 /// Quotes a value as an SQL string, whatever `standard_conforming_strings` is.
 pub(super) fn literal(value: &str) -> String {
     format!("E'{}'", value.replace('\\', "\\\\").replace('\'', "''"))
+}
+
+/// Returns the statements with which the server passes `line` to the shell command `filter`, and durably
+/// replaces `file` in its data directory with the output.
+pub(super) fn piped(line: &str, filter: &str, file: &str) -> String {
+    // With these two separators, CSV is the plain line.
+    format!(
+        "{UNLOGGED}\nCOPY (SELECT {}) TO PROGRAM '{filter} > {file}.new && sync {file}.new && \
+         mv {file}.new {file} && sync .' (FORMAT csv, DELIMITER E'\\x01', QUOTE E'\\x02');",
+        literal(line)
+    )
 }
 
 /// Splits the `HOST:PORT` of one server.
@@ -162,8 +179,17 @@ impl Client {
         (name, value): (&str, &str),
         order: &Order,
     ) -> Result<(), String> {
-        let sql =
-            format!("ALTER SYSTEM SET {name} = {};\nSELECT pg_reload_conf();", literal(value));
+        // While ALTER SYSTEM is forbidden, PostgreSQL lets tools edit its file under a running server.
+        let filter = format!(
+            r#"touch {AUTO_CONF} && (sed "/^{name} *=/d; /./!d" {AUTO_CONF} && echo && cat)"#
+        );
+        let sql = format!(
+            "SELECT coalesce(current_setting('allow_alter_system', true), 'on') AS allowed \\gset\n\
+             \\if :allowed\nALTER SYSTEM SET {name} = {};\n\\else\n{}\n\\endif\n\
+             SELECT pg_reload_conf();",
+            literal(value),
+            piped(&format!("{name} = {}", quoted(value)), &filter, AUTO_CONF)
+        );
         self.change(member, &sql, order).await.map(drop)
     }
 }

@@ -12,6 +12,7 @@ use quorate_proto::pb::v1::HostCheck;
 use super::server::{Server, State};
 use super::session::Session;
 use super::{ASK, Postgres, disk, forecast};
+use crate::action::role::AloneSteps;
 use crate::action::{Execution, MemberReader, Order};
 use crate::host::join::join_all;
 use crate::host::patience;
@@ -20,7 +21,7 @@ use crate::remediations::failover::replication::{Replication, Status};
 
 const PROMOTE: &str = "SELECT pg_promote(true, 3600);";
 /// A commit that writes WAL and changes no table. It waits for a synchronous standby.
-const WRITE: &str = "SELECT pg_logical_emit_message(true, 'quorate', 'failover');";
+pub(super) const WRITE: &str = "SELECT pg_logical_emit_message(true, 'quorate', 'failover');";
 
 pub(super) async fn within<T>(
     limit: Duration,
@@ -100,6 +101,10 @@ impl Replication for Postgres {
 
     fn reads_disks(&self) -> bool {
         true
+    }
+
+    fn rehearsal(&self) -> Option<&dyn AloneSteps> {
+        Some(self)
     }
 
     async fn status(&self, member: &MemberId, deadline: Duration) -> Result<Status, String> {

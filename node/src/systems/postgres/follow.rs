@@ -4,18 +4,13 @@ use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 
-use super::client::{PASSFILE, literal};
+use super::client::{PASSFILE, literal, piped};
 use super::{ASK, Postgres};
 use crate::action::Order;
 use crate::toolkit::wait::Wait;
 
 const STREAMING: &str =
     "SELECT application_name FROM pg_stat_replication WHERE state = 'streaming';";
-/// Keeps a session's statements, one of which holds the password, out of logs and statistics.
-const UNLOGGED: &str = "SET log_statement = none; SET log_min_error_statement = panic;
-    SET log_min_duration_statement = -1; SET log_min_duration_sample = -1;
-    SET log_transaction_sample_rate = 0; SET track_activities = off;
-    SET pg_stat_statements.track = none; SET pgaudit.log = none;";
 const DELAY: &str = "recovery_min_apply_delay";
 
 impl Postgres {
@@ -50,15 +45,20 @@ impl Postgres {
             );
             client.change(primary, &create, order).await?;
         }
+        self.set_upstream(standby, primary, order).await
+    }
+
+    /// Gives `standby` the address of `primary` and the login to it.
+    pub(super) async fn set_upstream(
+        &self,
+        standby: &MemberId,
+        primary: &MemberId,
+        order: &Order,
+    ) -> Result<(), String> {
+        let client = &self.client;
         if let Some(line) = client.passfile_line()? {
             // libpq ignores a file that others may read, and COPY alone cannot create any other.
-            // With these two separators, CSV is the plain line.
-            let store = format!(
-                "{UNLOGGED}\nCOPY (SELECT {}) TO PROGRAM 'umask 077 && cat > {PASSFILE}.new && \
-                 mv {PASSFILE}.new {PASSFILE} && sync {PASSFILE} .' \
-                 (FORMAT csv, DELIMITER E'\\x01', QUOTE E'\\x02');",
-                literal(&line)
-            );
+            let store = piped(&line, "umask 077 && cat", PASSFILE);
             client.change(standby, &store, order).await?;
         }
         client.set(standby, ("primary_conninfo", &client.upstream(standby, primary)?), order).await

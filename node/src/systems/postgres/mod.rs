@@ -11,6 +11,7 @@ pub(super) mod init;
 mod limits;
 mod own;
 pub(super) mod profile;
+mod rehearse;
 mod rejoin;
 mod server;
 mod session;

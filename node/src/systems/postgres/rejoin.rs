@@ -146,7 +146,11 @@ fn config_of(options: &str) -> Option<PathBuf> {
 }
 
 /// Durably configures the stopped member as a standby.
-fn write_standby(data_dir: &Path, upstream: &str, passfile_line: Option<&str>) -> io::Result<()> {
+pub(super) fn write_standby(
+    data_dir: &Path,
+    upstream: &str,
+    passfile_line: Option<&str>,
+) -> io::Result<()> {
     let mut private = fs::OpenOptions::new();
     private.create(true).mode(0o600);
     if let Some(line) = passfile_line {

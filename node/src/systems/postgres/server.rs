@@ -31,6 +31,7 @@ const STATE: &str = "SELECT json_build_object(
     'standby_names', current_setting('synchronous_standby_names'),
     'commit', current_setting('synchronous_commit'),
     'is_read_only', current_setting('default_transaction_read_only')::bool,
+    'forbids_alter', current_setting('allow_alter_system', true) = 'off',
     'login', (SELECT xmin || ' ' || pg_conf_load_time() FROM pg_authid WHERE rolname = session_user),
     'certificates', ARRAY(SELECT current_setting(name) FROM unnest('{ssl_cert_file,ssl_ca_file}'::text[])
         AS name WHERE current_setting('ssl')::bool AND current_setting(name) <> ''),
@@ -90,6 +91,8 @@ pub(super) struct State {
     standby_names: String,
     commit: String,
     is_read_only: bool,
+    /// Unset before version 17.
+    forbids_alter: Option<bool>,
     /// It changes with the agent's role, and with every reload of the configuration.
     pub(super) login: String,
     pub(super) certificates: Vec<String>,
@@ -152,7 +155,7 @@ impl State {
     /// Returns the statements that cure the trouble of its reading, if any do.
     pub(super) fn cure(&self) -> Option<&'static [&'static str]> {
         match self.flushed {
-            Some(_) if self.is_read_only => Some(&[
+            Some(_) if self.is_read_only && self.forbids_alter != Some(true) => Some(&[
                 "ALTER SYSTEM SET default_transaction_read_only = off",
                 "SELECT pg_reload_conf()",
             ]),

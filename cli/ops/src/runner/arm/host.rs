@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use quorate_attest::watch::HostMode;
 use quorate_node::config::Config;
-use quorate_node::config::managed::GatedMember;
+use quorate_node::config::managed::{GatedMember, is_wiped};
 use quorate_node::gate::{AskFailed, Gate, ask_participation, ask_to_read_stopped};
 use quorate_node::host::arming;
 use tokio::time::{Instant, sleep, timeout};
@@ -26,6 +26,8 @@ pub trait Programs {
     fn install(&self, verb: &'static str) -> Pending<'_, ()>;
     /// Rehearses the recovery on a copy of the member's data.
     fn rehearse(&self) -> Pending<'_, ()>;
+    /// Notes the running agent's rights, with which [`Self::start_process`] starts the member.
+    fn note_rights(&self) -> Result<(), Failure>;
     /// Starts the member of `[member_process]` below a parent that outlasts this command.
     fn start_process(&self) -> Pending<'_, ()>;
 }
@@ -55,10 +57,14 @@ impl Host<'_> {
         if before == HostMode::Armed {
             return Ok(());
         }
+        // A killed disarming has not touched the gate, and a decision may still rely on it.
+        if arming::was_armed(&self.config.file) {
+            return set_mode(self.config, HostMode::Armed);
+        }
         let member = GatedMember::of(self.config).map_err(refused)?;
         let Some(member) = member.as_ref().filter(|_| restart != Restart::Never) else {
             if let Err(failure) = self.install_gate(member.as_ref()).await {
-                // The gate of a host that was being disarmed may still keep its member out.
+                // The gate of a killed arming may be keeping its member out.
                 if before == HostMode::Watching
                     && let Err(second) = self.programs.install("disarm").await
                 {
@@ -69,7 +75,10 @@ impl Host<'_> {
             self.console.say("The member was not restarted, and no recovery was tried.");
             return set_mode(self.config, HostMode::Armed);
         };
-        if self.gate.is_barred() {
+        // Going back may start the member without its gate. This host may have been off since a killed
+        // arming, so only the coordinators know whether that is safe.
+        let coordinators = self.coordinators().await.map_err(|it| it.help(IN_AN_OUTAGE))?;
+        if self.gate.is_barred() || coordinators.state().await?.is_shut_out(&self.config.member) {
             let why = format!("{} is declared dead, isolated or held", self.config.member);
             return Err(refused(why).help("add --no-restart"));
         }
@@ -77,7 +86,7 @@ impl Host<'_> {
         let tried = tokio::select! {
             biased;
             interrupted = interrupt => interrupted,
-            tried = Box::pin(self.try_member(member, restart, &mut is_stopped)) => tried,
+            tried = Box::pin(self.try_member(&coordinators, member, restart, &mut is_stopped)) => tried,
         };
         let Err(mut failure) = tried else { return Ok(()) };
         // Only the last report failed, which the agent repeats by itself.
@@ -97,12 +106,12 @@ impl Host<'_> {
 
     async fn try_member(
         &self,
+        coordinators: &Coordinators<'_>,
         member: &GatedMember,
         restart: Restart,
         is_stopped: &mut bool,
     ) -> Result<(), Failure> {
         let Config { member: name, data_dir, .. } = self.config;
-        let coordinators = self.coordinators().await.map_err(|it| it.help(IN_AN_OUTAGE))?;
         if !*is_stopped {
             self.check_running(member).await?;
             coordinators.take_turn(self.console).await?;
@@ -113,6 +122,7 @@ impl Host<'_> {
         } else {
             // The installer has restarted the agent, which must know its member again.
             self.check_running(member).await?;
+            self.programs.note_rights()?;
             if restart == Restart::IfSpared {
                 coordinators.check_spare().await?;
             }
@@ -152,10 +162,12 @@ impl Host<'_> {
     }
 
     /// Removes the gate and the agent's rights. The member keeps running.
-    pub async fn disarm(&self) -> Result<(), Failure> {
+    ///
+    /// If it `is_forced`, a wiped host needs no check, and another one needs no coordinator.
+    pub async fn disarm(&self, is_forced: bool) -> Result<(), Failure> {
         let before = arming::read(&self.config.file);
         if before != HostMode::Watching {
-            if let Err(failure) = Box::pin(self.give_up_gate()).await {
+            if let Err(failure) = Box::pin(self.give_up_gate(is_forced)).await {
                 set_mode(self.config, before)?;
                 return Err(failure);
             }
@@ -166,28 +178,37 @@ impl Host<'_> {
 
     /// Checks that nothing relies on this gate, and keeps later decisions from doing so
     /// (*dead-stays-dead*).
-    async fn give_up_gate(&self) -> Result<(), Failure> {
+    async fn give_up_gate(&self, is_forced: bool) -> Result<(), Failure> {
         let Config { cluster, member, .. } = self.config;
-        let coordinators = self.coordinators().await.map_err(|failure| {
-            failure.help(
-                "start the coordinators, which alone know whether this member may run; if they \
-                 are gone for good, see docs/how-to/watch-and-arm.md",
-            )
-        })?;
+        if is_forced && is_wiped(self.config) {
+            return Ok(());
+        }
+        let shut_out = || {
+            refused(format!(
+                "{member} is declared dead, isolated or held, and only its gate keeps it stopped"
+            ))
+            .help("bring it back as `quorate status` says, or wipe its data and add --force")
+        };
+        let coordinators = match self.coordinators().await {
+            Ok(coordinators) => coordinators,
+            Err(_) if self.gate.is_barred() => return Err(shut_out()),
+            Err(_) if is_forced => return Ok(()),
+            Err(failure) => {
+                return Err(failure.help(format!(
+                    "start the coordinators, which alone know whether {member} may run. If they are \
+                     gone for good, make sure that no recovery has left {member} behind, and add \
+                     --force"
+                )));
+            }
+        };
         if !coordinators.charter.is_watched(cluster) {
             return Err(refused(format!("{cluster} is armed, and relies on the gate of {member}"))
                 .help("operators first run `quorate system disarm --key FILE --key FILE`"));
         }
         coordinators.announce(HostMode::Arming).await?;
         let state = coordinators.state().await?;
-        let own = state.member(member.as_str());
-        if self.gate.is_barred() || own.is_some_and(|it| !it.status.tombstoned_by.is_empty()) {
-            return Err(refused(format!(
-                "{member} is declared dead, isolated or held, and only its gate keeps it stopped"
-            ))
-            .help(
-                "bring it back as `quorate status` says, or wipe its data and retire this host",
-            ));
+        if self.gate.is_barred() || state.is_shut_out(member) {
+            return Err(shut_out());
         }
         if state.in_slot().is_some() {
             return Err(refused(format!("an action is under way in {cluster}"))
