@@ -191,4 +191,11 @@ pub trait Bans: Send + Sync + fmt::Debug {
     /// Returns those of `targets` that one reading of a list shows as banned. The agent checks each
     /// of the others with [`prepare`](Adapter::prepare).
     async fn listed(&self, targets: &[Word], deadline: Duration) -> Result<Vec<Word>, String>;
+
+    /// Describes whatever would keep this agent from finding or enforcing a ban. It changes nothing.
+    #[doc(hidden)]
+    async fn obstacles(&self, deadline: Duration) -> Vec<String> {
+        let failure = self.listed(&[], deadline).await.err();
+        Vec::from_iter(failure.map(|why| format!("the ban list cannot be read: {why}")))
+    }
 }

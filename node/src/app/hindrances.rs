@@ -1,10 +1,12 @@
 //! The checks of `quorate doctor` for what would hold this agent's actions back, apart from preflights.
 
 use quorate_attest::charter::Charter;
+use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::{confirmations, peer_minimum};
+use crate::action::LIMIT;
 use crate::adapters::Adapters;
 use crate::config::{Automation, Config};
 use crate::execute::versions::Versions;
@@ -30,7 +32,7 @@ pub(super) fn programs(config: &Config, adapters: &Adapters) -> Vec<HostCheck> {
     problems.into_iter().map(|fact| HostCheck::failed("programs", fact, FIX)).collect()
 }
 
-/// Returns the checks `undo`, `upgrade`, `automation`, `log` and `peer-minimum`, where they find something,
+/// Returns the checks `undo`, `upgrade`, `automation`, `log`, `limit` and `peer-minimum`, where they find something,
 /// and one for each configured check that does not count.
 pub(super) async fn checks(
     config: &Config,
@@ -61,6 +63,14 @@ pub(super) async fn checks(
     checks.extend(left_alone(config, adapters));
     checks.extend(confirmations::findings(config, charter, adapters));
     checks.extend(peer_minimum::check(adapters, config.probe.timeout).await);
+    if let Ok(adapter) = adapters.of(Kind::BanPeer)
+        && let Some(bans) = adapter.roles().bans
+    {
+        let fix =
+            "give the agent the access that its system's page describes; bans fail without it";
+        let found = bans.obstacles(config.probe.timeout).await;
+        checks.extend(found.into_iter().map(|fact| HostCheck::warning(LIMIT, fact, fix)));
+    }
     checks
 }
 

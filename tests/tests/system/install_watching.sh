@@ -24,6 +24,15 @@ while IFS='|' read -r kind unit written expected; do
         grep -qx 'ExecStart=/usr/bin/quorate gate --config [^ ]* -- /usr/bin/member' "$units/$unit.d/quorate-gate.conf"
         grep -q "\"$unit\"" staged/etc/polkit-1/rules.d/*
     done
+    # Only the mode files say that `quorate system disarm` has done its checks.
+    touch staged/etc/quorate/agent/arming
+    for mode in watching arming; do
+        refused 'run .quorate system disarm' installer disarm /etc/quorate/agent
+        rm "staged/etc/quorate/agent/$mode"
+    done
+    refused 'run .quorate system disarm' installer disarm /etc/quorate/agent
+    test -e "$units/$unit.d/quorate-gate.conf"
+    touch staged/etc/quorate/agent/watching
     for _ in 1 2; do
         installer disarm /etc/quorate/agent
         only_watches

@@ -68,16 +68,23 @@ impl MemberReader for CometAdapter {
                 "set create_empty_blocks_interval on every validator",
             ));
         }
-        if self.own.key.is_none()
-            && let Ok(Look::Following(now)) = self.look(deadline).await
-            && now.own_voter().is_some()
-        {
+        let votes = matches!(self.look(deadline).await, Ok(Look::Following(now)) if now.own_voter().is_some());
+        if votes && self.own.key.is_none() {
             checks.push(HostCheck::warning(
                 LIMIT,
                 "this validator has no key in [adapter.cometbft] nodes, so the floor takes it for \
                  the largest one",
                 "add its Ed25519 `key` on every agent; evidence for another type of key needs \
                  format = \"exec\"",
+            ));
+        }
+        if votes && self.signing.read(deadline).await.is_none() {
+            checks.push(HostCheck::warning(
+                LIMIT,
+                "the agent cannot read this validator's signing state, so it would restart a \
+                 validator that has lost that state",
+                "set [adapter.cometbft] home, and let the agent read priv_validator_state.json; \
+                 with a remote signer, pass --ignore limit",
             ));
         }
         checks

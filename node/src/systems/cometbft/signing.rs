@@ -66,7 +66,7 @@ impl SigningState {
         Some(Precondition::check(SIGNING_STATE, false, fact))
     }
 
-    async fn read(self: &Arc<Self>, deadline: Duration) -> Option<(PathBuf, u64)> {
+    pub(super) async fn read(self: &Arc<Self>, deadline: Duration) -> Option<(PathBuf, u64)> {
         let (this, home) = (Arc::clone(self), self.home.clone()?);
         let read = async move {
             let alone = Arc::clone(&this.reading).lock_owned().await;

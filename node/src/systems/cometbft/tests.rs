@@ -402,11 +402,18 @@ fn evidence_is_read_from_every_form_of_an_answer() {
 }
 
 #[tokio::test]
-async fn a_chain_without_empty_blocks_and_a_validator_without_a_key_are_limits() {
+async fn a_chain_without_empty_blocks_and_a_validator_without_key_or_signing_state_are_limits() {
     let ([_, recorded], home) = (recordings(), tempfile::tempdir().unwrap());
     let mut stage = Stage::new(&recorded, "").await;
+    assert!(stage.adapter.limits(SOON).await[0].fact.contains("signing state"));
     stage.adapter.home = Some(home.path().to_owned());
-    std::fs::create_dir(home.path().join("config")).unwrap();
+    let agent = crate::toolkit::agent_state::AgentState::default();
+    stage.adapter.signing = Arc::new(super::SigningState::new(stage.adapter.home.clone(), agent));
+    for folder in ["config", "data"] {
+        std::fs::create_dir(home.path().join(folder)).unwrap();
+    }
+    std::fs::write(home.path().join("data/priv_validator_state.json"), r#"{"height":"1"}"#)
+        .unwrap();
     for (interval, count) in [("0s", 1), ("30s", 0)] {
         let text = format!(
             "[consensus]\ncreate_empty_blocks = false\ncreate_empty_blocks_interval = '{interval}'"

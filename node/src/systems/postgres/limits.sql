@@ -42,6 +42,12 @@ found AS (
         AND name IN ('primary_conninfo', 'primary_slot_name', 'recovery_min_apply_delay')
     UNION ALL
     SELECT count(*) > 0, false,
+        min(name) || ' is set, so as a standby this server would never be promoted',
+        'remove that setting, and restart the server'
+    FROM pg_settings
+    WHERE setting <> '' AND name ~ '^recovery_target(_lsn|_name|_time|_xid)?$'
+    UNION ALL
+    SELECT count(*) > 0, false,
         'a failover can lose commits unnoticed, because synchronous_commit is lowered for '
             || string_agg(coalesce(nullif(concat_ws(' in ', 'role ' || rolname, 'database ' || datname), ''), 'all roles'), ', '),
         'reset it with ALTER ROLE or ALTER DATABASE, unless those commits may be lost'

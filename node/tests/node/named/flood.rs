@@ -245,6 +245,17 @@ async fn a_relay_that_refuses_queries_confirms_nothing_and_its_notice_is_shown()
     let (held, fact) = observer.verdict(FLOODER).await;
     assert_eq!(held, ConditionResult::Unknown, "{fact}");
     assert!(fact.contains("\"rate limited\"") && fact.contains("check flood.relay"), "{fact}");
+    let bans = observer.adapter.roles().bans.expect("it bans");
+    assert_eq!(bans.obstacles(SOON).await, [fact]);
+}
+
+#[tokio::test]
+async fn a_key_that_the_relay_does_not_accept_is_an_obstacle_before_any_ban() {
+    for (key, expected) in [(ADMIN, 0), (HONEST, 1)] {
+        let (adapter, _list, _keys) = nip86(key, "").await;
+        let found = adapter.roles().bans.expect("it bans").obstacles(SOON).await;
+        assert_eq!(found.len(), expected, "{found:?}");
+    }
 }
 
 #[test]

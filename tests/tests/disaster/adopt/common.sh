@@ -34,16 +34,17 @@ watch_it() {
 
 all_participate() { holds '[.conditions[]? | select(.condition == "participating")] | length == 3' status; }
 advises() { holds "any(.recovery[]?.next[]?; .operation == \"$1\" and .member == \"$2\")" status; }
+status_says() { quorate status 2>&1 | tee said || true; has "$1"; }
 arm() { quorate system arm --config "$(config "$1")" "${@:2}"; }
-disarm() { quorate system disarm --config "$(config "$1")"; }
+disarm() { quorate system disarm --config "$(config "$1")" "${@:2}"; }
 is_watching() { [ -e "prod/agent-n$1/watching" ] && [ ! -e "prod/agent-n$1/arming" ]; }
 pids() { echo "$(pid_of 1) $(pid_of 2) $(pid_of 3)"; }
 all_operators() { quorate declare-dead kv "${KEYS[@]:0:4}" --key prod/operators/chen/key.pem --confirm=kv "$@"; }
 
-# Declares n2 and n3 dead, whose hosts are lost.
+# Declares n2 and n3 dead, whose hosts are lost. The arguments are further flags.
 recover() {
     eventually advises declare n1
-    says 'Cluster kv serves. Still declared dead: n2, n3' all_operators --stays-off n2,n3
+    says 'Cluster kv serves. Still declared dead: n2, n3' all_operators --stays-off n2,n3 "$@"
 }
 
 # Rejoins n2 and n3, whose agents run.

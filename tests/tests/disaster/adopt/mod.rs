@@ -33,7 +33,7 @@ fn a_watched_etcd_is_recovered_together_with_its_coordinators() {
 
 /// The members are FAKES.
 #[test]
-#[ignore = "two minutes; needs cc and jq"]
-fn a_reader_that_may_write_first_runs_while_arming_and_its_failure_is_named() {
+#[ignore = "two minutes; needs root, cc and jq"]
+fn arming_names_a_broken_reader_or_start_alone_that_watching_never_runs() {
     manual::run_script(&["disaster/system_file/site", "disaster/adopt/reader"], "", "10m");
 }

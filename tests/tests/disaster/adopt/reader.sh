@@ -2,6 +2,7 @@
 # A FAKE system is disarmed. Its command for a stopped member then runs only when a host is armed again.
 
 describe << END
+before = "test ! -e $PWD/unprepared || /no/such/program"
 arguments = ["--single-member"]
 END
 sed -i "s|; wc -l|; test ! -e $PWD/broken \&\& wc -l|" store.toml
@@ -22,7 +23,9 @@ test ! -e "$(data 3).reads"
 
 touch broken
 refused 'could not use the disk of n3.*stopped_position ended with.*runs again' quorate system arm --config "$(config 3)"
-rm broken
-says 'n3 is armed' quorate system arm --config "$(config 3)"
+mv broken unprepared
+refused 'rehearsal failed.*before ended with.*/no/such/program.*runs again' quorate system arm --config "$(config 3)"
+rm unprepared
+says 'rehearsal passed.*n3 is armed' quorate system arm --config "$(config 3)"
 quorate system arm "${KEYS[@]}"
 echo passed

@@ -47,4 +47,18 @@ holds_all 1
 quorate agent hold --config "$(config 1)" --reason test --wait
 refused 'only its gate keeps it stopped' disarm 1
 exits 7 start_member 1
+
+# A member that is shut out during its arming keeps its gate. The FAKE installer places the hold.
+printf '%s\n' '#!/bin/sh' 'cp prod/agent-n1/data/gate.held prod/agent-n3/data; exit 1' > installer
+refused 'so its gate stays' arm 3 --installer ./installer
+test -e prod/agent-n3/arming
+
+# Without coordinators, only --force disarms, and a held member needs to be wiped first.
+arm 2 --no-restart
+stop prod/coordinator-{1,2,3}
+refused 'gone for good.*--force' disarm 2
+says 'n2 is only watched' disarm 2 --force
+refused 'only its gate keeps it stopped' disarm 1 --force
+rm -r members/n1/*
+says 'n1 is only watched' disarm 1 --force
 echo passed

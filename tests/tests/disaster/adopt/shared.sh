@@ -7,12 +7,15 @@ stop prod/{agent-n,coordinator-}{2,3}
 SURVIVOR=--config=prod/coordinator-1/coordinator.toml
 eventually quorate recover collect "$SURVIVOR" --out survivor.collection
 says 'You attest that n2 does not start again' \
-    quorate recover plan survivor.collection --out recovery.plan --sign --stays-off "--confirm=$NETWORK"
+    quorate recover plan survivor.collection --out recovery.plan --sign --stays-off --off-until-armed n2,n3 "--confirm=$NETWORK"
 has 'quorate system arm .*--no-restart'
-quorate recover sign recovery.plan --context ben --stays-off "--confirm=$NETWORK"
+SIGN=(quorate recover sign recovery.plan --context ben --stays-off "--confirm=$NETWORK")
+refused 'add --off-until-armed n2,n3' "${SIGN[@]}"
+"${SIGN[@]}" --off-until-armed n2,n3
 arm 1 --no-restart
 quorate recover apply "$SURVIVOR" recovery.plan
 quorate recover verify recovery.plan --wait
 write 1 after
 holds_all 1
+eventually status_says 'n2 MUST NOT START.*n3 MUST NOT START'
 echo passed

@@ -58,6 +58,7 @@ refused 'kv is armed' disarm 1
 write 2 armed
 holds_all 1
 stop prod/agent-n2 prod/agent-n3
+# shellcheck disable=SC2119 # It needs no further flag.
 recover
 if has 'may have no gate'; then exit 1; fi
 write 1 after

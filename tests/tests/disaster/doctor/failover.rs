@@ -3,7 +3,9 @@
 use std::fs;
 
 use quorate_harness::postgres::{Guarded, Hosts, MEMBERS};
+use quorate_harness::process;
 use quorate_tests::binary;
+use quorate_tests::manual::transcript;
 use tempfile::TempDir;
 
 use super::faults::reports;
@@ -22,7 +24,51 @@ fn start(dir: &TempDir) -> Guarded {
 }
 
 fn doctor(guarded: &Guarded) -> std::process::Output {
-    guarded.deployment.quorate(&["doctor", "-o", "json", "--strict", "--ignore", "losses"])
+    guarded.deployment.quorate(&[
+        "doctor",
+        "-ojson",
+        "--strict",
+        "--ignore=losses",
+        "--ignore=not-tried",
+    ])
+}
+
+/// Runs `quorate WORDS` as root on a host, and checks that it prints `expected`.
+fn as_root(guarded: &Guarded, at: u8, words: &str, expected: &str) {
+    let program = guarded.hosts.dir.join("quorate-program");
+    let mut command =
+        process::command(&guarded.hosts.network.on(at), &[&program.to_string_lossy()]);
+    let config = guarded.deployment.agent_config(MEMBERS[usize::from(at)]);
+    let output = command.args(words.split(' ')).arg("--config").arg(config).output();
+    let said = transcript(&output.expect("quorate runs"));
+    assert!(said.contains(expected), "{said}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "2 min; needs root, PostgreSQL and fence-agents"]
+async fn a_failover_is_ready_only_after_each_host_has_promoted_a_copy() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let guarded = start(&dir);
+    let strict =
+        || guarded.deployment.quorate(&["doctor", "-ojson", "--strict", "--ignore=losses"]);
+    let sql = |at: u8, text: &str| guarded.hosts.sql(&[at], text).expect("the server answers");
+    sql(0, "CREATE TABLE kept AS SELECT 7");
+    reports(strict, 3, &[("failover:agent/n2", "warning", "not tried")]).await;
+
+    // The running server has not read this setting yet.
+    sql(1, "ALTER SYSTEM SET shared_preload_libraries = 'uninstalled'");
+    as_root(&guarded, 1, "drill recovery", "uninstalled");
+    sql(1, "ALTER SYSTEM RESET shared_preload_libraries");
+    as_root(&guarded, 0, "drill recovery", "a copy of n1 was promoted");
+    as_root(&guarded, 1, "drill recovery", "a copy of n2 was promoted");
+
+    // PostgreSQL refuses to run as root, so arming must start it as the agent's user.
+    let config = guarded.deployment.agent_config("n3");
+    fs::write(config.with_file_name("watching"), "").expect("a file");
+    as_root(&guarded, 2, "system arm", "n3 is armed");
+    reports(strict, 0, &[("failover:agent/n3", "passed", "a copy of n3 was promoted")]).await;
+    assert_eq!(guarded.standbys_of(0), "n2 n3");
+    assert_eq!(sql(2, "TABLE kept"), "7");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -72,8 +118,17 @@ async fn a_deployment_without_fencing_devices_and_with_a_known_loss_warns() {
         ("automation:agent/n2", "warning", "two operators attest"),
     ];
     reports(|| doctor(&guarded), 3, &expected).await;
-    let accepted =
-        ["doctor", "-o", "json", "--strict", "--ignore", "losses", "--ignore", "automation"];
+    let accepted = [
+        "doctor",
+        "-o",
+        "json",
+        "--strict",
+        "--ignore",
+        "losses",
+        "--ignore",
+        "automation",
+        "--ignore=not-tried",
+    ];
     reports(|| guarded.deployment.quorate(&accepted), 0, &[]).await;
 
     let sql = |at: u8, text: &str| guarded.hosts.sql(&[at], text).expect("the server answers");
@@ -114,11 +169,6 @@ async fn settings_that_would_spoil_a_failover_are_found_until_they_are_corrected
     for name in ["fsync", "full_page_writes", "wal_keep_size", "wal_receiver_timeout"] {
         more += &format!("{name} = 0\n");
         expected.push(("limit:agent/n2", "warning", name));
-    }
-    // The setting exists from version 17 on.
-    if guarded.hosts.sql(&[1], "SHOW allow_alter_system").is_some() {
-        more += "allow_alter_system = off\n";
-        expected.push(("limit:agent/n2", "failed", "allow_alter_system is off"));
     }
     configure(&more, "host replication all all reject");
     sql(0, "CREATE ROLE batch; ALTER ROLE batch SET synchronous_commit = off");

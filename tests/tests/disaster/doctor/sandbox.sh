@@ -32,7 +32,7 @@ finds() {
 }
 real_files() { cat "$(data 1)"/{log,voters} settings/members; pid_of 1; }
 
-finds warning 'not tried: no start alone'
+finds warning 'not tried: no recovery'
 # Outside the sandbox, the same step reaches all four.
 [ "$(reaches | xargs)" = 'socket member peer process' ]
 before=$(real_files)

@@ -238,4 +238,12 @@ impl Bans for FloodAdapter {
         }
         Ok(listed)
     }
+
+    async fn obstacles(&self, deadline: Duration) -> Vec<String> {
+        let mut found = Vec::from_iter(self.meter.floods().await.err());
+        if let Some(bans) = self.inner.roles().bans {
+            found.extend(bans.obstacles(deadline).await);
+        }
+        found
+    }
 }
