@@ -6,7 +6,7 @@ use quorate_attest::{
     id::{ClusterId, MemberId, Word},
     log_time::{LogTime, Span},
     mutant,
-    reading::{Cause, ClusterReport, MemberReport, ServiceState, Source, Verdict},
+    reading::{Cause, ClusterReport, Concern, MemberReport, ServiceState, Source, Verdict},
     shell,
 };
 use quorate_proto::pb::v1::ClusterVerdict;
@@ -22,6 +22,8 @@ const VERDICT_BYTES_MAX: usize = 560;
 /// The age of an outage at which it is paged after only [`CONFIRMED_AFTER`]. That leaves 6 s of the 20 s
 /// within which a page is due for a late reading, the next look and the delivery.
 pub(super) const PAGED_AFTER: Span = Span::from_secs(14);
+/// The same age for a quorum that was lost with several hosts.
+const LOST_HOSTS_PAGED_AFTER: Span = Span::from_secs(10);
 const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
 
 /// The meaning of a verdict for a page.
@@ -206,11 +208,15 @@ impl Streak {
     }
 
     /// Returns whether an outage that began at `since` was noticed too late to wait any longer.
-    fn is_overdue(&self, since: LogTime, now: (Instant, LogTime)) -> bool {
+    fn is_overdue(&self, verdict: &Verdict, since: LogTime, now: (Instant, LogTime)) -> bool {
+        // A host counts as silent only after a wait, and no election ends the loss of a quorum.
+        let has_lost_hosts = matches!(verdict.cause, Some(Cause::QuorumLost | Cause::Unreachable))
+            && verdict.concerns.values().filter(|it| **it == Concern::Silent).count() > 1;
+        let age = if has_lost_hosts { LOST_HOSTS_PAGED_AFTER } else { PAGED_AFTER };
         // A coordinator that has just started dates an outage by its saved readings.
         self.served.is_some()
             && matches!(self.condition, Condition::Down | Condition::Silent)
-            && now.1.since(since) >= PAGED_AFTER
+            && now.1.since(since) >= age
             && now.0.saturating_duration_since(self.began.0) >= CONFIRMED_AFTER
     }
 }
@@ -234,7 +240,7 @@ impl Streaks {
             let since = verdict.since.max(verdict.since.and(streak.served));
             let since = since.map_or(changed, |since| since.min(changed));
             let facts = Facts::of(cluster, verdict);
-            let is_settled = is_settled || streak.is_overdue(since, now);
+            let is_settled = is_settled || streak.is_overdue(verdict, since, now);
             // An outage has its page, and its members get the full time again to return after it.
             let is_paged = is_settled && matches!(condition, Condition::Down | Condition::Silent);
             let is_counted =
@@ -312,14 +318,21 @@ mod tests {
         let at = |second| LogTime::MIN.saturating_add(Span::from_secs(second));
         let cluster: ClusterId = "kv".parse().unwrap();
         let mut verdict = ClusterReport::new(cluster.clone(), Vec::new(), at(0)).verdict();
-        let mut streaks = Streaks::default();
-        for second in 0..50 {
-            verdict.state =
-                if second < 42 { ServiceState::Serving } else { ServiceState::NotServing };
-            (verdict.cause, verdict.since) = (None, Some(at(30)));
-            let all = BTreeMap::from([(cluster.clone(), verdict.clone())]);
-            assert_eq!(streaks.see(&all, at(second))[&cluster].is_out(), second >= 44, "{second}");
-            tokio::time::advance(Duration::from_secs(1)).await;
+        for (silent, noticed, paged) in [(0, 42, 44), (1, 37, 42), (2, 37, 40), (2, 39, 41)] {
+            verdict.concerns = (0..silent).map(|n| (format!("n{n}"), Concern::Silent)).collect();
+            verdict.since = Some(at(30));
+            let mut streaks = Streaks::default();
+            for second in 0..50 {
+                (verdict.state, verdict.cause) = if second < noticed {
+                    (ServiceState::Serving, None)
+                } else {
+                    (ServiceState::NotServing, Some(Cause::QuorumLost))
+                };
+                let all = BTreeMap::from([(cluster.clone(), verdict.clone())]);
+                let is_out = streaks.see(&all, at(second))[&cluster].is_out();
+                assert_eq!(is_out, second >= paged, "{silent} silent hosts at {second}");
+                tokio::time::advance(Duration::from_secs(1)).await;
+            }
         }
     }
 
