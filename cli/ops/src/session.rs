@@ -29,6 +29,9 @@ use crate::{files, tls};
 const ATTEMPT_MAX: Duration = Duration::from_secs(5);
 /// The least time for a connection, however short the deadline and however many the coordinators.
 const CONNECT_MIN: Duration = Duration::from_secs(1);
+/// The time in which a host that is believed to be lost must accept a TCP connection. Its kernel does
+/// that within a round trip, however busy the host is.
+pub(crate) const ACCEPT_WITHIN: Duration = Duration::from_millis(500);
 
 /// The caller's connection options.
 #[derive(Debug, Clone)]

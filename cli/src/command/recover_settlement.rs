@@ -95,6 +95,7 @@ impl SettlementArgs {
         let mut known = Known::default();
         let mut inquiry = self.sources.inquiry();
         inquiry.addresses.extend(agent_addresses(logs, &context));
+        inquiry.lost = plan.lost_agents();
         known.survey = settle::survey(&context, plan.previous_charter(), &inquiry)?;
         if plan.resume(out, &known.survey) {
             return Ok(());

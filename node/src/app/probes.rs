@@ -212,7 +212,7 @@ impl Prober {
             let participated = self.participated(&member);
             let (Examination { reading, warning }, has_answered) = probe.listen(self.timeout).await;
             self.readings.record(&member, reading, warning.is_some(), began.elapsed());
-            self.agent.set_answers(&member, reading == Reading::Up);
+            self.agent.set_probe(&member, reading);
             if let Some(standing) = dispute.judge(reading, participated, self.clock.now()) {
                 self.agent.confirmations().record(Check::Probe, &member, standing);
             }

@@ -1,9 +1,10 @@
 //! The running agent's verified log, data directory and readings, for adapters that depend on them.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 
 use quorate_attest::charter::{Charter, MemberAddress};
 use quorate_attest::id::{ClusterId, MemberId};
@@ -38,12 +39,14 @@ pub(crate) struct AgentState {
     disk_opened: Arc<AtomicBool>,
     /// The newest restart of this process that adopts the member's data.
     adoption: Arc<watch::Sender<Era>>,
-    /// The members whose newest probe has passed.
-    answering: Arc<watch::Sender<BTreeSet<MemberId>>>,
+    /// The result of each member's newest probe.
+    probed: Arc<watch::Sender<BTreeMap<MemberId, Reading>>>,
     confirmations: Confirmations,
 }
 
 const NOT_RUNNING: &str = "the agent is not running";
+/// The time in which a host that has just returned accepts a connection.
+const ROUND_TRIP: Duration = Duration::from_millis(250);
 
 impl AgentState {
     pub(crate) fn attach(&self, view: watch::Receiver<View>, data_dir: &Path) {
@@ -128,13 +131,27 @@ impl AgentState {
 
     /// Returns whether the newest probe of `member` has passed.
     pub(crate) fn answers(&self, member: &MemberId) -> bool {
-        self.answering.borrow().contains(member)
+        self.probed.borrow().get(member) == Some(&Reading::Up)
     }
 
-    pub(crate) fn set_answers(&self, member: &MemberId, answers: bool) {
-        self.answering.send_if_modified(|all| {
-            if answers { all.insert(member.clone()) } else { all.remove(member) }
+    pub(crate) fn set_probe(&self, member: &MemberId, reading: Reading) {
+        self.probed.send_if_modified(|all| all.insert(member.clone(), reading) != Some(reading));
+    }
+
+    /// Returns the time that `members` get to answer: a round trip if a confirmed probe of each has
+    /// just gone unanswered, and otherwise `usual`.
+    ///
+    /// The last check before a start alone must not use this, but wait in full (*one-writer*).
+    pub(crate) fn time_to_answer(&self, members: &[impl AsRef<str>], usual: Duration) -> Duration {
+        let probed = self.probed.borrow();
+        let are_unreachable = members.iter().all(|name| {
+            let member = name.as_ref().parse::<MemberId>();
+            member.is_ok_and(|member| {
+                probed.get(&member) == Some(&Reading::Unreachable)
+                    && self.confirmations.counts(Check::Probe, &member).is_ok()
+            })
         });
+        if are_unreachable { usual.min(ROUND_TRIP) } else { usual }
     }
 
     /// Returns whether the own member has held data on this host, as a part of its cluster.
@@ -229,5 +246,23 @@ impl AgentState {
     /// Fetches the readings of every member whose data no vote has given up.
     pub(crate) async fn cluster_readings(&self) -> Result<ClusterReadings, String> {
         self.readings().ok_or(NOT_RUNNING)?.of_cluster().await.map_err(|why| why.to_string())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_members_whose_newest_probes_went_unanswered_get_less_time() {
+        let (agent, usual) = (AgentState::default(), Duration::from_secs(3));
+        agent.set_probe(&"n2".parse().unwrap(), Reading::Unreachable);
+        assert_eq!(agent.time_to_answer(&["n2", "n3"], usual), usual, "n3 has no probe");
+        for (reading, time) in
+            [(Reading::Unreachable, ROUND_TRIP), (Reading::Down, usual), (Reading::Up, usual)]
+        {
+            agent.set_probe(&"n3".parse().unwrap(), reading);
+            assert_eq!(agent.time_to_answer(&["n2", "n3"], usual), time, "{reading:?}");
+        }
     }
 }

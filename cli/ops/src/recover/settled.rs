@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::{Charter, Settlement};
-use quorate_attest::id::{Digest, Origin};
+use quorate_attest::id::{Digest, KeyName, Origin};
 use quorate_attest::incarnation::{Release, Suspension};
 use quorate_attest::memory::{Subject, Topic};
 use quorate_attest::number::Incarnation;
@@ -35,6 +35,15 @@ pub struct Known {
 }
 
 impl Plan {
+    /// Returns the agents on the shared hosts that a survivor's plan gives up. A plan from a backup
+    /// has none, because any agent may know much more than its log.
+    #[doc(hidden)]
+    pub fn lost_agents(&self) -> Vec<KeyName> {
+        let has_survivor = !self.report.restored;
+        let agents = self.previous_charter().agent.iter().map(|line| line.key.name());
+        agents.filter(|agent| has_survivor && self.is_powered_off(agent)).cloned().collect()
+    }
+
     /// Raises the incarnation's number above all that are `known`, and settles the differences. Call
     /// it on a new plan from `files`, before declarations are added.
     ///

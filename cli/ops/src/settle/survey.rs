@@ -1,6 +1,8 @@
 //! Collects the agents' testimonies, over the network and from copies of their state.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::{AgentLine, Charter};
@@ -14,12 +16,13 @@ use quorate_node::config::{Config, TlsFiles};
 use quorate_node::gate::GateState;
 use quorate_node::log::trust::Testimony;
 use quorate_node::offline::recall;
+use quorate_proto::{pace, resolve};
 
 use super::Unknown;
 use crate::failure::{Failure, chain};
 use crate::files::{self, AGENT_CONFIG};
 use crate::names::last;
-use crate::session::Context;
+use crate::session::{ACCEPT_WITHIN, Context};
 
 /// Agents name their peers, which name theirs. Each round takes one time limit at most.
 const ROUNDS_MAX: usize = 3;
@@ -42,6 +45,9 @@ pub struct Inquiry {
     pub ignored: Vec<String>,
     /// The registers in which the log's value stays.
     pub keep: Vec<Subject>,
+    /// The agents on hosts that must be off. One is asked only if its host responds promptly.
+    #[doc(hidden)]
+    pub lost: Vec<KeyName>,
 }
 
 /// The answers of the agents.
@@ -92,6 +98,10 @@ pub fn survey(context: &Context, charter: &Charter, inquiry: &Inquiry) -> Result
                 round.insert(name, address.clone());
             }
         }
+        for (name, address) in unresponsive(&round, &inquiry.lost) {
+            missing.insert(last(name.as_str()).to_owned(), format!("{address} does not respond"));
+            round.remove(&name);
+        }
         for (id, reply) in ask(context, round) {
             match reply.and_then(|(it, peers, note)| Ok((plausible(it, charter)?, peers, note))) {
                 Ok((testimony, peers, note)) => {
@@ -108,6 +118,24 @@ pub fn survey(context: &Context, charter: &Charter, inquiry: &Inquiry) -> Result
     survey.heard.sort_by(|(one, _), (other, _)| one.cmp(other));
     survey.unknown = missing.into_iter().map(|(agent, why)| Unknown { agent, why }).collect();
     Ok(survey)
+}
+
+/// Returns the `lost` agents of a round whose hosts neither accept nor refuse a connection.
+fn unresponsive(round: &BTreeMap<KeyName, String>, lost: &[KeyName]) -> Vec<(KeyName, String)> {
+    let times_out = |address: &SocketAddr| {
+        let connected = TcpStream::connect_timeout(address, pace::extend(ACCEPT_WITHIN));
+        connected.is_err_and(|error| error.kind() == ErrorKind::TimedOut)
+    };
+    std::thread::scope(|scope| {
+        let mut checks = Vec::new();
+        for (name, address) in round.iter().filter(|(name, _)| lost.contains(name)) {
+            checks.push(scope.spawn(move || {
+                let resolved = resolve::lookup_blocking(address).ok()?;
+                resolved.iter().all(times_out).then(|| (name.clone(), address.clone()))
+            }));
+        }
+        checks.into_iter().filter_map(|check| check.join().ok().flatten()).collect()
+    })
 }
 
 type Reply = Result<(Testimony, Candidates, Option<ReadingNote>), String>;

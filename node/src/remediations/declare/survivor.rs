@@ -35,15 +35,26 @@ pub(crate) async fn silent(
     action: &Action,
     sets: &[&str],
 ) -> Vec<Precondition> {
+    silent_within(peers, action, sets, |_| PROBE).await
+}
+
+/// Like [`silent`], with the time that each member gets to accept.
+pub(crate) async fn silent_within(
+    peers: &[(MemberId, Probe)],
+    action: &Action,
+    sets: &[&str],
+    limit: impl Fn(&str) -> Duration,
+) -> Vec<Precondition> {
     let mut probes = JoinSet::new();
     for param in action.params.iter().filter(|param| sets.contains(&param.key.as_str())) {
         let name = param.value.to_string();
         let peer = peers.iter().find(|(member, _)| member.as_str() == name);
         let probe = peer.map(|(_, probe)| probe.clone());
+        let limit = limit(&name);
         probes.spawn(async move {
             let result = match probe {
                 None => Err(format!("{name} cannot be probed; add a [[peer]] table for it")),
-                Some(probe) if probe.presence(PROBE).await == Presence::Somebody => {
+                Some(probe) if probe.presence(limit).await == Presence::Somebody => {
                     Err(format!("{name} accepts connections; stop it first"))
                 }
                 Some(_) => Ok(format!("{name} does not answer")),

@@ -510,7 +510,8 @@ impl ClusterView for EtcdAdapter {
         let mut members = self.peers();
         members.insert(self.member.clone(), self.own.clone());
         let asked = members.into_iter().map(|(name, client)| async move {
-            let version = client.status(deadline).await.ok().map(|status| status.version);
+            let limit = self.lineage.agent.time_to_answer(&[&name], deadline);
+            let version = client.status(limit).await.ok().map(|status| status.version);
             (name, version)
         });
         join_all(asked).await.into_iter().collect()

@@ -78,7 +78,8 @@ impl EtcdAdapter {
         each: Duration,
         is_thorough: bool,
     ) -> Result<Examination, PrepareRefused> {
-        let (conditions, own) = tokio::join!(self.silent(silent, each), Box::pin(self.own(each)));
+        let limit = self.lineage.agent.time_to_answer(&silent, each);
+        let (conditions, own) = tokio::join!(self.silent(silent, limit), Box::pin(self.own(each)));
         let mut preflight = Preflight::new(conditions);
         preflight.preconditions.push(no_leader(&own));
         if declared.survivor != self.member {

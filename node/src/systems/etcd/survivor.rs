@@ -52,7 +52,8 @@ impl EtcdAdapter {
         silent: Vec<&String>,
         each: Duration,
     ) -> Result<Examination, PrepareRefused> {
-        let (conditions, own) = tokio::join!(self.silent(silent, each), Box::pin(self.own(each)));
+        let limit = self.lineage.agent.time_to_answer(&silent, each);
+        let (conditions, own) = tokio::join!(self.silent(silent, limit), Box::pin(self.own(each)));
         let mut preflight = Preflight::new(conditions);
         if declared.survivor != self.member {
             let Ok(served) = &own.served else {

@@ -16,7 +16,7 @@ use super::settings::Probe;
 use crate::action::role::Starts as _;
 use crate::action::{Action, Measure, Precondition, Preflight, PrepareRefused, Witness};
 use crate::host::program::Program;
-use crate::remediations::declare::survivor::{can_stop, copy_time, silent};
+use crate::remediations::declare::survivor::{ENDED, PROBE, can_stop, copy_time, silent_within};
 use crate::toolkit::service::Manager;
 use crate::toolkit::text::list;
 
@@ -133,7 +133,11 @@ impl FileAdapter {
         ended: &[&str],
     ) -> Vec<Precondition> {
         let member = &self.here.member;
-        let mut conditions = silent(&self.ports(), action, ended).await;
+        // The execution's check may be the last one before the member goes on alone.
+        let limit = |name: &str| {
+            if ended == ENDED { PROBE } else { self.agent.time_to_answer(&[name], PROBE) }
+        };
+        let mut conditions = silent_within(&self.ports(), action, ended, limit).await;
         // A member may have a quorum and still take no writes, as under flow control.
         let quorum = match running.as_ref().map(|now| (now.serving, now.participating)) {
             Ok((Some(true), _)) => Err("takes writes, so its cluster has a quorum"),
