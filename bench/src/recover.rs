@@ -4,7 +4,7 @@
 //! it prints. etcd comes from the PATH and uses client TLS, peer TLS and authentication.
 //!
 //! * `site`: the hosts and their processes; `etcd_access`: certificates, users, reads and writes.
-//! * `receiver`: the notifications; `operator`: runs the commands that are printed.
+//! * `receiver`: the notifications; `operator`: runs the commands that a `terminal` shows.
 //! * `scenario`: the loss, the faults and the rollback; `writes`: the clients and their checker.
 //! * `colocated`: the further checks when the coordinators are lost with the members.
 //! * `restored`: the first steps when all three members are lost; `large_restore`: the cost of its size.
@@ -24,6 +24,7 @@ mod restored;
 pub mod saturated;
 mod scenario;
 mod site;
+mod terminal;
 mod unattended;
 mod writes;
 
@@ -86,7 +87,7 @@ pub struct Options {
     #[serde(serialize_with = "joined")]
     only: Vec<String>,
     /// How the hosts of the attested, fenced and colocated scenarios are lost
-    #[arg(long, value_enum, default_value = "kill", value_name = "HOW")]
+    #[arg(long, value_enum, default_value = "drop", value_name = "HOW")]
     loss: Loss,
     /// Kill the coordinators' leader at a random moment after the loss; it stays down (not in colocated)
     #[arg(long)]

@@ -29,9 +29,11 @@ struct Event {
     data: Data,
 }
 
+/// An event's text for a person.
 #[derive(Debug, Deserialize)]
-struct Data {
-    command: String,
+pub(super) struct Data {
+    pub(super) summary: String,
+    pub(super) command: String,
     details: BTreeMap<String, String>,
 }
 
@@ -72,17 +74,17 @@ impl Receiver {
         Ok(events)
     }
 
-    /// Returns the command of the first event of type `kind`, if one has arrived.
-    pub(super) fn first(&self, kind: &str) -> Result<Option<String>> {
-        Ok(self.events()?.into_iter().find(|it| it.kind == kind).map(|it| it.data.command))
+    /// Returns the first event of type `kind`, if one has arrived.
+    pub(super) fn first(&self, kind: &str) -> Result<Option<Data>> {
+        Ok(self.events()?.into_iter().find(|it| it.kind == kind).map(|it| it.data))
     }
 
-    /// Waits for an event of type `kind`; returns when it was seen, and its command.
-    pub(super) async fn wait_for(&self, kind: &str) -> Result<(Instant, String)> {
+    /// Waits for an event of type `kind`; returns when it was seen, and its text.
+    pub(super) async fn wait_for(&self, kind: &str) -> Result<(Instant, Data)> {
         let end = Instant::now() + EVENT_TIMEOUT;
         loop {
-            if let Some(command) = self.first(kind)? {
-                return Ok((Instant::now(), command));
+            if let Some(data) = self.first(kind)? {
+                return Ok((Instant::now(), data));
             }
             ensure!(Instant::now() < end, "no {kind} has arrived in {EVENT_TIMEOUT:?}");
             sleep(POLL).await;
@@ -110,10 +112,9 @@ mod tests {
     fn a_repeated_or_unfinished_delivery_is_not_counted() {
         let directory = tempfile::tempdir().unwrap();
         let receiver = Receiver::create(directory.path()).unwrap();
-        assert_eq!(receiver.first(PAGE).unwrap(), None);
+        assert!(receiver.first(PAGE).unwrap().is_none());
         let line = |id: &str, kind: &str, asks: &str| {
-            let data =
-                json!({"command": format!("quorate {id}"), "details": {"asks-person": asks}});
+            let data = json!({"summary": "", "command": id, "details": {"asks-person": asks}});
             format!("{}\n", json!({"id": id, "type": kind, "data": data}))
         };
         let lines = [
@@ -125,6 +126,6 @@ mod tests {
         ];
         fs::write(&receiver.file, lines.concat()).unwrap();
         assert_eq!(receiver.asking().unwrap(), [PAGE, "quorate.vote.needed"]);
-        assert_eq!(receiver.first(PAGE).unwrap().as_deref(), Some("quorate a"));
+        assert_eq!(receiver.first(PAGE).unwrap().unwrap().command, "a");
     }
 }

@@ -1,5 +1,6 @@
 //! The figures of the recovery benchmark, and their limits.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use serde::Serialize;
@@ -24,8 +25,18 @@ pub struct Figures {
     pub leader_killed_seconds: Option<f64>,
     /// The operators' commands before the first write, as they were printed.
     pub commands: Vec<String>,
-    /// All their commands, including those that start the new hosts' daemons.
+    /// All their commands, including those on the new hosts.
     pub full_size_commands: Vec<String>,
+    /// The number of prompts on each machine before the first write.
+    pub prompts: BTreeMap<&'static str, usize>,
+    /// The same until the full size.
+    pub full_size_prompts: BTreeMap<&'static str, usize>,
+    /// The files that the operators copied between machines.
+    pub copies: Vec<String>,
+    /// The number of times that an operator pasted the line that a new host printed.
+    pub pasted_requests: usize,
+    /// This machine's load average over the last minute of the recovery.
+    pub load_average: f64,
     /// The types of the notifications that asked for a person, from the first start to the full size.
     pub asking_notifications: Vec<String>,
     /// Writes that etcd acknowledged, before and after the loss.
@@ -79,6 +90,10 @@ pub struct Report {
     pub colocated_full_size_seconds: Option<f64>,
     /// Commands from the page until then.
     pub colocated_full_size_commands: Option<usize>,
+    /// Files that were copied between machines until then.
+    pub colocated_copies: Option<usize>,
+    /// The most prompts that one operator answered before the first write, in any scenario.
+    pub operator_prompts: Option<usize>,
     /// Seconds until three members vote again, in the other scenarios.
     pub full_size_seconds: Option<f64>,
     /// Seconds until three members vote again and hold every backed-up key, after all were lost.
@@ -142,6 +157,8 @@ impl Report {
             colocated_full_size_commands: of(Scenario::Colocated)
                 .map(|one| one.full_size_commands.len())
                 .max(),
+            colocated_copies: of(Scenario::Colocated).map(|one| one.copies.len()).max(),
+            operator_prompts: paged().flat_map(|one| one.prompts.values()).copied().max(),
             full_size_seconds: full_size(&[
                 Scenario::Attested,
                 Scenario::Fenced,
@@ -168,11 +185,14 @@ impl Report {
             ("asking_notifications", count(self.asking_notifications), 4.0),
             ("attested_seconds", self.attested_seconds, 80.0),
             ("attested_commands", count(self.attested_commands), 3.0),
-            ("fenced_seconds", self.fenced_seconds, 30.0),
+            ("fenced_seconds", self.fenced_seconds, 25.0),
             ("stopped_seconds", self.stopped_seconds, 30.0),
-            ("colocated_seconds", self.colocated_seconds, 110.0),
-            ("colocated_commands", count(self.colocated_commands), 6.0),
-            ("colocated_full_size_commands", count(self.colocated_full_size_commands), 12.0),
+            ("colocated_seconds", self.colocated_seconds, 85.0),
+            ("colocated_commands", count(self.colocated_commands), 2.0),
+            ("colocated_full_size_seconds", self.colocated_full_size_seconds, 120.0),
+            ("colocated_full_size_commands", count(self.colocated_full_size_commands), 6.0),
+            ("colocated_copies", count(self.colocated_copies), 0.0),
+            ("operator_prompts", count(self.operator_prompts), 2.0),
             ("full_size_seconds", self.full_size_seconds, 296.0),
             ("restore_seconds", self.restore_seconds, 236.0),
             ("keys_lost", count(self.keys_lost), 0.0),

@@ -5,8 +5,8 @@
 use anyhow::{Context as _, Result};
 use quorate_harness::s3::{BUCKET, S3};
 
-use super::operator::Step;
 use super::site::Site;
+use super::terminal::Step;
 
 /// Returns the flags with which `init` schedules backups to `s3`.
 pub(super) fn init_flags(s3: &S3) -> Vec<(&'static str, String)> {
@@ -38,5 +38,5 @@ pub(super) async fn propose(site: &Site) -> Result<Step> {
     words.extend(["--dead=n2=attest:stays-off", "--dead=n3=attest:stays-off"]);
     words.extend(["--reason=all hosts lost", "--approve"]);
     site.confirm(None, &words).await?;
-    Ok(Step::typed("quorate declare-dead kv"))
+    Ok(Step::on_call("quorate declare-dead kv"))
 }

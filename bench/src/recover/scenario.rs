@@ -9,10 +9,11 @@ use futures::future::try_join_all;
 use quorate_harness::s3::S3;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::operator::{DONE, NEW_HOSTS, Operators, Step};
+use super::operator::{APPROVE, DONE, NEW_HOSTS, Operators};
 use super::receiver::{PAGE, RESOLVED};
 use super::report::{Figures, Run};
-use super::site::{CLUSTER, LOST, Layout, MEMBERS, Site};
+use super::site::{LOST, Layout, MEMBERS, Machine, Site};
+use super::terminal::Step;
 use super::writes::{self, Writers};
 use super::{Loss, Options, Scenario, colocated, fake_fence, restored};
 use crate::topology::Topology;
@@ -107,6 +108,19 @@ pub(super) async fn run(plan: Plan, binary: &Path, directory: &Path) -> Run {
     Run { scenario, seed, dropped_packets, figures, error }
 }
 
+/// Gives each host a network namespace. Without that right, a plan that needs none runs on loopback.
+fn hosts(plan: &Plan, layout: Layout) -> Result<Topology> {
+    let created = Topology::namespaces(layout.coordinator_hosts().end);
+    if layout == Layout::Shared {
+        created.context("shared hosts need network namespaces: run as root, or use --only")
+    } else if plan.drops_packets {
+        created
+            .context("dropping packets needs network namespaces: run as root, or use --loss kill")
+    } else {
+        Ok(created.unwrap_or_default())
+    }
+}
+
 async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     let is_colocated = plan.scenario == Scenario::Colocated;
     let layout = if is_colocated { Layout::Shared } else { Layout::Separate };
@@ -118,19 +132,8 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         }
         Scenario::Attested | Scenario::Fenced | Scenario::Stopped | Scenario::Colocated => None,
     };
-    let topology = match Topology::namespaces(layout.coordinator_hosts().end) {
-        // The S3 service listens on loopback.
-        _ if s3.is_some() => Topology::Loopback,
-        Ok(topology) => topology,
-        Err(error) if is_colocated => {
-            return Err(error)
-                .context("shared hosts need network namespaces: run as root, or use --only");
-        }
-        Err(error) if plan.drops_packets => {
-            return Err(error).context("dropping packets needs network namespaces");
-        }
-        Err(_) => Topology::Loopback,
-    };
+    // The S3 service listens on loopback.
+    let topology = if s3.is_some() { Topology::Loopback } else { hosts(plan, layout)? };
     let mut flags = s3.as_ref().map(restored::init_flags).unwrap_or_default();
     if plan.scenario == Scenario::Fenced {
         flags.extend(fake_fence::install(root)?);
@@ -160,7 +163,7 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     let all_vote = matches!(plan.scenario, Scenario::Stopped | Scenario::Fenced);
     let operators = Operators::new(&site, all_vote);
     let recovery = async {
-        let written = async { anyhow::Ok((writers.first_after(lost).await?, operators.typed())) };
+        let written = async { anyhow::Ok((writers.first_after(lost).await?, operators.effort())) };
         let (first, (paged, next)) = tokio::try_join!(written, declare(plan, &site, &operators))?;
         let full_size = Box::pin(grow_back(plan, &site, &operators, next)).await?;
         anyhow::Ok((paged, first, full_size))
@@ -169,7 +172,8 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
     let Ok(recovered) = timeout(RECOVERY_TIMEOUT, Box::pin(faulty)).await else {
         bail!("not recovered in {RECOVERY_TIMEOUT:?}: {}", operators.progress());
     };
-    let ((paged, (first_write, commands), full_size), leader_killed) = recovered?;
+    let ((paged, (first_write, first_effort), full_size), leader_killed) = recovered?;
+    let (effort, load) = (operators.effort(), std::fs::read_to_string("/proc/loadavg")?);
     // Each of these scenarios is about one kind of evidence.
     ensure!(
         !(all_vote && operators.have_attested()),
@@ -197,8 +201,13 @@ async fn measure(plan: &Plan, binary: &Path, root: &Path) -> Result<Figures> {
         first_write_seconds: seconds(first_write - loss),
         full_size_seconds: seconds(full_size - loss),
         leader_killed_seconds: leader_killed.map(|time| seconds(time - loss)),
-        commands,
-        full_size_commands: operators.typed(),
+        commands: first_effort.commands,
+        full_size_commands: effort.commands,
+        prompts: first_effort.prompts,
+        full_size_prompts: effort.prompts,
+        copies: effort.copies,
+        pasted_requests: effort.pasted_requests,
+        load_average: load.split(' ').next().unwrap_or_default().parse()?,
         asking_notifications,
         keys_written: written.len(),
         keys_lost,
@@ -213,8 +222,9 @@ pub(super) async fn start(plan: &Plan, site: &Site) -> Result<(Writers, Instant)
         site.shorten_timers().await?;
     }
     let is_colocated = plan.scenario == Scenario::Colocated;
+    site.install_operators().await?;
     if !is_colocated {
-        site.start_coordinators()?;
+        site.start_coordinators().await?;
     }
     try_join_all((0..MEMBERS.len()).map(async |at| {
         site.install_host(at).await?;
@@ -268,19 +278,6 @@ async fn kill_leader(plan: &Plan, site: &Site, loss: Instant) -> Result<Option<I
     Ok(Some(Instant::now()))
 }
 
-/// Returns the answers that the operator on call gives to the prompts of the page's command. Learning
-/// them from a refusal would repeat its preflight, which a person at a terminal does not.
-fn first_answers(scenario: Scenario) -> Vec<String> {
-    let confirm = format!("--confirm={CLUSTER}");
-    match scenario {
-        Scenario::Attested => {
-            vec!["--stays-off".to_owned(), LOST.map(|at| MEMBERS[at]).join(","), confirm]
-        }
-        Scenario::Fenced => vec![confirm],
-        Scenario::Stopped | Scenario::Colocated | Scenario::Restored => Vec::new(),
-    }
-}
-
 /// Follows the page until the cluster serves. Returns the page's time, and the steps that are printed last.
 pub(super) async fn declare(
     plan: &Plan,
@@ -290,11 +287,9 @@ pub(super) async fn declare(
     let (paged, first) = if plan.scenario == Scenario::Restored {
         (None, Box::pin(restored::propose(site)).await?)
     } else {
-        let (time, command) = site.receiver.wait_for(PAGE).await?;
-        site.note(&format!("PAGE: {command}"))?;
-        // The page names `status` if members are only stopped, or if its sender may be cut off.
-        let command = operators.look(&command).await?;
-        (Some(time), Step::typed(&command).answered(first_answers(plan.scenario)))
+        let (time, page) = site.receiver.wait_for(PAGE).await?;
+        site.note(&format!("PAGE: {}", page.summary))?;
+        (Some(time), Box::pin(operators.read_page(&page.summary, &page.command)).await?)
     };
     if plan.drops_packets {
         // The operators attest that the hosts are off. One that is only cut off still runs.
@@ -314,7 +309,10 @@ async fn grow_back(
     // Both hosts are prepared together: two old members that return together could form a quorum.
     try_join_all(LOST.map(|at| prepare_host(plan, site, at))).await?;
     if plan.keeps_hosts() {
-        next = next.into_iter().filter_map(Step::without_new_hosts).collect();
+        next.retain(|step| step.on == Machine::ON_CALL);
+        for step in &mut next {
+            step.command = step.command.replace(APPROVE, "");
+        }
     }
     let full_size = async {
         until_full_size(site).await;

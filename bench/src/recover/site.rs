@@ -1,4 +1,7 @@
 //! Three members and three coordinators on six hosts or on three, set up by `quorate init` and one sink.
+//!
+//! Each host and each operator has a folder with only its own keys. The folder that `init` wrote is moved
+//! away, and serves only the benchmark's own setup and checks.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -9,9 +12,10 @@ use std::process::Output;
 use std::time::Duration;
 
 use anyhow::{Context as _, Result, ensure};
+use quorate_attest::shell;
 use quorate_harness::launcher::{Launcher, stdout_of};
 use quorate_harness::ports;
-use quorate_harness::process::{Daemon, stat_field};
+use quorate_harness::process::{self, Daemon, read_pid, stat_field};
 use rustix::process::{Pid, Signal, kill_process};
 use tokio::process::Command;
 use tokio::time::Instant;
@@ -25,6 +29,7 @@ use crate::world::NETWORK;
 pub(super) const CLUSTER: &str = "kv";
 /// The members. Their hosts come before the coordinators'.
 pub(super) const MEMBERS: [&str; 3] = ["n1", "n2", "n3"];
+pub(super) const OPERATORS: [&str; 3] = ["ana", "ben", "chen"];
 pub(super) const SURVIVOR: usize = 0;
 pub(super) const LOST: [usize; 2] = [1, 2];
 /// The client port of a coordinator in a network namespace.
@@ -33,6 +38,26 @@ pub(super) const COORDINATOR_PORT: u16 = 7700;
 const GATE_REFUSED: i32 = 7;
 /// The time for which a gate that waits for other hosts must stay closed.
 const GATE_WATCHED: Duration = Duration::from_secs(60);
+
+/// A machine on which somebody types.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Machine {
+    Operator(&'static str),
+    /// The present host of the member with this index.
+    Host(usize),
+}
+
+impl Machine {
+    /// That of the operator who is paged, and who keeps the TLS authority's key.
+    pub(super) const ON_CALL: Self = Self::Operator(OPERATORS[0]);
+
+    pub(super) const fn name(self) -> &'static str {
+        match self {
+            Self::Operator(name) => name,
+            Self::Host(at) => MEMBERS[at],
+        }
+    }
+}
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Layout {
@@ -85,7 +110,7 @@ impl Site {
         let etcd = EtcdAccess::create(&root.join("pki"), members.collect())?;
         let receiver = Receiver::create(root)?;
         let log_filter = std::env::var("QUORATE_LOG").ok();
-        let launcher = Launcher { log_filter, ..Launcher::inside(binary, root, "prod") };
+        let launcher = Launcher { log_filter, ..Launcher::inside(binary, root, "offline") };
         let (processes, root, created) = (RefCell::default(), root.to_owned(), Instant::now());
         let site = Self { processes, root, launcher, created, layout, topology, etcd, receiver };
         let etcd = &site.etcd;
@@ -111,6 +136,7 @@ impl Site {
         ];
         let flags = flags.iter().chain(more_flags).flat_map(|(flag, value)| [*flag, value]);
         site.succeed(None, &["init", "prod"].into_iter().chain(flags).collect::<Vec<_>>()).await?;
+        std::fs::rename(site.root.join("prod"), &site.launcher.root)?;
         for id in ["1", "2", "3"] {
             site.receiver.subscribe(&site.launcher.config("coordinator", id))?;
         }
@@ -120,7 +146,7 @@ impl Site {
     /// Signs the first charter again with waits of seconds. For debugging only.
     pub(super) async fn shorten_timers(&self) -> Result<()> {
         let text =
-            self.succeed(None, &["charter", "show", "--file", "prod/charter.leaf", "--text"]);
+            self.succeed(None, &["charter", "show", "--file", "offline/charter.leaf", "--text"]);
         let shorten = |line: &str| {
             let starts = ["max-age ", "rule * grace ", "class * irreversible "];
             let is_timer = starts.iter().any(|start| line.starts_with(start));
@@ -129,15 +155,15 @@ impl Site {
             words.collect::<Vec<_>>().join(" ") + "\n"
         };
         let mut note: String = text.await?.lines().map(shorten).collect();
-        for operator in ["ana", "ben", "chen"] {
+        for operator in OPERATORS {
             std::fs::write(self.root.join("charter.note"), &note)?;
-            let key = format!("prod/operators/{operator}/key.pem");
+            let key = format!("offline/operators/{operator}/key.pem");
             note = self.succeed(None, &["charter", "sign", "--key", &key, "charter.note"]).await?;
         }
         let agents = MEMBERS.map(|member| format!("agent-{member}"));
         let coordinators = [1, 2, 3].map(|id| format!("coordinator-{id}"));
         for folder in agents.iter().chain(&coordinators).chain([&String::new()]) {
-            std::fs::write(self.root.join("prod").join(folder).join("charter.leaf"), &note)?;
+            std::fs::write(self.launcher.root.join(folder).join("charter.leaf"), &note)?;
         }
         Ok(())
     }
@@ -156,20 +182,68 @@ impl Site {
         Ok(writeln!(file, "[{:6.1}] {}", self.created.elapsed().as_secs_f64(), text.trim_end())?)
     }
 
-    /// Returns whether the directory in which commands run has this file.
-    pub(super) fn has_file(&self, name: &str) -> bool {
-        self.root.join(name).exists()
+    fn folder(&self, machine: Machine) -> PathBuf {
+        self.root.join(format!("host-{}", machine.name()))
     }
 
-    /// Builds a `quorate` command for a host, or for the operators' machine.
-    pub(super) fn command(&self, host: Option<usize>, words: &[&str]) -> std::process::Command {
-        self.launcher.client(&host.map(|at| self.topology.on(at)).unwrap_or_default(), None, words)
+    /// Gives each operator a machine with the charter, and only that operator's context and identity.
+    pub(super) async fn install_operators(&self) -> Result<()> {
+        let contexts = std::fs::read_to_string(self.launcher.root.join("config.toml"))?;
+        for name in OPERATORS {
+            let (machine, identity) = (Machine::Operator(name), format!("operators/{name}"));
+            let folder = self.folder(machine);
+            std::fs::create_dir_all(folder.join("operators"))?;
+            self.copy_from_init(&identity, &folder.join(&identity)).await?;
+            self.copy_from_init("charter.leaf", &folder).await?;
+            if machine == Machine::ON_CALL {
+                self.copy_from_init("ca.key", &folder.join(&identity)).await?;
+            }
+            let own = contexts.split("\n\n").find(|table| table.contains(&identity));
+            let own = own.with_context(|| format!("config.toml has no context of {name}"))?;
+            // Clients try the coordinators in order, so the worst case has the survivor last.
+            let listed =
+                own.lines().find_map(|it| it.strip_prefix("endpoints = [")?.strip_suffix(']'));
+            let listed = listed.context("a context has no endpoints")?;
+            let own = own.replace(listed, &Vec::from_iter(listed.rsplit(", ")).join(", "));
+            std::fs::write(folder.join("config.toml"), format!("default = \"{name}\"\n{own}\n"))?;
+        }
+        Ok(())
+    }
+
+    /// Copies the newest `file` of another machine to `target`. Returns whether there is one.
+    pub(super) fn carry(&self, file: &str, target: Machine) -> Result<bool> {
+        let all = (0..MEMBERS.len()).map(Machine::Host).chain(OPERATORS.map(Machine::Operator));
+        let paths = all.filter(|it| *it != target).map(|it| self.folder(it).join(file));
+        let dated = paths.filter_map(|path| Some((path.metadata().ok()?.modified().ok()?, path)));
+        let Some((_, source)) = dated.max() else { return Ok(false) };
+        std::fs::copy(source, self.folder(target).join(file))?;
+        Ok(true)
+    }
+
+    /// Builds the command that runs `line`, which begins with `quorate`, at a terminal of `machine`.
+    pub(super) fn at_terminal(&self, machine: Machine, line: &str) -> std::process::Command {
+        let folder = self.folder(machine);
+        let (prefix, config) = match machine {
+            Machine::Operator(_) => {
+                (Vec::new(), Some(("QUORATE_CONFIG", folder.join("config.toml"))))
+            }
+            Machine::Host(at) => (self.topology.on(at), None),
+        };
+        let program = shell::command([self.launcher.program.to_string_lossy()]);
+        let line = line.replacen("quorate", &program, 1);
+        let mut command =
+            process::command(&prefix, &["script", "-qefc", line.as_str(), "/dev/null"]);
+        command.current_dir(&folder).env("HOME", &folder).envs(config);
+        command.env("SHELL", "/bin/sh").env("NO_COLOR", "1");
+        command
     }
 
     /// Runs a `quorate` command to its end.
     pub(super) async fn run(&self, host: Option<usize>, words: &[&str]) -> Result<Output> {
         self.note(&format!("$ quorate {}", words.join(" ")))?;
-        let output = Command::from(self.command(host, words)).kill_on_drop(true).output().await?;
+        let prefix = host.map(|at| self.topology.on(at)).unwrap_or_default();
+        let command = self.launcher.client(&prefix, None, words);
+        let output = Command::from(command).kill_on_drop(true).output().await?;
         let said =
             String::from_utf8_lossy(&[&output.stderr[..], &output.stdout].concat()).into_owned();
         self.note(&format!("{} of quorate {}\n{said}", output.status, words.join(" ")))?;
@@ -219,24 +293,18 @@ impl Site {
     }
 
     /// Starts the three coordinators on hosts of their own.
-    pub(super) fn start_coordinators(&self) -> Result<()> {
-        ["1", "2", "3"].into_iter().zip(self.layout.coordinator_hosts()).try_for_each(|(id, at)| {
-            self.spawn(at, "coordinator", id, &self.launcher.config("coordinator", id))
-        })
+    pub(super) async fn start_coordinators(&self) -> Result<()> {
+        for (id, at) in ["1", "2", "3"].into_iter().zip(self.layout.coordinator_hosts()) {
+            let folder = self.root.join(format!("host-{id}"));
+            self.copy_from_init(&format!("coordinator-{id}"), &folder).await?;
+            self.spawn(at, "coordinator", id, &folder.join("coordinator.toml"))?;
+        }
+        Ok(())
     }
 
     /// Starts the coordinator on the host of member `at`.
     pub(super) fn start_coordinator_beside(&self, at: usize) -> Result<()> {
         self.spawn(at, "coordinator", MEMBERS[at], self.coordinator_config(at).as_ref())
-    }
-
-    /// Starts a daemon on the new host of member `at`. A coordinator first gets the others' sink, as the
-    /// output of its join asks.
-    pub(super) fn start_new_daemon(&self, at: usize, role: &str, config: &str) -> Result<()> {
-        if role == "coordinator" {
-            self.receiver.subscribe(Path::new(config))?;
-        }
-        self.spawn(at, role, MEMBERS[at], Path::new(config))
     }
 
     /// Waits until the coordinators name a leader; returns its id.
@@ -260,7 +328,7 @@ impl Site {
 
     /// Returns the folder that is the disk of the host of member `at`.
     pub(super) fn host(&self, at: usize) -> PathBuf {
-        self.root.join(format!("host-{}", MEMBERS[at]))
+        self.folder(Machine::Host(at))
     }
 
     /// Returns the path of `agent.toml` on the host of member `at`.
@@ -269,16 +337,17 @@ impl Site {
     }
 
     /// Returns the path of `coordinator.toml` on the host of member `at`.
-    pub(super) fn coordinator_config(&self, at: usize) -> String {
+    fn coordinator_config(&self, at: usize) -> String {
         self.host(at).join("coordinator/coordinator.toml").display().to_string()
     }
 
-    /// Gives host `at` an empty disk, and keeps the old one.
+    /// Powers host `at` on with an empty disk, and keeps the old one.
     pub(super) fn replace_disk(&self, at: usize) -> Result<()> {
         let host = self.host(at);
         if host.exists() {
             std::fs::rename(&host, host.with_extension("lost"))?;
         }
+        std::fs::write(fake_fence::power_file(&self.root, MEMBERS[at]), "")?;
         Ok(std::fs::create_dir(&host)?)
     }
 
@@ -289,7 +358,7 @@ impl Site {
     }
 
     pub(super) async fn copy_from_init(&self, folder: &str, to: &Path) -> Result<()> {
-        let folder = self.root.join("prod").join(folder);
+        let folder = self.launcher.root.join(folder);
         let copied = Command::new("cp").arg("-a").arg(folder).arg(to).status().await?;
         ensure!(copied.success(), "cannot copy a folder to {}", to.display());
         Ok(())
@@ -360,6 +429,12 @@ impl Site {
     pub(super) fn power_off(&self, at: usize) {
         for role in ["coordinator", "agent"] {
             self.processes.borrow_mut().remove(&format!("{role}-{}", MEMBERS[at]));
+            // A new host's own command has started its daemons.
+            let file = self.host(at).join(format!("{role}.pid"));
+            if let Some(pid) = read_pid(&file).and_then(Pid::from_raw) {
+                let _gone = kill_process(pid, Signal::KILL);
+                drop(std::fs::remove_file(file));
+            }
         }
         self.kill_member(at);
         // A host that was off already has no file.
