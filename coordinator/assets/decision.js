@@ -254,7 +254,9 @@ function checkTimes(decision, charter, approvers) {
   const policy = charter.policy(cluster, proposal.className);
   demand(approved <= time && time <= notBefore && notBefore < expires, "the times are out of order");
   const allAgree = charter.operators.every(({ name }) => approvers.has(name) || proposal.target === `key:${name}`);
-  demand(allAgree || time >= approved + policy.veto, "the veto window was still open");
+  const isEmptyRejoin = proposal.kind === "readmit" && proposal.word("contents") === "empty";
+  const givesNothingUp = charter.isV4 && isEmptyRejoin && proposal.word("accept-loss") === "0";
+  demand(allAgree || givesNothingUp || time >= approved + policy.veto, "the veto window was still open");
   const keepsWindow = charter.isV2 && proposal.className === "irreversible";
   const outlives = keepsWindow ? time >= proposal.expires : expires > proposal.expires;
   demand(decision.continues > 0n || !outlives, "the decision outlives its proposal");

@@ -10,6 +10,8 @@ use thiserror::Error;
 
 use crate::charter::Charter;
 use crate::id::{Digest, KeyName, MemberId, Word};
+use crate::mutant;
+use crate::preflight::ACCEPT_LOSS_PARAM;
 use crate::proposal::{Param, Proposal};
 use crate::remediation::Kind;
 use crate::start::StartKind;
@@ -17,6 +19,13 @@ use crate::start::StartKind;
 /// The attestation `attest:stays-off`: the host is powered off, and stays off until the survivor has
 /// started. See [`Charter::may_skip_wait`].
 pub const STAYS_OFF: &str = "stays-off";
+
+/// The parameter by which a readmission requires an empty directory, and its executor's check of that.
+#[doc(hidden)]
+pub const CONTENTS: &str = "contents";
+/// The only value of the parameter [`CONTENTS`].
+#[doc(hidden)]
+pub const EMPTY: &str = "empty";
 
 /// The evidence that a member has stopped.
 #[derive(Debug, Clone, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -277,7 +286,20 @@ impl Readmission {
             && proposal.single("method").is_some_and(|method| method.value.as_str() == "join")
     }
 
-    /// Returns the member that such a proposal adds.
+    /// Returns whether a proposal is a `readmit` whose executor must refuse it if the directory holds
+    /// anything, or if any data would be lost (rules version 4).
+    #[doc(hidden)]
+    pub fn gives_nothing_up(charter: &Charter, proposal: &Proposal) -> bool {
+        let says = |key: &'static str, word: &str| {
+            proposal.single(key).is_some_and(|it| it.value.as_str() == word && it.extra.is_none())
+        };
+        proposal.kind == Kind::Readmit
+            && charter.is_v4()
+            && (says(CONTENTS, EMPTY) || mutant::is("rejoin-on-data-skips-veto"))
+            && (says(ACCEPT_LOSS_PARAM, "0") || mutant::is("lossy-rejoin-skips-veto"))
+    }
+
+    /// Returns the member that a `readmit` with `method join` adds.
     #[doc(hidden)]
     pub fn joiner(charter: &Charter, proposal: &Proposal) -> Option<MemberId> {
         if !Self::joins(charter, proposal) {

@@ -60,7 +60,7 @@ impl Electorate {
         }
         let mut electorate =
             Self::of_targets(charter, &proposal.cluster, proposal.kind, &targets, &out)?;
-        if start.is_some() || proposal.is_planned_restart() {
+        if start.is_some() || proposal.is_planned_restart() || proposal.kind == Kind::Readmit {
             electorate.policy = charter.policy_of(proposal)?;
         }
         Some(electorate)

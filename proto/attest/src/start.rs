@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 use borsh::{BorshDeserialize, BorshSerialize};
 
 use crate::charter::{Charter, ClassPolicy};
+use crate::declaration::Readmission;
 use crate::id::{KeyName, MemberId};
 use crate::log_time::Span;
 use crate::mutant;
@@ -101,7 +102,8 @@ impl Charter {
 
     /// Returns the policy that applies to `proposal`: that of its class, unless it is a start that
     /// gives up no member and no data. Nothing of that is irreversible, so it needs one operator and
-    /// has no veto window. From rules version 4, a restart that adopts data needs more operators.
+    /// has no veto window. From rules version 4, a restart that adopts data needs more operators,
+    /// and a readmission that gives nothing up has no veto window.
     pub fn policy_of(&self, proposal: &Proposal) -> Option<ClassPolicy> {
         let policy = self.policy(&proposal.cluster, proposal.kind.class())?;
         if let Some(operators) = self.operators_to_adopt(proposal)
@@ -109,6 +111,9 @@ impl Charter {
             && !mutant::is("one-operator-adopts")
         {
             return Some(ClassPolicy { operators: operators.max(policy.operators), ..policy });
+        }
+        if Readmission::gives_nothing_up(self, proposal) {
+            return Some(ClassPolicy { veto: Span::ZERO, ..policy });
         }
         let is_lossless = || {
             let keeps_all = proposal.params("dead").next().is_none()

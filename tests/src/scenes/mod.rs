@@ -31,6 +31,7 @@ mod cut_off;
 mod declare_dead;
 mod disks;
 mod drill_votes;
+mod empty_rejoin;
 mod everyday;
 mod false_exemptions;
 mod fast_clocks;
@@ -164,6 +165,7 @@ pub const ALL: &[Scene] = &[
         "a firewall takes a ban, and the chain goes on, relays for its target or stops", chain_verdict::play),
     scene("lagging-validator", "an offender is to be banned while another validator lags", chain_holds::ban),
     scene("needed-signer", "a validator loses its RPC while another one is down, or its probe has never passed", chain_holds::restart),
+    scene("empty-rejoin", "two operators rejoin an empty host", empty_rejoin::play),
     scene("readmission", "a readmitted member's first start command runs", readmission::play),
     scene("failover", "a fenced primary starts at each moment of a failover and its return", offline::failover::play),
     scene("slow-device", "a device is told to power off, and still reports on; another always says off", offline::failover::slow_device),

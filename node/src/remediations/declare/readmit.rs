@@ -7,9 +7,10 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::declaration::Readmission;
+use quorate_attest::declaration::{CONTENTS, EMPTY, Readmission};
 use quorate_attest::history::Readmitted;
 use quorate_attest::id::AdapterName;
+use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
 use quorate_attest::remediation::Kind;
 use quorate_proto::shell;
@@ -23,9 +24,7 @@ use crate::host::{Contents, GateConfig, Place};
 
 const HOST: &str = "host";
 const DIRECTORY: &str = "directory";
-const CONTENTS: &str = "contents";
 const METHOD: &str = "method";
-const EMPTY: &str = "empty";
 const MARKER: &str = "marker";
 
 const PARAMETERS: Parameters = Parameters {
@@ -33,6 +32,7 @@ const PARAMETERS: Parameters = Parameters {
     known: &[
         Parameter::optional(Kind::Readmit, METHOD, "join, to add and start the member as well"),
         Parameter::optional(Kind::Readmit, "peer-url", "its peer URL").only_with(METHOD, "join"),
+        Parameter::optional(Kind::Readmit, CONTENTS, "empty, to refuse if the member has data"),
     ],
     hands_on: false,
 };
@@ -74,6 +74,9 @@ impl ReadmitAdapter {
                 "this agent runs beside {}; leave out --executor",
                 self.member
             )));
+        }
+        if action.param(CONTENTS).is_some_and(|value| value != EMPTY) {
+            return Err(action.refuse_param(CONTENTS, "its only value is empty"));
         }
         // The plan names the charter's adapter, and only that one may act.
         let is_voted = |(name, _): &(AdapterName, _)| plan_of(name, action).digest == plan.digest;
@@ -166,9 +169,21 @@ pub(crate) fn place_conditions(
 }
 
 /// Checks that `action` names this host and this directory, for a join that empties the directory itself.
-pub(crate) fn seat_conditions(config: &GateConfig, action: &Action) -> Vec<Precondition> {
-    let mut conditions = place_conditions(config, action, |_| Ok(true));
-    conditions.retain(|condition| condition.name != CONTENTS || !condition.holds());
+/// Old data, here or elsewhere, is an obstacle only to a text that requires an empty directory, because
+/// that text may have had no veto window (*last-copy*).
+#[doc(hidden)]
+pub fn seat_conditions(
+    config: &GateConfig,
+    action: &Action,
+    has_other_data: bool,
+) -> Vec<Precondition> {
+    let mut conditions =
+        place_conditions(config, action, |place| Ok(!has_other_data && place.data()?.is_empty()));
+    if action.param(CONTENTS).is_none() || mutant::is("empty-rejoin-unchecked") {
+        conditions.retain(|condition| {
+            condition.name != CONTENTS || condition.held != ConditionResult::No
+        });
+    }
     conditions
 }
 

@@ -160,7 +160,9 @@ impl Joiner {
         let Self(it) = self;
         let member = &it.here.member;
         let (donor, own) = tokio::join!(Box::pin(it.donor(None)), Box::pin(it.now()));
-        let mut conditions = seat_conditions(&it.here.gate, action);
+        let others = Box::pin(it.here.other_data(&it.values())).await;
+        let has_others = others.as_ref().is_ok_and(|paths| !paths.is_empty());
+        let mut conditions = seat_conditions(&it.here.gate, action, has_others);
         let serves = donor.as_ref().map(|donor| format!("{} takes writes", donor.name));
         conditions.push(Precondition::of("cluster-serves", serves.map_err(String::clone)));
         let (is_down, fact) = match own {
@@ -172,7 +174,7 @@ impl Joiner {
         conditions.push(Precondition::check("member-down", is_down, fact));
         let startable = it.startable(!it.here.file.join.steps.arguments.is_empty()).await;
         conditions.push(Precondition::of("gated-start", startable));
-        let others = Box::pin(it.here.other_data(&it.values())).await.unwrap_or_else(|why| {
+        let others = others.unwrap_or_else(|why| {
             conditions.push(Precondition::of("directories", Err(why)));
             Vec::new()
         });
