@@ -11,6 +11,7 @@ mod direct;
 pub(crate) mod drafts;
 mod enqueue;
 mod event;
+mod export;
 mod host_wait;
 mod outbox;
 mod page;
@@ -33,6 +34,8 @@ use quorate_proto::{hosts::Wait, pb::v1::Alarm};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+#[doc(hidden)]
+pub use self::export::SinksCopy;
 pub use self::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings, SettingsError};
 #[cfg(test)]
 pub(crate) use self::{deliver::ATTEMPT_TIMEOUT, outbox::GIVE_UP_AFTER};

@@ -1,0 +1,93 @@
+//! A copy of the notification settings, with their secrets, for a coordinator that joins.
+
+use std::{collections::BTreeMap, path::Path};
+
+use quorate_proto::{file, inspection::causes};
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+
+use super::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings};
+use crate::runtime::config::Config;
+
+/// The keys whose values name files.
+const FILE_KEYS: [&str; 7] = [
+    "ca",
+    "previous_signing_key",
+    "routing_key_file",
+    "secret_file",
+    "signing_key",
+    "token_file",
+    "url_file",
+];
+
+/// `quorate-sinks/v1`.
+#[doc(hidden)]
+#[derive(Serialize, Deserialize)]
+pub struct SinksCopy {
+    pub format: String,
+    /// The tables of [`Self::TABLES`]. They name only files of `files`.
+    pub tables: Map<String, Value>,
+    /// The text of each file, by its name in the coordinator's folder.
+    pub files: BTreeMap<String, String>,
+}
+
+impl SinksCopy {
+    pub const FORMAT: &'static str = "quorate-sinks/v1";
+    pub const TABLES: [&'static str; 2] = ["notify", "alertmanager"];
+
+    /// Returns whether a copy can have a file of this name. None replaces a coordinator's own keys.
+    pub fn may_hold(name: &str) -> bool {
+        name == SIGNING_KEY_FILE
+            || (!name.contains('/')
+                && name.split_once('.').is_some_and(|(table, _)| Self::TABLES.contains(&table)))
+    }
+
+    fn add_file(&mut self, name: &str, path: &Path) -> Result<(), String> {
+        let text = file::read_text(path, file::PEM_BYTES_MAX);
+        let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
+        self.files.insert(name.to_owned(), text);
+        Ok(())
+    }
+
+    /// Adds the files that `table` names, and renames each after its key.
+    fn add_files(&mut self, table: &mut Value, prefix: &str, base: &Path) -> Result<(), String> {
+        for (key, value) in table.as_object_mut().into_iter().flatten() {
+            let name = format!("{prefix}.{key}");
+            if let Some(path) = value.as_str().filter(|_| FILE_KEYS.contains(&key.as_str())) {
+                self.add_file(&name, &base.join(path))?;
+                *value = Value::String(name);
+            } else {
+                self.add_files(value, &name, base)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Settings {
+    /// Reads the configuration file and its secrets again, and returns them as a [`SinksCopy`] in JSON.
+    #[doc(hidden)]
+    pub fn export(&self) -> Result<Vec<u8>, String> {
+        let mut copy = SinksCopy {
+            format: SinksCopy::FORMAT.to_owned(),
+            tables: Map::new(),
+            files: BTreeMap::new(),
+        };
+        if let Some(path) = &self.path {
+            let base = file::parent(path);
+            let mut document: Map<String, Value> =
+                Config::document(path).map_err(|error| causes(&error))?;
+            for name in SinksCopy::TABLES {
+                let Some(mut table) = document.remove(name) else { continue };
+                copy.add_files(&mut table, name, base)?;
+                copy.tables.insert(name.to_owned(), table);
+            }
+            for name in [SIGNING_KEY_FILE, ALERTMANAGER_TOKEN_FILE] {
+                if base.join(name).exists() {
+                    copy.add_file(name, &base.join(name))?;
+                }
+            }
+        }
+        serde_json::to_vec(&copy).map_err(|error| error.to_string())
+    }
+}
