@@ -4,17 +4,18 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{ClusterId, NetworkName};
+use quorate_attest::id::{ClusterId, Digest, NetworkName};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
 use quorate_attest::signed::Signed;
 use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::Failure;
-use quorate_ops::join::{Cluster, Grant, MemberName, Query, Request, Standing};
+use quorate_ops::join::{Cluster, Grant, MemberName, NamedHost, Query, Request, Standing};
 use quorate_ops::recover::Plan;
 use quorate_ops::runner::console::Pending;
-use quorate_ops::runner::declare_dead::{self, Commands, Options};
+use quorate_ops::runner::declare_dead::{self, Commands, GrowthOptions, Options};
 use quorate_ops::session::Session;
+use quorate_proto::client::Endpoint;
 
 use super::charter::{self, Submission};
 use super::join::approve::{DeploymentArg, GrantInputs};
@@ -25,6 +26,7 @@ use super::recover_settlement::SettlementArgs;
 use crate::args::Confirmation;
 use crate::env::Env;
 use crate::exit::CommandResult;
+use crate::output::Format;
 use crate::output::time::parse_span;
 use crate::view::recover::PlanView;
 
@@ -85,6 +87,10 @@ pub(crate) struct Args {
     /// A parameter of the declaration, such as bump-revision=N for clients like Kubernetes
     #[arg(long = "param", value_name = "KEY=VALUE", value_parser = parse_param)]
     params: Vec<Param>,
+    /// Approve new hosts by the lines that they print, or by the fingerprints of lines that another
+    /// operator gives
+    #[arg(long, value_delimiter = ',', value_name = "REQUEST,…", conflicts_with = "join")]
+    approve: Vec<NamedHost>,
     #[command(flatten)]
     deployment: DeploymentArg,
     /// Issue no certificates; the new hosts get theirs from your own authority
@@ -116,6 +122,23 @@ pub(crate) struct Args {
     /// The directory for the new keys and folders [default: quorate-MEMBER]
     #[arg(long, value_name = "DIR", requires = "join", help_heading = "New host")]
     into: Option<PathBuf>,
+    /// Fetch the grant from this coordinator instead of a file, then install and start the daemons
+    #[arg(long, value_name = "ID=HOST:PORT", value_parser = parse_endpoint,
+        requires_all = ["join", "pin"], help_heading = "New host")]
+    from: Vec<Endpoint>,
+    /// Accept only a grant from the deployment with this digest, which the operator's run prints
+    #[arg(long, value_name = "DIGEST", requires = "from", help_heading = "New host")]
+    pin: Option<Digest>,
+    /// Start the daemons in the background instead of installing services; implied without systemd
+    #[arg(long, requires = "from", help_heading = "New host")]
+    no_install: bool,
+}
+
+fn parse_endpoint(text: &str) -> Result<Endpoint, String> {
+    let parts = text.split_once('=').and_then(|(id, address)| Some((id.parse().ok()?, address)));
+    let (id, address) =
+        parts.ok_or("expected the coordinator's id and address, as in 1=10.0.0.1:7700")?;
+    Ok(Endpoint { id, address: address.parse::<HostPort>()?.to_string() })
 }
 
 pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
@@ -141,6 +164,13 @@ pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
         network: args.network.clone(),
         coordinator: args.coordinator.clone(),
         into: args.into.clone(),
+        growth: GrowthOptions {
+            approve: args.approve.clone(),
+            from: args.from.clone(),
+            pin: args.pin,
+            no_install: args.no_install,
+            is_scripted: env.printer.format() != Format::Table,
+        },
         confirm: args.confirmation.confirm.clone(),
         limit: args.wait.flatten().unwrap_or(WAIT_DEFAULT),
         deployment: args.deployment.deployment.clone(),

@@ -147,8 +147,12 @@ pub(crate) fn run(args: InitArgs, env: &Env) -> CommandResult {
     let deployment = deployment(&args)?;
     input::check(&args, &deployment)?;
     let written = write(&deployment, &args.dir)?;
-    Record::new(&args.guarded, &agent_addresses(&deployment).unwrap_or_default())?
-        .write(&args.dir)?;
+    let record = Record::new(&args.guarded, &agent_addresses(&deployment).unwrap_or_default())?;
+    record.write(&args.dir)?;
+    // Operators configure new hosts from it, while the directory with all keys stays offline.
+    for operator in &deployment.operators {
+        record.write(&args.dir.join("operators").join(operator))?;
+    }
     let count = deployment.coordinators.len();
     let mut warnings = warning_lines(&written.warnings);
     warnings.extend(input::warnings(&args));

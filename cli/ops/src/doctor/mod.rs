@@ -10,6 +10,7 @@ mod coordinators;
 mod local;
 mod losses;
 mod readings;
+mod regrowth;
 mod report;
 mod survey;
 
@@ -87,6 +88,7 @@ pub async fn examine(request: &Request) -> Result<Report, Failure> {
         clocks::check(&survey, charter, &mut findings);
         clusters::check(&survey, charter, &inspected, &mut findings).await;
         automation::check(&survey, charter, &playbooks, &mut findings);
+        regrowth::check(&context, charter, &mut findings);
         losses::risks(charter, &playbooks, &mut findings);
         report.tolerance = losses::tolerance(&survey, charter, &mut findings);
         report.recovery = losses::recovery(&survey, charter, &playbooks, &mut findings);

@@ -55,6 +55,7 @@ pub const CHECKS: &[&str] = &[
     "quorum",
     "reading",
     "recovery-time",
+    "regrowth",
     "restart",
     "restore",
     "rights",

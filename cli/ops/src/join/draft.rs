@@ -84,6 +84,17 @@ impl Standing {
         requests.iter().all(|request| request.is_listed_in(&self.charter))
     }
 
+    /// Returns whether `new` adds the daemons' keys of `requests`, and no others.
+    pub(crate) fn adds_exactly(&self, new: &Charter, requests: &[Request]) -> bool {
+        let keys = |charter: &Charter| {
+            let agents = charter.agent.iter().map(|line| &line.key);
+            BTreeSet::from_iter(agents.chain(&charter.coordinator).map(|key| key.public().clone()))
+        };
+        let asked = requests.iter().flat_map(Request::keys);
+        &keys(new) - &keys(&self.charter)
+            == BTreeSet::from_iter(asked.map(|(_, it)| it.signing.public().clone()))
+    }
+
     /// Returns whether `request` asks for a new host of `member` and for nothing else, with keys that
     /// no charter has listed.
     pub fn can_replace(&self, cluster: &ClusterId, member: &str, request: &Request) -> bool {

@@ -130,7 +130,7 @@ fn make_room(folders: &[PathBuf], move_aside: bool) -> Result<Vec<PathBuf>, Fail
 }
 
 /// Returns whether a process has locked a file of the default data directory.
-fn is_in_use(folder: &Path) -> bool {
+pub(super) fn is_in_use(folder: &Path) -> bool {
     let entries = fs::read_dir(folder.join("data")).into_iter().flatten().flatten();
     let files = entries.map(|entry| entry.path()).filter(|path| path.is_file());
     let mut files = files.filter_map(|path| File::open(path).ok());

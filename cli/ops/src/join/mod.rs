@@ -4,14 +4,24 @@
 //! 2. [`Draft`] turns requests into one amendment, or into the first charter, for operators to sign.
 //! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. It is public.
 //! 4. [`accept`] completes the newcomer's folders, with empty stores.
+//!
+//! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an
+//! operator has signed (`signed_grant`).
 
 mod accept;
 mod cluster;
 mod draft;
+pub(crate) mod fetch;
 mod grant;
 mod keys;
+pub(crate) mod launch;
+mod line;
+#[doc(hidden)]
+pub mod materials;
 mod remote;
 mod request;
+pub(crate) mod signed_grant;
+pub(crate) mod sinks;
 
 pub use accept::{Accepted, Joined, accept, create_store};
 pub use cluster::{Cluster, Describe, Place, Query};
@@ -19,5 +29,7 @@ pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
 pub(crate) use keys::is_other_file;
 pub use keys::{Roles, replacement_steps, request};
+#[doc(hidden)]
+pub use line::{NamedHost, RequestLine};
 pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};

@@ -87,12 +87,7 @@ pub fn check_successor(old: &Charter, new: &Signed<Charter>) -> Result<(), Strin
     if next.origin == old.origin {
         return verify_amendment(old, new).map_err(|error| chain(&error));
     }
-    let ring = old.operator_ring();
-    let signers = new.verify(&ring).map_err(|error| chain(&error))?;
-    let signers: BTreeSet<_> = signers.into_iter().map(|key| key.name().clone()).collect();
-    let is_won = Electorate::of_charter(old).is_some_and(|operators| {
-        operators.tally(&signers, &BTreeSet::new(), &BTreeSet::new()).is_won()
-    });
+    let is_won = has_enough_signers(old, new)?;
     if (is_won || mutant::is("join-trusts-any-recovery")) && next.previous == Some(old.id()) {
         return Ok(());
     }
@@ -100,6 +95,19 @@ pub fn check_successor(old: &Charter, new: &Signed<Charter>) -> Result<(), Strin
         "too few operators signed epoch {} as the successor of epoch {}",
         next.epoch, old.epoch
     ))
+}
+
+/// Returns whether as many operators of `charter` have signed `signed` as an amendment needs.
+pub(super) fn has_enough_signers(
+    charter: &Charter,
+    signed: &Signed<Charter>,
+) -> Result<bool, String> {
+    let ring = charter.operator_ring();
+    let signers = signed.verify(&ring).map_err(|error| chain(&error))?;
+    let signers: BTreeSet<_> = signers.into_iter().map(|key| key.name().clone()).collect();
+    Ok(Electorate::of_charter(charter).is_some_and(|operators| {
+        operators.tally(&signers, &BTreeSet::new(), &BTreeSet::new()).is_won()
+    }))
 }
 
 fn untrusted(pinned: &Path, why: &str) -> Failure {

@@ -113,15 +113,19 @@ impl Request {
             Failure::unverified(format!("{}: is not a valid join request: {why}", path.display()))
                 .help("copy join.request from the new host again; it must not be edited")
         };
-        let signed = Signed::<Self>::parse(&files::read_note(path)?);
-        let signed = signed.map_err(|error| refused(chain(&error)))?;
+        Self::verified(&files::read_note(path)?).map_err(refused)
+    }
+
+    /// Parses a note, and verifies that each of its keys signed it.
+    pub(super) fn verified(note: &[u8]) -> Result<Self, String> {
+        let signed = Signed::<Self>::parse(note).map_err(|error| chain(&error))?;
         let keys: Vec<_> = signed.statement.keys().map(|(_, keys)| &keys.signing).collect();
         let signers = signed.verify_strict(Signatures::Verify, |line| {
             let mut keys = keys.iter().copied();
             keys.find(|key| key.id() == line.key_id && key.name().as_str() == line.name)
         });
-        if signers.map_err(|error| refused(chain(&error)))?.len() != keys.len() {
-            return Err(refused("one of its keys has not signed it".to_owned()));
+        if signers.map_err(|error| chain(&error))?.len() != keys.len() {
+            return Err("one of its keys has not signed it".to_owned());
         }
         Ok(signed.statement.clone())
     }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::declaration::{Declaration, How};
+use quorate_attest::declaration::{CONTENTS, Declaration, How};
 use quorate_attest::mutant;
 use quorate_attest::preflight::{
     self, AcceptedLoss, Extent, FALLEN_CHECK, Loss, Preflight, Purpose, REQUEST_CHECK,
@@ -160,6 +160,13 @@ impl DryRun {
             }
         }
         self.check_loss(proposal)
+    }
+
+    /// Returns whether a rejoin's executor has found an empty directory, and no loss.
+    pub(crate) fn finds_empty(&self) -> bool {
+        let mut checks = self.results.iter().flat_map(|signed| &signed.statement.check);
+        checks.any(|check| check.name == CONTENTS && check.result == preflight::CheckResult::Passed)
+            && self.loss().is_none_or(|loss| loss == Loss::NONE)
     }
 
     /// Refuses a proposal that would pass but for its loss.

@@ -10,7 +10,9 @@ use quorate_attest::leaf::Leaf;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement as _;
 use quorate_ops::failure::{Failure, LocalReason, chain};
-use quorate_ops::join::{self, Cluster, Draft, Grant, Issuer, Query, Removal, Request, Standing};
+use quorate_ops::join::{
+    self, Cluster, Draft, Grant, Issuer, Query, Removal, Request, Standing, materials,
+};
 use quorate_ops::session::Session;
 use quorate_ops::signing::Signer;
 use quorate_ops::{files, tls};
@@ -27,7 +29,8 @@ use crate::output::{Paper, View};
 /// The option that names the deployment's directory.
 #[derive(Debug, Args)]
 pub(in crate::command) struct DeploymentArg {
-    /// The directory with ca.key and cluster-NAME.toml [default: that of the client configuration]
+    /// The directory with ca.key and cluster-NAME.toml [default: that of the client configuration, or
+    /// of the identity]
     #[arg(long, value_name = "DIR")]
     pub(in crate::command) deployment: Option<PathBuf>,
 }
@@ -44,12 +47,22 @@ impl DeploymentArg {
         })
     }
 
+    /// Returns the directory with `file`, or else the one in which it is missing.
+    fn holding(&self, file: &str, env: &Env) -> Result<PathBuf, Failure> {
+        let found = env
+            .context()
+            .ok()
+            .and_then(|context| materials::find(file, self.deployment.as_deref(), &context));
+        found.map_or_else(|| self.directory(env), Ok)
+    }
+
     pub(in crate::command) fn describe(
         &self,
         query: &Query,
         env: &Env,
     ) -> Result<Cluster, Failure> {
-        Record::read(&self.directory(env)?, &query.cluster)?.describe(query)
+        Record::read(&self.holding(&materials::record(&query.cluster), env)?, &query.cluster)?
+            .describe(query)
     }
 }
 
@@ -298,9 +311,12 @@ impl GrantInputs<'_> {
         session: Option<&Session>,
     ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
         let open = || {
-            tls::authority(&self.deployment.directory(self.env)?).map_err(|failure| {
-                failure.help("name the directory with ca.key with --deployment, or add --own-ca")
-            })
+            tls::authority(&self.deployment.holding(materials::AUTHORITY_KEY, self.env)?).map_err(
+                |failure| {
+                    failure
+                        .help("name the directory with ca.key with --deployment, or add --own-ca")
+                },
+            )
         };
         let authority = (!self.own_ca && !requests.is_empty()).then(open).transpose()?;
         // While the authority is being replaced, the operator trusts both.

@@ -1,14 +1,17 @@
 //! The operators' steps that bring the dead members back: the amendment for their new hosts, the grants,
 //! and the rejoins.
 
-use std::path::Path;
+use std::collections::BTreeSet;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::MemberId;
-use quorate_attest::preflight::Loss;
+use quorate_attest::declaration::{CONTENTS, EMPTY, Readmission};
+use quorate_attest::id::{Digest, MemberId};
+use quorate_attest::preflight::{AcceptedLoss, Loss};
+use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
+use quorate_proto::client::Endpoint;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::planner::{Agenda, Operation};
 
@@ -20,17 +23,47 @@ use super::{Guide, Outlook, here, names};
 use crate::declare_dead::{Quorum, changes_only_hosts};
 use crate::failure::{Failure, chain};
 use crate::files::{self, AGENT_CONFIG};
-use crate::join::{self, Draft, Grant, Query, Request, Standing};
+use crate::join::{self, Draft, Grant, NamedHost, Query, Request, Standing};
 use crate::names::last;
-use crate::runner::confirm::{Danger, Question};
+use crate::proposal::preflight::DryRun;
+use crate::proposal::{executors, open_draft};
+use crate::runner::confirm::{Confirm, Danger, Question, unconfirmed};
 use crate::runner::console::Aside;
 use crate::runner::exit::Exit;
 use crate::runner::intent::Intent;
+use crate::runner::propose::proposer;
 use crate::runner::report::{Next, Place, Placeholders};
 use crate::signing::Signer;
 
 /// The file in which an amendment collects its signatures.
 const AMENDMENT: &str = "join.charter";
+
+/// The options of `declare-dead` for joining without files, whose help describes them.
+#[derive(Debug)]
+pub struct GrowthOptions {
+    pub approve: Vec<NamedHost>,
+    pub from: Vec<Endpoint>,
+    pub pin: Option<Digest>,
+    pub no_install: bool,
+    /// Whether a script reads the reports. It may know only the steps with files.
+    pub is_scripted: bool,
+}
+
+/// The progress of one run in joining without files.
+#[derive(Default)]
+pub(super) struct Progress {
+    /// The coordinator that passes the letters.
+    pub(super) mailbox: Option<u64>,
+    pub(super) has_posted: bool,
+    /// Whether the amendment comes through the mailbox.
+    pub(super) is_online: bool,
+    /// The members whose new hosts are in the charter, but run no agent yet.
+    pub(super) joined: Vec<String>,
+    /// The topics of the grants that this run has posted.
+    pub(super) granted: BTreeSet<String>,
+    /// The confirmed charter, and the targets whose rejoins onto empty hosts that answer covers.
+    covered: Option<(Charter, Vec<String>)>,
+}
 
 /// Returns the requests in the current directory for `members`, each with its member.
 fn requests<'m>(members: &[&'m String]) -> Result<Vec<(&'m str, Request)>, Failure> {
@@ -65,20 +98,6 @@ fn signers(signed: &Signed<Charter>, old: &Charter) -> Vec<String> {
     keys.map(|key| key.name().to_string()).collect()
 }
 
-/// Returns the value of `--deployment` for a later command that needs `files`: the `given` one, or a
-/// placeholder if the `default` directory lacks one of them.
-fn deployment(
-    given: Option<&Path>,
-    default: Option<&Path>,
-    files: &[&str],
-) -> Option<(String, Placeholders)> {
-    if let Some(given) = given {
-        return Some((given.display().to_string(), &[]));
-    }
-    let has_all = default.is_some_and(|folder| files.iter().all(|it| folder.join(it).exists()));
-    if has_all { None } else { Some(("DIR".to_owned(), &["DIR"])) }
-}
-
 impl Guide<'_> {
     /// Takes the next step towards the full size, if one is due before any vote or outcome.
     pub(super) async fn grow(
@@ -91,6 +110,10 @@ impl Guide<'_> {
         // An amendment would end the open rejoins.
         if agenda.proposals.is_empty() && !absent.is_empty() {
             if let Some(turn) = Box::pin(self.amend(charter, &absent)).await? {
+                return Ok(Some(turn));
+            }
+            self.memory.growth.joined.clone_from(&joined);
+            if let Some(turn) = Box::pin(self.approve_hosts(charter, &absent)).await? {
                 return Ok(Some(turn));
             }
             // The rejoins are proposed together, so that their veto windows overlap.
@@ -115,8 +138,52 @@ impl Guide<'_> {
         // A text without a limit accepts an unknown loss, which a later preflight may still find.
         intent.accept_loss = self.args.accept_loss.filter(|limit| !limit.covers(Loss::UNKNOWN));
         let (key, _) = self.keys()?.swap_remove(0);
-        let submit = one_vote(key, self.consent(&target, &Attested::NONE)?);
-        self.propose(intent, submit, &Attested::NONE, agenda).await.map(Some)
+        let mut confirm = self.consent(&target, &Attested::NONE)?;
+        if charter.is_v4() && Box::pin(self.finds_empty(&mut intent, charter)).await? {
+            intent.params.push(format!("{CONTENTS}={EMPTY}"));
+            intent.accept_loss = Some(AcceptedLoss::UpTo(Loss::NONE));
+            if self.covering(&target) == Some(charter) {
+                confirm = Some(Some(self.cluster.to_string()));
+            }
+        }
+        self.propose(intent, one_vote(key, confirm), &Attested::NONE, agenda).await.map(Some)
+    }
+
+    /// Asks the agent whether the rejoin of `intent` would find an empty directory and lose nothing.
+    async fn finds_empty(&self, intent: &mut Intent, charter: &Charter) -> Result<bool, Failure> {
+        intent.complete_rejoin(self.console).await?;
+        let draft = intent.draft(self.cluster.clone(), charter)?;
+        let draft = executors::choose(draft, self.session, charter, drop::<String>).await?;
+        let text = open_draft(draft, charter, proposer(self.session)?)?;
+        let dry_run =
+            DryRun::ask(self.session, charter, &text, |line| self.console.explain(line)).await?;
+        Ok(dry_run.finds_empty())
+    }
+
+    fn covering(&self, target: &str) -> Option<&Charter> {
+        let (charter, targets) = self.memory.growth.covered.as_ref()?;
+        targets.iter().any(|it| it == target).then_some(charter)
+    }
+
+    /// Returns the confirmation of `text` if the operator gave it with that of the new hosts.
+    pub(super) fn confirmed_with_hosts(&self, text: &Proposal) -> Confirm {
+        let charter = self.covering(&text.target.to_string())?;
+        let is_covered = text.epoch == charter.epoch
+            && Readmission::gives_nothing_up(charter, text)
+            && text.params("peer-url").next().is_none();
+        is_covered.then(|| Some(self.cluster.to_string()))
+    }
+
+    /// Returns the verified state of the deployment, unless the charter `old` has been replaced.
+    pub(super) async fn standing(
+        &self,
+        old: &Charter,
+        absent: &[&String],
+    ) -> Result<Option<Standing>, Failure> {
+        let in_force = join::signed_charter(self.session, 0).await?;
+        let mut standing = Box::pin(join::standing(self.session, &in_force)).await?;
+        standing.note_dead(&self.cluster, absent);
+        Ok((standing.charter == *old).then_some(standing))
     }
 
     /// Drafts, signs or submits the amendment for new hosts, if a request or a draft is here.
@@ -131,12 +198,9 @@ impl Guide<'_> {
         if requests.is_empty() && draft.is_none() {
             return Ok(None);
         }
-        let in_force = join::signed_charter(self.session, 0).await?;
-        let mut standing = Box::pin(join::standing(self.session, &in_force)).await?;
-        standing.note_dead(&self.cluster, absent);
-        if standing.charter != *old {
+        let Some(standing) = self.standing(old, absent).await? else {
             return Ok(Some(Turn::Again));
-        }
+        };
         requests.retain(|(member, request)| {
             let counts = standing.can_replace(&self.cluster, member, request);
             if !counts {
@@ -179,34 +243,49 @@ impl Guide<'_> {
             let written = file::replace(&path, &signed.to_bytes(), Replace::DURABLE);
             written.map_err(|why| Failure::file(&path, why))?;
         }
-        let signers = signers(&signed, old);
-        let names = old.operator.iter().map(|line| line.key.name().as_str());
-        let names = Vec::from_iter(names.filter(|name| signers.iter().all(|it| it != name)));
-        let why = "This shows it and signs, and then votes on the rejoins:";
-        let next = self.by_each(&names, 1, why).into_iter().map(|it| it.with_files([AMENDMENT]));
-        self.memory.has_second = true;
+        let next =
+            self.ask_for_signatures(&signed, old).into_iter().map(|it| it.with_files([AMENDMENT]));
         let summary = format!("{AMENDMENT} adds the new hosts, and needs another signature.");
         self.reporter.hand_over(("sign-charter", summary), next.collect(), Exit::Ok).await.map(Some)
     }
 
-    async fn draft_amendment(
+    /// Returns a step for each operator whose signature the amendment lacks.
+    pub(super) fn ask_for_signatures(
+        &mut self,
+        signed: &Signed<Charter>,
+        old: &Charter,
+    ) -> Vec<Next> {
+        let signers = signers(signed, old);
+        let names = old.operator.iter().map(|line| line.key.name().as_str());
+        let names = Vec::from_iter(names.filter(|name| signers.iter().all(|it| it != name)));
+        let why = "This shows it and signs, and then votes on the rejoins:";
+        self.memory.has_second = true;
+        self.by_each(&names, 1, why)
+    }
+
+    pub(super) async fn draft_amendment(
         &self,
         standing: &Standing,
         named: &[(&str, Request)],
         absent: &[&String],
     ) -> Result<Signed<Charter>, Failure> {
         let requests = Vec::from_iter(named.iter().map(|(_, request)| request.clone()));
-        let running = Quorum::ask(self.session, false).await?.answers;
-        let running =
-            Vec::from_iter(running.iter().map(|it| format!("coordinator/{}", it.coordinator_id)));
         let removals = requests.iter().flat_map(|it| standing.replaced_by(&self.cluster, it));
-        let removals = Vec::from_iter(removals.filter(|it| !running.contains(&it.to_string())));
+        let mut removals = Vec::from_iter(removals);
+        // After a recovery, each request replaces only an agent, and no silent host need be awaited.
+        if removals.iter().any(|it| it.to_string().starts_with("coordinator/")) {
+            for running in Quorum::ask(self.session, false).await?.answers {
+                removals.retain(|it| {
+                    it.to_string() != format!("coordinator/{}", running.coordinator_id)
+                });
+            }
+        }
         let describe = |query: &Query| self.commands.describe(query);
         let draft = Draft::amendment(standing, &requests, &removals, &describe)?;
         let left_out =
             absent.iter().filter(|it| named.iter().all(|(member, _)| *member != it.as_str()));
         let left_out =
-            left_out.map(|it| format!("no new {} is here, so {it} is left out", request_file(it)));
+            left_out.map(|it| format!("there is no new request for {it}, so it is left out"));
         for warning in draft.warnings.into_iter().chain(left_out) {
             self.console.explain(&format!("warning: {warning}"));
         }
@@ -218,7 +297,7 @@ impl Guide<'_> {
 
     /// Shows the requests and the changes from `old` to `new`, and asks.
     fn confirm_amendment(
-        &self,
+        &mut self,
         new: &Charter,
         old: &Charter,
         requests: &[(&str, Request)],
@@ -227,7 +306,7 @@ impl Guide<'_> {
         for (member, request) in requests {
             let (roles, fingerprint) = (request.roles().join(", "), request.fingerprint());
             console
-                .explain(&format!("{}: {roles}; fingerprint {fingerprint}", request_file(member)));
+                .explain(&format!("The new host of {member}: {roles}; fingerprint {fingerprint}"));
         }
         console.show(Aside::Amendment { old, new });
         let check = if requests.is_empty() {
@@ -235,7 +314,7 @@ impl Guide<'_> {
         } else {
             "that each new host has printed the fingerprint of its request, as shown above"
         };
-        let question = Question {
+        let mut question = Question {
             danger: Danger::Irreversible,
             cluster: self.cluster.to_string(),
             act: format!("adding the new hosts in epoch {}", new.epoch),
@@ -245,12 +324,31 @@ impl Guide<'_> {
             ],
             answering: None,
         };
-        let settled = question.settle(&self.attest(&Attested::NONE)?, None, console);
-        settled.map(drop).map_err(|failure| self.completed(failure, &Attested::NONE))
+        let (mut confirm, is_online) =
+            (self.attest(&Attested::NONE)?, self.memory.growth.is_online);
+        if is_online {
+            question.impact.push(
+                "approves    the rejoin of each of these hosts that holds no data".to_owned(),
+            );
+            // Another operator can post any request, so a flag answers only for those that were named.
+            let are_named = requests.iter().all(|(_, request)| self.has_named(request));
+            confirm = self.args.confirm.clone().filter(|_| are_named);
+            if confirm.is_none() && !console.can_ask() {
+                let all =
+                    Vec::from_iter(requests.iter().map(|(_, it)| it.fingerprint().to_string()));
+                let flags = format!("--approve {} --confirm={}", all.join(","), self.cluster);
+                return Err(unconfirmed(format!("{}: check {check}", question.act), &flags));
+            }
+        }
+        let settled = question.settle(&confirm, None, console);
+        settled.map_err(|failure| self.completed(failure, &Attested::NONE))?;
+        let targets = requests.iter().map(|(member, _)| format!("member:{member}"));
+        self.memory.growth.covered = is_online.then(|| (new.clone(), targets.collect()));
+        Ok(())
     }
 
     /// Shows the amendment to each key that it lacks, asks, and signs. Returns whether any key signed.
-    fn sign_amendment(
+    pub(super) fn sign_amendment(
         &mut self,
         signed: &mut Signed<Charter>,
         old: &Charter,
@@ -277,21 +375,24 @@ impl Guide<'_> {
         Ok(has_signed)
     }
 
-    /// Enrols the journals of `requests`, and then writes their grants, whose files mark both as done.
-    async fn write_grants(&self, requests: &[(&str, Request)]) -> Result<(), Failure> {
+    /// Issues the grant of `request`. The first one also enrols its journal, so a grant marks both as done.
+    pub(super) async fn issue(
+        &self,
+        request: &Request,
+        is_first: bool,
+    ) -> Result<Option<Grant>, Failure> {
         let signed = join::signed_charter(self.session, 0).await?;
         let standing = Box::pin(join::standing(self.session, &signed)).await?;
-        let signer = Signer::open(&self.keys()?.swap_remove(0).0)?;
-        for (member, request) in requests {
-            let one = std::slice::from_ref(request);
-            let issued = self.commands.issue_grants(&signed, one, &standing, self.session)?;
+        let one = std::slice::from_ref(request);
+        let mut issued = self.commands.issue_grants(&signed, one, &standing, self.session)?;
+        if is_first {
+            let signer = Signer::open(&self.keys()?.swap_remove(0).0)?;
             join::enrol(self.session, &signed.statement, request, &signer).await?;
-            for (grant, warnings) in issued {
-                warnings.iter().for_each(|it| self.console.explain(&format!("warning: {it}")));
-                grant.write(&here().join(grant_file(member)))?;
-            }
         }
-        Ok(())
+        for warning in issued.iter().flat_map(|(_, warnings)| warnings) {
+            self.console.explain(&format!("warning: {warning}"));
+        }
+        Ok(issued.pop().map(|(grant, _)| grant))
     }
 
     /// Writes the missing grants, and reports what the hosts of `joined` still have to do.
@@ -312,7 +413,10 @@ impl Guide<'_> {
         };
         let missing = Vec::from_iter(requests.iter().filter(|it| granted(it).is_none()).cloned());
         if !missing.is_empty() {
-            Box::pin(self.write_grants(&missing)).await?;
+            for (member, request) in &missing {
+                let grant = Box::pin(self.issue(request, true)).await?;
+                grant.map_or(Ok(()), |grant| grant.write(&here().join(grant_file(member))))?;
+            }
         } else if !waits && self.memory.drafter.is_none() && self.is_settling() {
             return self.reporter.pause().await;
         }
@@ -360,25 +464,43 @@ impl Guide<'_> {
             "New hosts need the deployment's directory that `quorate init` wrote, with {}.",
             files.join(" and ")
         );
-        let given = self.args.deployment.as_deref();
-        let default = self.session.context.folder.as_deref();
-        let Some((directory, placeholders)) = deployment(given, default, &files) else {
-            return (line, &[], needs);
-        };
-        if given.is_none() {
-            needs += " It is not here, and is often kept offline: fetch it, and give it for DIR.";
+        if let Some(given) = &self.args.deployment {
+            return (line.option("--deployment", given.display()), &[], needs);
         }
-        (line.option("--deployment", directory), placeholders, needs)
+        if self.missing_materials().is_empty() {
+            return (line, &[], needs);
+        }
+        needs += " It is not here, and is often kept offline: fetch it, and give it for DIR.";
+        (line.option("--deployment", "DIR"), &["DIR"], needs)
+    }
+
+    fn approval_by_lines(&self) -> Next {
+        let mut why = String::new();
+        let missing = self.missing_materials().join(" and ");
+        if !missing.is_empty() {
+            why = format!("One approving operator needs {missing}, which this machine lacks.\n");
+        }
+        why += "Give the lines that the new hosts print for REQUEST, separated by commas. Once a \
+                second operator has done the same, this brings the members back:";
+        let line = self.reporter.line().option("--approve", "REQUEST");
+        let line = self
+            .args
+            .deployment
+            .iter()
+            .fold(line, |line, it| line.option("--deployment", it.display()));
+        let line = if self.args.own_ca { line.flag("--own-ca") } else { line };
+        self.by_caller_as(line, &why).with_placeholders(&["REQUEST"])
     }
 
     /// Ends the run with the steps that give each dead member a host. `budget` ends the summary.
-    pub(super) fn ask_for_hosts(
+    pub(super) async fn ask_for_hosts(
         &mut self,
         charter: &Charter,
         Outlook { agenda, renderer, .. }: &Outlook,
         budget: &str,
     ) -> Result<Turn, Failure> {
-        let mut next = Vec::new();
+        self.find_mailbox(charter).await;
+        let (mut next, mut online) = (Vec::new(), Vec::new());
         for member in &agenda.lost {
             let agent = charter.agents(&self.cluster).find(|line| line.member == *member);
             let is_beside = agent.is_some_and(|line| charter.host_of(line.key.name()).is_some());
@@ -390,11 +512,22 @@ impl Guide<'_> {
             }
             let why = format!(
                 "Give its address for HOST, and the port on which the member serves clients for PORT. \
-                 If both are as on the lost host, `--join {member}` is enough.\n\
-                 This makes its keys and a request:"
+                 If both are as on the lost host, `--join {member}` is enough."
             );
-            let join = Next::new(Place::NewHost, Some(member.as_str()), &why, &line);
-            next.push(join.with_placeholders(&["HOST", "PORT"]));
+            let step = |what: &str, line: &shell::Command| {
+                Next::new(Place::NewHost, Some(member.as_str()), &format!("{why}\n{what}"), line)
+                    .with_placeholders(&["HOST", "PORT"])
+            };
+            next.push(step("This makes its keys and a request:", &line));
+            if let Some((from, pin)) = self.source(charter) {
+                let what = "As root, this prints a request, and installs and starts the host once that is approved:";
+                online.push(step(what, &line.option("--from", from).option("--pin", pin)));
+            }
+        }
+        let uses_files = online.is_empty() || self.args.growth.is_scripted;
+        online.extend((!online.is_empty()).then(|| self.approval_by_lines()));
+        if !uses_files {
+            next = std::mem::take(&mut online);
         }
         if !agenda.lost.is_empty() {
             let why =
@@ -417,32 +550,13 @@ impl Guide<'_> {
         why.push("This brings the members back:".to_owned());
         let files = agenda.lost.iter().map(|member| request_file(member.as_str()));
         let approve = self.by_caller_as(line, &why.join("\n"));
-        next.push(approve.with_placeholders(placeholders).with_files(files));
+        next.extend(uses_files.then(|| approve.with_placeholders(placeholders).with_files(files)));
+        next.extend(online.into_iter().map(|step| step.optional(true)));
         let summary = format!(
             "Cluster {} serves. Still declared dead: {}.{budget}",
             self.cluster,
             names(&agenda.dead).join(", ")
         );
         self.reporter.end(("new-hosts", summary), next, Exit::Ok)
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_later_command_names_the_directory_unless_the_default_has_every_file() {
-        let folder = tempfile::tempdir().unwrap();
-        let value = |given: Option<&str>| {
-            deployment(given.map(Path::new), Some(folder.path()), &["cluster-kv.toml", "ca.key"])
-        };
-        std::fs::write(folder.path().join("cluster-kv.toml"), "").unwrap();
-        assert_eq!(value(None), Some(("DIR".to_owned(), ["DIR"].as_slice())));
-        std::fs::write(folder.path().join("ca.key"), "").unwrap();
-        assert_eq!(value(None), None);
-        for given in ["prod", "/media/DIR", "DIR"] {
-            assert_eq!(value(Some(given)), Some((given.to_owned(), Placeholders::default())));
-        }
     }
 }

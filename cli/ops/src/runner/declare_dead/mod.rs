@@ -3,12 +3,14 @@
 //! Each turn derives the stage from the deployment and from the files in the current directory, and
 //! does what this machine and these keys can do. A run can therefore be interrupted and repeated.
 
+mod approval;
 mod attested;
 mod consent;
 mod coordinators;
 mod decisions;
 mod growth;
 mod new_host;
+mod online_host;
 mod reporter;
 mod survivor;
 
@@ -29,6 +31,7 @@ use quorate_proto::planner::{Agenda, ClusterState, Renderer};
 use tokio::time::Instant;
 
 use self::attested::Attested;
+pub use self::growth::GrowthOptions;
 use self::reporter::{Reporter, Turn};
 use self::survivor::Survivor;
 use crate::deployment::HostPort;
@@ -69,6 +72,7 @@ pub struct Options {
     pub network: Option<NetworkName>,
     pub coordinator: Option<HostPort>,
     pub into: Option<PathBuf>,
+    pub growth: GrowthOptions,
     pub confirm: Confirm,
     /// The limit of each wait.
     pub limit: Duration,
@@ -123,7 +127,7 @@ pub async fn run(
 ) -> CommandResult {
     let mut reporter = Reporter::new(args, reports);
     if let Some(member) = &args.join {
-        return new_host::run(member, args, &mut reporter).await;
+        return new_host::run(member, args, &mut reporter, console).await;
     }
     let session = console.session();
     let identity = session.as_ref().ok().and_then(|session| session.identity.as_ref());
@@ -198,6 +202,7 @@ struct Memory {
     has_second: bool,
     /// Whether new hosts were starting during this run.
     has_newcomers: bool,
+    growth: growth::Progress,
     /// The start of the wait for the agents' reports to catch up.
     settling: Option<Instant>,
 }

@@ -8,11 +8,13 @@ use quorate_proto::file;
 use quorate_proto::identity::Role;
 
 use super::attested::Attested;
+use super::online_host::NewHost;
 use super::reporter::{Reporter, Turn};
 use super::{Options, here};
 use crate::deployment::HostPort;
 use crate::failure::{Failure, LocalReason};
 use crate::join::{self, Accepted, Grant, MemberName, Request};
+use crate::runner::console::Console;
 use crate::runner::exit::{CommandResult, Exit};
 use crate::runner::newcomer;
 use crate::runner::report::{Next, Place};
@@ -33,10 +35,15 @@ pub(super) async fn run(
     agent: &(MemberName, Option<HostPort>),
     args: &Options,
     reporter: &mut Reporter<'_>,
+    console: &dyn Console,
 ) -> CommandResult {
     let member = agent.0.member.as_str();
     let directory = args.into.clone().unwrap_or_else(|| PathBuf::from(format!("quorate-{member}")));
-    let request = request(agent, args, &directory)?;
+    if let Some(pin) = args.growth.pin {
+        let host = NewHost { agent, args, directory: &directory, pin, console };
+        return Box::pin(host.run(reporter)).await;
+    }
+    let request = request(agent, args, &directory, &here().join(request_file(member)))?;
     let path = here().join(grant_file(member));
     let grant = loop {
         match path.exists().then(|| Grant::read(&path)) {
@@ -86,17 +93,17 @@ pub(super) async fn run(
 }
 
 /// Returns this host's request, which is made unless `directory` has its keys.
-fn request(
+pub(super) fn request(
     agent: &(MemberName, Option<HostPort>),
     args: &Options,
     directory: &Path,
+    path: &Path,
 ) -> Result<Request, Failure> {
-    let path = here().join(request_file(agent.0.member.as_str()));
     let (mut name, address) = agent.clone();
     name.cluster = name.cluster.or_else(|| args.cluster.clone());
     let roles = newcomer::roles((args.coordinator.clone(), None), (Some((name, address)), None))?;
     if path.exists() && directory.join("agent").exists() {
-        let made = Request::read_file(&path)?;
+        let made = Request::read_file(path)?;
         let is_same = |network: &NetworkName| {
             made.network() == network
                 && made.coordinator() == roles.coordinator.as_ref()
@@ -114,10 +121,10 @@ fn request(
         Failure::usage(format!("there is no {} with its keys in {}", path.display(), directory.display()))
             .help("run this where the request was made, with the same --into; for a new one, add --network")
     })?;
-    match join::request(directory, network, &roles, &path) {
+    match join::request(directory, network, &roles, path) {
         Ok((request, _)) => Ok(request),
         Err(failure)
-            if failure.reason == LocalReason::FileExists.word() && !join::is_other_file(&path) =>
+            if failure.reason == LocalReason::FileExists.word() && !join::is_other_file(path) =>
         {
             Err(failure.help("name another directory with --into"))
         }
@@ -125,9 +132,9 @@ fn request(
     }
 }
 
-/// Returns the steps that start the accepted daemons.
-fn daemons(accepted: &Accepted, member: &str, directory: &Path) -> Vec<Next> {
-    let (mut steps, mut by_hand) = (Vec::new(), Vec::new());
+/// Returns the steps for the daemons that get their certificates from another authority.
+pub(super) fn certificates(accepted: &Accepted, member: &str) -> Vec<Next> {
+    let mut steps = Vec::new();
     for joined in &accepted.roles {
         let folder = file::parent(&joined.config).display();
         if !joined.is_certified {
@@ -137,15 +144,27 @@ fn daemons(accepted: &Accepted, member: &str, directory: &Path) -> Vec<Next> {
             let install = Next::new(Place::NewHost, Some(member), &why, &line.option("--ca", "CA"));
             steps.push(install.with_placeholders(&["CERTIFICATE", "CA"]));
         }
+    }
+    steps
+}
+
+/// Returns whether the member has a unit. Only the installation puts the gate into that.
+pub(super) fn has_unit(directory: &Path) -> bool {
+    let agent = quorate_node::Config::document::<serde_json::Value>(&directory.join(AGENT_FILE));
+    agent.is_ok_and(|it| it.pointer("/adapter/systemd").is_some())
+}
+
+/// Returns the steps that start the accepted daemons.
+pub(super) fn daemons(accepted: &Accepted, member: &str, directory: &Path) -> Vec<Next> {
+    let (mut steps, mut by_hand) = (certificates(accepted, member), Vec::new());
+    for joined in &accepted.roles {
         let role = joined.identity.role();
         let line =
             shell::quorate(if role == Role::Coordinator { "coordinator run" } else { "agent run" });
         let line = line.option("--config", joined.config.display());
         by_hand.push(Next::new(Place::NewHost, Some(member), &format!("Start the {role}:"), &line));
     }
-    // Only the installation puts the gate into a member's unit.
-    let agent = quorate_node::Config::document::<serde_json::Value>(&directory.join(AGENT_FILE));
-    let has_unit = agent.is_ok_and(|it| it.pointer("/adapter/systemd").is_some());
+    let has_unit = has_unit(directory);
     let why = if has_unit {
         "With the member's package installed and configured, this installs and starts the services:"
     } else {

@@ -1,0 +1,106 @@
+//! Starts the daemons of a host that has joined: as systemd's services, or in the background.
+
+use std::fs::{self, File};
+use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::time::Duration;
+use std::{env, io};
+
+use quorate_proto::file;
+
+use super::accept::Joined;
+use super::keys::is_in_use;
+use crate::failure::{Failure, LocalReason};
+
+const INSTALLER: &str = "quorate-install";
+/// The file that says that a directory's folders have become services.
+const INSTALLED: &str = "installed";
+/// A daemon that refuses its configuration or finds its port taken usually ends within this time.
+const FAILS_WITHIN: Duration = Duration::from_secs(3);
+
+/// Returns the installer if systemd runs this host, as sd_booted(3) tells.
+pub(crate) fn installer() -> Result<Option<PathBuf>, Failure> {
+    if !Path::new("/run/systemd/system").exists() {
+        return Ok(None);
+    }
+    let refused = |need: &str, step: &str| {
+        Failure::usage(format!("installing this host's services needs {need}")).help(format!(
+            "{step}; or add --no-install to run the daemons only until the next boot"
+        ))
+    };
+    if !fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
+        return Err(refused("root", "repeat this command with sudo"));
+    }
+    let path = env::var_os("PATH").unwrap_or_default();
+    let folders = env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
+    let found = folders.map(|folder| folder.join(INSTALLER)).find(|it| it.is_file());
+    found.map(Some).ok_or_else(|| {
+        refused(
+            INSTALLER,
+            "install Quorate's package, or link deploy/systemd/install under that name into PATH",
+        )
+    })
+}
+
+pub(crate) fn is_installed(directory: &Path) -> bool {
+    directory.join(INSTALLED).exists()
+}
+
+/// Installs and starts the services from the folders in `directory`.
+pub(crate) fn install(installer: &Path, directory: &Path) -> Result<(), Failure> {
+    let absolute =
+        std::path::absolute(directory).map_err(|error| Failure::file(directory, error))?;
+    let status = Command::new(installer).arg("host").arg(absolute).stdout(io::stderr()).status();
+    if !status.map_err(|error| Failure::file(installer, error))?.success() {
+        return Err(Failure::local(LocalReason::ServerFailed, format!("{INSTALLER} has failed"))
+            .help("correct the error above, and repeat this command"));
+    }
+    let marker = directory.join(INSTALLED);
+    fs::write(&marker, "").map_err(|error| Failure::file(&marker, error))
+}
+
+/// Removes the folders that were installed. A daemon could sign twice with their empty stores.
+pub(crate) fn remove_copies(directory: &Path) -> Result<(), Failure> {
+    let folders = ["agent", "coordinator"].map(|role| directory.join(role));
+    folders.iter().filter(|it| it.exists()).try_for_each(|folder| {
+        fs::remove_dir_all(folder).map_err(|error| Failure::file(folder, error))
+    })
+}
+
+/// Starts each daemon that does not run yet, with `ROLE.log` and `ROLE.pid` beside its folder.
+pub(crate) async fn in_background(roles: &[Joined]) -> Result<(), Failure> {
+    let mut started = Vec::new();
+    for Joined { identity, config, .. } in
+        roles.iter().filter(|it| !is_in_use(file::parent(&it.config)))
+    {
+        let (role, log) = (identity.role(), file::parent(config).with_extension("log"));
+        let spawn = || {
+            let output = File::options().create(true).append(true).open(&log)?;
+            let child = Command::new(env::current_exe()?)
+                .args([role.as_str(), "run", "--config"])
+                .arg(std::path::absolute(config)?)
+                .stdin(Stdio::null())
+                .stdout(output.try_clone()?)
+                .stderr(output)
+                .process_group(0)
+                .spawn()?;
+            fs::write(log.with_extension("pid"), format!("{}\n", child.id()))?;
+            io::Result::Ok(child)
+        };
+        let child = spawn().map_err(|error| Failure::file(&log, error))?;
+        started.push((role, log, child));
+    }
+    tokio::time::sleep(FAILS_WITHIN).await;
+    for (role, log, mut child) in started {
+        if let Ok(Some(status)) = child.try_wait() {
+            return Err(Failure::local(
+                LocalReason::ServerFailed,
+                format!("the {role} has ended ({status})"),
+            )
+            .help(format!("correct the error in {}, and repeat this command", log.display())));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,118 @@
+//! A grant with an operator's signature, which a new host can take from anybody.
+//!
+//! The host's command pins the deployment's operators. Enough of them must have signed the charter
+//! that lists the host's keys, and one of them the grant, which holds the commands that the host runs.
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{Digest, KeyName};
+use quorate_attest::signed::{Signatures, Signed};
+use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
+use quorate_node::playbook::Playbook;
+use serde::{Deserialize, Serialize};
+
+use super::grant::Grant;
+use super::remote::has_enough_signers;
+use super::request::Request;
+use crate::failure::{Failure, chain};
+use crate::signing::Signer;
+
+const FORMAT: &str = "quorate-signed-grant/v1";
+
+/// Returns the digest that names a deployment to a new host. Amendments for hosts do not change it.
+pub(crate) fn pin(charter: &Charter) -> Digest {
+    let mut writer = TextWriter::start("quorate-join-pin/v1");
+    writer.line("origin", &charter.origin);
+    for line in &charter.operator {
+        writer.line("operator", &line.key);
+    }
+    Digest::of(writer.finish().as_bytes())
+}
+
+/// The fingerprints of a request and of the grant that answers it.
+#[derive(Debug, Clone, PartialEq, Eq)]
+struct Approval {
+    request: Digest,
+    grant: Digest,
+}
+
+impl Approval {
+    fn of(request: &Request, grant: &Grant) -> Self {
+        Self { request: request.fingerprint(), grant: grant.fingerprint() }
+    }
+}
+
+impl Statement for Approval {
+    const FIRST_LINE: &'static str = "quorate-grant-approval/v1";
+
+    fn write(&self, writer: &mut TextWriter) {
+        writer.line("request", self.request).line("grant", self.grant);
+    }
+
+    fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
+        Ok(Self { request: reader.value("request")?, grant: reader.value("grant")? })
+    }
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Envelope {
+    format: String,
+    approval: String,
+    grant: Grant,
+}
+
+/// Signs `grant` as the answer to `request`.
+pub(crate) fn sign(grant: Grant, request: &Request, signer: &Signer) -> Result<Vec<u8>, Failure> {
+    let note = signer.try_sign(Approval::of(request, &grant))?.to_bytes();
+    let approval = String::from_utf8_lossy(&note).into_owned();
+    let envelope = Envelope { format: FORMAT.to_owned(), approval, grant };
+    // Strings, lists and maps with string keys always serialise.
+    Ok(serde_json::to_vec(&envelope).unwrap_or_default())
+}
+
+/// A grant whose signatures hold.
+pub(crate) struct Verified {
+    pub(crate) grant: Grant,
+    pub(crate) signer: KeyName,
+    charter: Charter,
+}
+
+/// Verifies that the operators of `pinned` have answered `request` with `bytes`.
+pub(crate) fn verify(bytes: &[u8], request: &Request, pinned: Digest) -> Result<Verified, String> {
+    let envelope = serde_json::from_slice::<Envelope>(bytes).ok().filter(|it| it.format == FORMAT);
+    let Envelope { approval, grant, .. } = envelope.ok_or_else(|| format!("it is no {FORMAT}"))?;
+    let signed = Signed::<Charter>::parse(grant.charter.as_bytes()).map_err(|why| chain(&why))?;
+    let charter = signed.statement.clone();
+    if pin(&charter) != pinned {
+        return Err("its deployment or its operators are not those of --pin".to_owned());
+    }
+    if !has_enough_signers(&charter, &signed)? || !request.is_listed_in(&charter) {
+        return Err("too few operators have signed a charter with this host's keys".to_owned());
+    }
+    let approval = Signed::<Approval>::parse(approval.as_bytes()).map_err(|why| chain(&why))?;
+    let signers = approval.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line));
+    let signer = signers.ok().and_then(|keys| Some(keys.first()?.name().clone()));
+    let signer = signer.filter(|_| approval.statement == Approval::of(request, &grant));
+    let signer = signer.ok_or("no operator has signed it for this request")?;
+    Ok(Verified { grant, signer, charter })
+}
+
+impl Verified {
+    /// Returns the path and the settings of each file. Adapters take commands from many keys, so only
+    /// comments and the charter's playbooks, which hold no command, are left out.
+    pub(crate) fn settings(&self) -> Vec<(String, String)> {
+        let mut shown = Vec::new();
+        for part in &self.grant.roles {
+            for (name, text) in &part.files {
+                let is_pinned = |playbook: Playbook| playbook.check_pinned(&self.charter).is_ok();
+                if name.starts_with("playbooks/") && Playbook::parse(text).is_ok_and(is_pinned) {
+                    continue;
+                }
+                let table = text.parse::<toml::Table>().ok().filter(|_| name.ends_with(".toml"));
+                let text = table.map_or_else(|| text.clone(), |table| table.to_string());
+                shown.push((format!("{}/{name}", part.role), text));
+            }
+        }
+        shown
+    }
+}
