@@ -16,6 +16,7 @@ pub enum Situation {
     SurvivorsLost(Vec<MemberId>),
     Proposed { is_start: bool },
     Recovering { decision: u64, is_outlived: bool },
+    Rejoining { decision: u64 },
     NotRecovered { decision: u64 },
     PrimaryLost { primary: MemberId, is_isolated: bool },
     Incomplete { members: usize, missing: Vec<MemberId>, idle: Vec<MemberId> },

@@ -57,8 +57,6 @@ impl Operator<'_, '_> {
         } else {
             self.waits.remove("election");
         }
-        // A rejoin may restart the other members. `check_join` limits this wait.
-        is_starting |= self.joining(page).is_some();
         // A member that was cured gets its whole time again after a later fault.
         for member in page.members().map(|status| status.member.as_str()) {
             if page.participates(member) && advice.iter().all(|step| step.name() != member) {

@@ -12,7 +12,7 @@ const JOIN_MIN: Duration = Duration::from_secs(30);
 
 impl Operator<'_, '_> {
     /// Returns the member whose rejoin by a file's steps is under way, unless a fault has struck it.
-    pub(super) fn joining<'p>(&self, page: &'p Page) -> Option<&'p str> {
+    fn joining<'p>(&self, page: &'p Page) -> Option<&'p str> {
         let is_judged = self.testbed.subject.file().is_some() && self.testbed.interrupted.is_none();
         let rejoin =
             page.decision().filter(|it| is_judged && Part::of(&it.kind) == Some(Part::Join))?;

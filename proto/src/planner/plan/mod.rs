@@ -71,6 +71,7 @@ pub fn plan(state: &ClusterState) -> Option<RecoveryPlan> {
     });
     let mut plan =
         recovery.or_else(|| state.troubled_members()).or_else(|| state.differing_members())?;
+    state.await_rejoin(&mut plan);
     state.fit_to_conditions(&mut plan.steps);
     // The gate would refuse to start an isolated member. `status` shows how to end the isolation.
     for member in state.select(|member| state.is_isolated(member)) {

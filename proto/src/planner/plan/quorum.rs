@@ -9,7 +9,7 @@ use crate::planner::member::{Member, ids};
 use crate::planner::reason::{Reason, Situation};
 use crate::planner::service::Service;
 use crate::planner::state::{ClusterState, is_start};
-use crate::planner::step::{PlannedStep, When};
+use crate::planner::step::{Operation, PlannedStep, When};
 
 /// Returns the step that starts a stopped member, after a repair if its disk cannot be read.
 fn start_stopped(member: &Member, best: Option<&Member>) -> PlannedStep {
@@ -56,6 +56,23 @@ impl ClusterState {
         let situation =
             Situation::Proposed { is_start: self.proposed(Kind::DeclareDead).any(is_start) };
         (!steps.is_empty()).then(|| RecoveryPlan::new(situation, is_outage, steps))
+    }
+
+    /// Drops the steps towards a declaration while a rejoin is under way and no host is missing. A rejoin
+    /// may restart the other members, and a hold would turn that pause into an outage (*least-harm*).
+    pub(super) fn await_rejoin(&self, plan: &mut RecoveryPlan) {
+        use Situation::{NoneParticipates, OnlyMemberDown, QuorumLost};
+        let joiner = self.members.iter().find(|member| member.is_joining && member.has_agent());
+        let Some(decision) = joiner.and(self.in_slot()) else { return };
+        if matches!(plan.situation, QuorumLost { .. } | NoneParticipates { .. } | OnlyMemberDown)
+            && self.voters().iter().all(|member| member.has_agent())
+            && self.free_slot().is_empty()
+        {
+            plan.situation = Situation::Rejoining { decision: decision.number };
+            plan.candidates.clear();
+            plan.steps.retain(|step| matches!(step.operation, Operation::StartMember(_)));
+            plan.steps.push(follow(decision, joiner));
+        }
     }
 
     /// Returns the voters that could be the survivor.

@@ -48,6 +48,9 @@ fn situation(plan: &RecoveryPlan) -> String {
             "has lost quorum; decision {decision} was under way when the coordinators were \
              recovered, and must end first"
         ),
+        Situation::Rejoining { decision } => {
+            format!("takes no writes while decision {decision} changes its members")
+        }
         Situation::NotRecovered { decision } => format!(
             "has lost quorum: decision {decision} did not recover it (`{}` gives the cause)",
             quorate("decision show").argument(decision)
