@@ -11,6 +11,7 @@
 //! * [`data`]: emptied, rolled-back, foreign and unreadable disks. The product does not have these rules yet.
 //! * [`fence`]: fence devices that say "off" of a running host.
 //! * [`watch`]: hosts without a gate, their arming and disarming, and a declaration among them.
+//! * [`relist`]: a static member list that grows back, with failed rejoins and agents that follow late.
 //! * [`commit`]: a dBFT validator's Commit, the freeze before its restart, and the evidence that agents withhold.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
@@ -24,6 +25,7 @@ pub mod hosts;
 pub mod lifecycle;
 pub mod power;
 pub mod recovery;
+pub mod relist;
 pub mod remediation;
 pub mod start;
 pub mod watch;

@@ -12,6 +12,7 @@ use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::lifecycle::{self, Lifecycle};
 use quorate_model::power::{self, PowerOff};
 use quorate_model::recovery::{self, Recovery};
+use quorate_model::relist::{self, Relisting};
 use quorate_model::remediation::{self, Agents, Remediation};
 use quorate_model::start::{self, Starts};
 use quorate_model::watch::{self, Watching};
@@ -135,6 +136,15 @@ fn removing_any_rule_for_watched_clusters_breaks_a_guarantee() {
     ] {
         let model = Watching { without: Some(guard) };
         assert!(breaks(model, broken), "without {guard:?} {broken} still holds");
+    }
+}
+
+#[test]
+fn a_static_member_list_grows_back_without_a_loss_only_under_all_its_rules() {
+    use relist::Guard;
+    explore("relist", Relisting { without: None }).assert_properties();
+    for guard in [Guard::AllParticipate, Guard::AllFollowed, Guard::CutOnlyAlone] {
+        assert!(breaks(Relisting { without: Some(guard) }, relist::KEPT), "{guard:?} is needless");
     }
 }
 
