@@ -332,6 +332,8 @@ pub const ALL: &[Mutant] = &[
         "a readmitted member founds a second cluster on its empty directory"),
     mutant("former-survivor-stays-alone", "one-survivor", "readmission",
         "a survivor starts with a list of itself alone after another member was readmitted"),
+    mutant("partial-data-starts", "known-data", "readmission",
+        "a member starts although one of its data directories has been emptied"),
     mutant("empty-member-founds", "one-survivor", "readmission",
         "a container's first command founds a second cluster on an empty disk"),
     mutant("ungated-survivor", "one-survivor", "watched",

@@ -27,7 +27,7 @@ use quorate_proto::hosts::WaitStatus;
 use serde::Serialize;
 
 use super::{hosts, permit};
-use crate::env::Env;
+use crate::env::{Env, block_on};
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
 use crate::output::{Paper, View};
@@ -70,6 +70,9 @@ pub(crate) struct GateArgs {
     /// Wait without a time limit even if there is no command
     #[arg(long)]
     wait: bool,
+    /// For the installer: only print the program's data directory, if the system file's default is unused
+    #[arg(long, hide = true)]
+    moved_data: bool,
     /// The member's start command and its arguments; no shell is involved
     #[arg(last = true, value_name = "CMD")]
     command: Vec<OsString>,
@@ -111,6 +114,9 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
         .map_err(|error| Failure::local(LocalReason::ConfigInvalid, chain(&error)))?;
     let invalid = |why| Failure::local(LocalReason::ConfigInvalid, why);
     let file = gate.file_start(&config).map_err(invalid)?;
+    if args.moved_data {
+        return file.map_or(Ok(Exit::Ok), |file| block_on(print_moved_data(&file, env)));
+    }
     let (program, launch) = if args.system_command {
         let why = "--system-command needs [adapter.system], and `command` in its file";
         let own =
@@ -180,6 +186,13 @@ pub(crate) fn run(args: &GateArgs, env: &Env) -> CommandResult {
     Failpoint::MemberToStart.reach();
     // `exec` keeps the process id, so a pid file stays valid.
     Err(Failure::file(program.as_ref(), launch.exec()))
+}
+
+async fn print_moved_data(file: &FileStart, env: &Env) -> CommandResult {
+    let moved = file.moved_data().await;
+    let moved = moved.map_err(|why| Failure::local(LocalReason::ConfigInvalid, why))?;
+    env.printer.raw(moved.unwrap_or_default().as_os_str().as_encoded_bytes())?;
+    Ok(Exit::Ok)
 }
 
 /// Lets the member of a watched host start as if it had no gate.

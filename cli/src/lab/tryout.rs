@@ -90,7 +90,15 @@ impl Site {
         }
         let data = self.subject.data(member);
         let is_outside = |path: &&str| path.starts_with('/') && !Path::new(path).starts_with(&data);
-        Ok(output.stdout.lines().map(str::trim).filter(is_outside).map(str::to_owned).collect())
+        let directory = |path: &str| match path.rsplit_once('/') {
+            Some((parent, name)) if name.contains(['*', '?', '[']) => parent.to_owned(),
+            Some(_) | None => path.to_owned(),
+        };
+        let mut all =
+            Vec::from_iter(output.stdout.lines().map(str::trim).filter(is_outside).map(directory));
+        all.sort();
+        all.dedup();
+        Ok(all)
     }
 
     fn private_directories(&self, hosts: &[Host]) -> Vec<PathBuf> {

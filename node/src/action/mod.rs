@@ -666,6 +666,10 @@ pub trait RestartJudge: Send + Sync + fmt::Debug {
     /// not use the names of the restarting adapter's measurements.
     async fn before(&self, deadline: Duration) -> (Witness, Vec<Precondition>);
 
+    /// Lets a working member hand its duties over, just before the restart stops it.
+    #[doc(hidden)]
+    async fn before_stop(&self, _order: &Order) {}
+
     /// Compares the restarted member with `before`. It may wait up to `deadline` for it to catch up.
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict;
 }

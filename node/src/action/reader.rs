@@ -12,6 +12,8 @@ use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
 use quorate_proto::pb::v1::HostCheck;
 
+use crate::host::OtherData;
+
 /// The name under which `doctor` reports [`MemberReader::limits`].
 pub(crate) const LIMIT: &str = "limit";
 
@@ -130,6 +132,12 @@ pub trait MemberReader: Send + Sync + fmt::Debug {
     /// The member would ignore that data. The text names the setting and the next step.
     async fn check_files(&self, _files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
         Ok(())
+    }
+
+    /// Returns the further directories whose contents are replaced together with the main one's.
+    #[doc(hidden)]
+    async fn other_data(&self) -> Result<Vec<OtherData>, String> {
+        Ok(Vec::new())
     }
 
     /// Returns whether the running member may hold data that its files lack, as a system does that

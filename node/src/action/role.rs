@@ -158,10 +158,10 @@ pub trait Starts: Send + Sync + fmt::Debug {
     /// It may be repeated, also for a member that its service manager has started already.
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String>;
 
-    /// Updates the member's own list of members whenever another one rejoins, if the system needs that.
-    /// It runs for as long as the agent does.
+    /// Runs the steps that follow the member's starts and the other members' rejoins, if the system has
+    /// any. It runs for as long as the agent does.
     #[doc(hidden)]
-    async fn keep_member_list(&self) {}
+    async fn tend_member(&self) {}
 }
 
 /// The role of an adapter that finds the faults which trigger playbooks.

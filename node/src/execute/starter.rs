@@ -100,7 +100,7 @@ impl Starter {
         let (mut beside, adapters) = (JoinSet::new(), self.adapters.clone());
         beside.spawn(async move {
             if let Some(starts) = adapters.starts() {
-                starts.keep_member_list().await;
+                starts.tend_member().await;
             }
         });
         let mut tick = tokio::time::interval(INTERVAL);

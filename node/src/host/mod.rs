@@ -17,6 +17,7 @@ pub(crate) mod last_run;
 pub mod launch;
 pub(crate) mod locks;
 pub(crate) mod orphan;
+pub(crate) mod other_data;
 pub(crate) mod patience;
 pub(crate) mod place;
 pub(crate) mod procfs;
@@ -29,6 +30,8 @@ pub(crate) mod volume;
 
 pub use self::boot::Boot;
 pub use self::held::Starting;
+#[doc(hidden)]
+pub use self::other_data::OtherData;
 pub use self::place::{Contents, GateConfig, Place};
 #[doc(hidden)]
 pub use self::program::cause_lines;

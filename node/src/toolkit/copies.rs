@@ -4,7 +4,7 @@
 //! cancels it, because a late restore could replace the data of a running member (*single-effect*).
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -12,7 +12,8 @@ use glob::Pattern;
 use quorate_attest::id::{Digest, ProposalId};
 use tokio::sync::{Mutex, watch};
 
-use super::forensic::{self, ForensicError};
+use super::forensic::{self, ForensicError, disk};
+use crate::host::OtherData;
 
 /// The folder in which the copies of each further directory lie below that directory's own path.
 const OTHER_DATA: &str = "other-data";
@@ -23,8 +24,8 @@ pub(crate) struct Copies {
     pub(crate) data_dir: PathBuf,
     /// Outside of it.
     pub(crate) forensic_dir: PathBuf,
-    /// Further directories of the same data, each with the folder of its copies.
-    others: Vec<(PathBuf, PathBuf)>,
+    /// Further directories of the same data.
+    others: Vec<OtherData>,
     /// The paths that a copy leaves out.
     omitted: Vec<Pattern>,
     /// Held during work on either directory. A cancelled copy still removes its partial files.
@@ -84,39 +85,49 @@ impl Copies {
 
     /// Adds further directories of the same data, by their absolute paths. Each step treats the main
     /// directory last, so its state shows whether the whole step is done.
-    pub(crate) fn with_others(self, directories: Vec<PathBuf>) -> Self {
-        let with_folder = |directory: PathBuf| {
-            let relative = directory.strip_prefix("/").unwrap_or(&directory);
-            let folder = self.forensic_dir.join(OTHER_DATA).join(relative);
-            (directory, folder)
-        };
-        let others = directories.into_iter().map(with_folder).collect();
-        Self { others, ..self }
+    pub(crate) fn with_others(self, directories: Vec<impl Into<OtherData>>) -> Self {
+        Self { others: directories.into_iter().map(Into::into).collect(), ..self }
     }
 
-    fn existing_others(&self) -> impl Iterator<Item = &(PathBuf, PathBuf)> {
-        self.others.iter().filter(|(directory, _)| !matches!(directory.try_exists(), Ok(false)))
+    fn existing_others(&self) -> impl Iterator<Item = &OtherData> {
+        self.others.iter().filter(|other| !matches!(other.path.try_exists(), Ok(false)))
     }
 
-    /// Returns the further directories that differ from their copy `name`. The copies themselves name
-    /// them, because the action may have changed the configuration that did.
-    fn changed_others(&self, name: &str) -> Result<Vec<(PathBuf, PathBuf)>, ForensicError> {
-        let (root, mut changed) = (self.forensic_dir.join(OTHER_DATA), Vec::new());
-        if !root.exists() {
-            return Ok(changed);
+    /// Returns the folder with the copies of `other`, and the entries that they leave alone.
+    fn place_of(&self, other: &OtherData) -> Result<(PathBuf, Vec<Pattern>), ForensicError> {
+        let relative = other.path.strip_prefix("/").unwrap_or(&other.path);
+        let unrelated = other.unrelated().map_err(disk(&other.path))?;
+        Ok((self.forensic_dir.join(OTHER_DATA).join(relative), unrelated))
+    }
+
+    /// Returns the file that lists the further directories of the copy `name`. The action may change
+    /// the configuration that named them.
+    fn list_of(&self, name: &str) -> PathBuf {
+        self.forensic_dir.join(OTHER_DATA).join(format!("{name}.list"))
+    }
+
+    fn keep_others(&self, name: &str, awaited: &CallerInterest) -> Result<(), ForensicError> {
+        let others = Vec::from_iter(self.existing_others().cloned());
+        for other in &others {
+            let (folder, unrelated) = self.place_of(other)?;
+            // The member may have run since an attempt that did not copy all its directories.
+            let path = folder.join(name);
+            if path.exists() {
+                std::fs::remove_dir_all(&path).map_err(disk(&path))?;
+            }
+            forensic::keep((&other.path, &unrelated), &folder, name, awaited)?;
         }
-        let is_copy = |path: &Path| path.join("manifest").is_file();
-        let walk = walkdir::WalkDir::new(&root).into_iter();
-        for entry in walk.filter_entry(|entry| entry.file_type().is_dir() && !is_copy(entry.path()))
-        {
-            let disk = |why: walkdir::Error| ForensicError::Disk {
-                path: root.clone(),
-                source: why.into(),
-            };
-            let folder = entry.map_err(disk)?.into_path();
-            let directory = Path::new("/").join(folder.strip_prefix(&root).unwrap_or(&folder));
-            if is_copy(&folder.join(name)) && !forensic::is_back(&directory, &folder, name)? {
-                changed.push((directory, folder));
+        let list = self.list_of(name);
+        OtherData::save(&list, &others).map_err(disk(&list))
+    }
+
+    /// Returns the further directories that differ from their copy `name`.
+    fn changed_others(&self, name: &str) -> Result<Vec<OtherData>, ForensicError> {
+        let (list, mut changed) = (self.list_of(name), Vec::new());
+        for other in OtherData::load(&list).map_err(disk(&list))? {
+            let (folder, unrelated) = self.place_of(&other)?;
+            if !forensic::is_back((&other.path, &unrelated), &folder, name)? {
+                changed.push(other);
             }
         }
         Ok(changed)
@@ -148,8 +159,9 @@ impl Copies {
         std::fs::create_dir_all(&self.forensic_dir).map_err(disk)?;
         let (mut needed, free) =
             forensic::space(&self.data_dir, &self.omitted, &self.forensic_dir)?;
-        for (directory, _) in self.existing_others() {
-            let (more, _) = forensic::space(directory, &[], &self.forensic_dir)?;
+        for other in self.existing_others() {
+            let (_, unrelated) = self.place_of(other)?;
+            let (more, _) = forensic::space(&other.path, &unrelated, &self.forensic_dir)?;
             needed = needed.saturating_add(more - forensic::SPARE_BYTES);
         }
         Ok((needed, free))
@@ -178,15 +190,8 @@ impl Copies {
     ) -> Result<Digest, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
-            let is_kept = here.forensic_dir.join(&name).is_dir();
-            for (directory, folder) in here.existing_others().filter(|_| !is_kept) {
-                // The member may have run since an attempt that did not copy all its directories.
-                let path = folder.join(&name);
-                if path.exists() {
-                    let removed = std::fs::remove_dir_all(&path);
-                    removed.map_err(|source| ForensicError::Disk { path, source })?;
-                }
-                forensic::keep((directory, &[]), folder, &name, awaited)?;
+            if !here.forensic_dir.join(&name).is_dir() {
+                here.keep_others(&name, awaited)?;
             }
             forensic::keep((&here.data_dir, &here.omitted), &here.forensic_dir, &name, awaited)
         })
@@ -201,10 +206,23 @@ impl Copies {
     ) -> Result<Option<PathBuf>, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
-            for (directory, folder) in here.existing_others() {
-                forensic::set_aside((directory, &[]), folder, &name, awaited)?;
+            for other in here.existing_others() {
+                let (folder, unrelated) = here.place_of(other)?;
+                forensic::set_aside(
+                    (&other.path, &unrelated),
+                    &unrelated,
+                    &folder,
+                    &name,
+                    awaited,
+                )?;
             }
-            forensic::set_aside((&here.data_dir, &here.omitted), &here.forensic_dir, &name, awaited)
+            forensic::set_aside(
+                (&here.data_dir, &here.omitted),
+                &[],
+                &here.forensic_dir,
+                &name,
+                awaited,
+            )
         })
         .await
     }
@@ -217,10 +235,11 @@ impl Copies {
     ) -> Result<Digest, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(within, move |awaited| {
-            for (directory, folder) in here.changed_others(&name)? {
-                forensic::put_back(&directory, &folder, &name, awaited)?;
+            for other in here.changed_others(&name)? {
+                let (folder, unrelated) = here.place_of(&other)?;
+                forensic::put_back((&other.path, &unrelated), &folder, &name, awaited)?;
             }
-            forensic::put_back(&here.data_dir, &here.forensic_dir, &name, awaited)
+            forensic::put_back((&here.data_dir, &[]), &here.forensic_dir, &name, awaited)
         })
         .await
     }
@@ -229,7 +248,7 @@ impl Copies {
     pub(crate) async fn is_back(&self, proposal: &ProposalId) -> Result<bool, ForensicError> {
         let (here, name) = (self.clone(), name_of(proposal));
         self.on_a_thread(Duration::MAX, move |_| {
-            Ok(forensic::is_back(&here.data_dir, &here.forensic_dir, &name)?
+            Ok(forensic::is_back((&here.data_dir, &[]), &here.forensic_dir, &name)?
                 && here.changed_others(&name)?.is_empty())
         })
         .await
@@ -302,22 +321,28 @@ mod tests {
     async fn further_directories_are_copied_restored_and_set_aside_with_the_main_one() {
         let root = tempfile::tempdir().unwrap();
         let at = |name: &str| root.path().join(name);
-        let copies = Copies::new(at("data"), at("forensic")).with_others(vec![at("wal"), at("no")]);
+        let wal = OtherData { path: at("wal"), names: vec!["f*".to_owned()] };
+        let copies =
+            Copies::new(at("data"), at("forensic")).with_others(vec![wal, at("no").into()]);
         for directory in ["data", "wal"] {
             fs::create_dir(at(directory)).unwrap();
             fs::write(at(directory).join("file"), b"before").unwrap();
         }
+        fs::write(at("wal/unrelated"), b"before").unwrap();
         assert_eq!(copies.space().unwrap().0, forensic::SPARE_BYTES + 12);
         let proposal = ProposalId::of_text("a declaration");
         copies.keep(&proposal, Duration::MAX).await.unwrap();
         fs::write(at("wal/file"), b"after").unwrap();
+        fs::write(at("wal/unrelated"), b"after").unwrap();
         // A re-issue keeps the first copy.
         copies.keep(&proposal, Duration::MAX).await.unwrap();
         assert!(!copies.is_back(&proposal).await.unwrap());
         Copies::new(at("data"), at("forensic")).put_back(&proposal, Duration::MAX).await.unwrap();
         assert_eq!(fs::read(at("wal/file")).unwrap(), b"before");
+        assert!(copies.is_back(&proposal).await.unwrap());
         copies.set_aside(&proposal, Duration::MAX).await.unwrap();
         assert!(!at("wal/file").exists() && !at("data/file").exists());
+        assert_eq!(fs::read(at("wal/unrelated")).unwrap(), b"after");
     }
 
     #[test]

@@ -75,7 +75,7 @@ pub(crate) enum ForensicError {
     Stopped(io::Error),
 }
 
-fn disk(path: &Path) -> impl FnOnce(io::Error) -> ForensicError {
+pub(super) fn disk(path: &Path) -> impl FnOnce(io::Error) -> ForensicError {
     let path = path.to_owned();
     move |source| ForensicError::Disk { path, source }
 }
@@ -113,13 +113,15 @@ pub(crate) fn keep(
 
 /// Empties `directory` into a new folder in `into`, and returns that folder; none if it holds only
 /// Quorate's files. From another volume, the entries are removed once their copy is verified.
+/// The entries that match `unrelated` stay, and must be among the `omitted` ones.
 pub(crate) fn set_aside(
     (directory, omitted): (&Path, &[Pattern]),
+    unrelated: &[Pattern],
     into: &Path,
     name: &str,
     awaited: &CallerInterest,
 ) -> Result<Option<PathBuf>, ForensicError> {
-    let old = entries(directory, &[])?;
+    let old = entries(directory, unrelated)?;
     if old.iter().all(|entry| entry.file_name().as_encoded_bytes().starts_with(b".quorate-")) {
         return Ok(None);
     }
@@ -206,20 +208,20 @@ fn have_same_bytes(one: &Path, other: &Path) -> Result<bool, ForensicError> {
 }
 
 /// Replaces `directory` with the copy `<into>/<name>`. The directory is moved aside, not deleted. A retry completes the
-/// work after a crash.
+/// work after a crash. The entries that match `unrelated` stay in place.
 ///
 /// # Errors
 /// [`ForensicError`]; `directory` is as it was, or lies beside with the ending `.refuted-<name>`.
 pub(crate) fn put_back(
-    directory: &Path,
+    (directory, unrelated): (&Path, &[Pattern]),
     into: &Path,
     name: &str,
     awaited: &CallerInterest,
 ) -> Result<Digest, ForensicError> {
     let kept = into.join(name);
     let wanted = digest_of(&kept)?;
-    if directory.exists() && !is_movable(directory) {
-        return put_back_inside(directory, &kept.join("data"), name, wanted, awaited);
+    if !unrelated.is_empty() || directory.exists() && !is_movable(directory) {
+        return put_back_inside((directory, unrelated), &kept.join("data"), name, wanted, awaited);
     }
     let beside = |ending: &str| {
         let file = directory.file_name().unwrap_or_default().to_string_lossy();
@@ -262,7 +264,7 @@ pub(crate) fn is_movable(directory: &Path) -> bool {
 
 /// Replaces the contents of a directory that cannot be renamed. The old contents stay inside it.
 fn put_back_inside(
-    directory: &Path,
+    (directory, unrelated): (&Path, &[Pattern]),
     copy: &Path,
     name: &str,
     wanted: Digest,
@@ -285,7 +287,7 @@ fn put_back_inside(
     awaited.step(|| {
         fs::create_dir(&refuted).map_err(disk(&refuted))?;
         for (from, to) in [(directory, refuted.as_path()), (restoring.as_path(), directory)] {
-            for entry in entries(from, &[])? {
+            for entry in entries(from, unrelated)? {
                 fs::rename(entry.path(), to.join(entry.file_name()))
                     .map_err(disk(&entry.path()))?;
             }
@@ -298,12 +300,16 @@ fn put_back_inside(
 }
 
 /// Returns whether `directory` exists and equals the copy `<into>/<name>` byte for byte.
-pub(crate) fn is_back(directory: &Path, into: &Path, name: &str) -> Result<bool, ForensicError> {
+pub(crate) fn is_back(
+    (directory, unrelated): (&Path, &[Pattern]),
+    into: &Path,
+    name: &str,
+) -> Result<bool, ForensicError> {
     let wanted = digest_of(&into.join(name))?;
     if !directory.try_exists().map_err(disk(directory))? {
         return Ok(false);
     }
-    Ok(tree_digest(directory)? == wanted)
+    Ok(Digest::of(manifest(directory, unrelated)?.as_bytes()) == wanted)
 }
 
 /// Whether there is room for a copy of `directory` in `into`, which exists.
@@ -455,7 +461,7 @@ pub(crate) fn copy_tree(
     copy_all_but(from, &[], to, awaited)
 }
 
-fn copy_all_but(
+pub(crate) fn copy_all_but(
     from: &Path,
     omitted: &[Pattern],
     to: &Path,
@@ -556,7 +562,10 @@ mod tests {
             before,
             "the first copy is kept"
         );
-        assert_eq!(put_back(&data, &into, "p1", &CallerInterest::default()).unwrap(), before);
+        assert_eq!(
+            put_back((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap(),
+            before
+        );
         assert_eq!(tree_digest(&data).unwrap(), before);
         assert!(root.path().join("d.refuted-p1/member/new").is_file(), "moved aside, not deleted");
     }
@@ -567,12 +576,15 @@ mod tests {
         let (data, into) = (root.path().join("d"), root.path().join("forensic"));
         let before = keep((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap();
         fs::write(data.join("member/new"), b"new").unwrap();
-        assert!(!is_back(&data, &into, "p1").unwrap());
+        assert!(!is_back((&data, &[]), &into, "p1").unwrap());
         fs::rename(&data, root.path().join("d.refuted-p1")).unwrap();
         fs::create_dir_all(root.path().join("d.restoring-p1/member")).unwrap();
-        assert!(!is_back(&data, &into, "p1").unwrap(), "nothing is no copy");
-        assert_eq!(put_back(&data, &into, "p1", &CallerInterest::default()).unwrap(), before);
-        assert!(is_back(&data, &into, "p1").unwrap());
+        assert!(!is_back((&data, &[]), &into, "p1").unwrap(), "nothing is no copy");
+        assert_eq!(
+            put_back((&data, &[]), &into, "p1", &CallerInterest::default()).unwrap(),
+            before
+        );
+        assert!(is_back((&data, &[]), &into, "p1").unwrap());
         assert!(root.path().join("d.refuted-p1/member/new").is_file(), "kept");
         assert!(!root.path().join("d.restoring-p1").exists());
     }
@@ -585,7 +597,7 @@ mod tests {
         let before = tree_digest(&data).unwrap();
         fs::write(into.join("p1/data/member/wal"), b"other").unwrap();
         assert!(matches!(
-            put_back(&data, &into, "p1", &CallerInterest::default()),
+            put_back((&data, &[]), &into, "p1", &CallerInterest::default()),
             Err(ForensicError::Differs { .. })
         ));
         assert_eq!(tree_digest(&data).unwrap(), before, "nothing was touched");
@@ -603,10 +615,10 @@ mod tests {
             into.join("p1/data/member/wal").is_file()
                 && !into.join("p1/data/member/link").is_symlink()
         );
-        let first = set_aside((&data, &omitted), &into, "p1", &awaited).unwrap().unwrap();
-        assert_eq!(set_aside((&data, &omitted), &into, "p1", &awaited).unwrap(), None);
+        let first = set_aside((&data, &omitted), &[], &into, "p1", &awaited).unwrap().unwrap();
+        assert_eq!(set_aside((&data, &omitted), &[], &into, "p1", &awaited).unwrap(), None);
         fs::write(data.join("member"), b"second").unwrap();
-        let second = set_aside((&data, &omitted), &into, "p1", &awaited).unwrap().unwrap();
+        let second = set_aside((&data, &omitted), &[], &into, "p1", &awaited).unwrap().unwrap();
         assert_eq!(fs::read(first.join("member/wal")).unwrap(), b"entries");
         assert_eq!(fs::read(second.join("member")).unwrap(), b"second");
     }

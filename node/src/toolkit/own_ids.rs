@@ -16,6 +16,8 @@ use crate::host::durable;
 const HEADER: &str = "quorate-member-ids/v1\n";
 /// Each wipe adds an id. A disk from before this many wipes counts as foreign.
 const IDS_MAX: usize = 16;
+/// The id of data that has none. Any cluster's data may lack one, so it never becomes the member's own.
+const NO_ID: &str = "none";
 
 /// Returns the history of data with the member id `id`, until [`OwnIds`] recognises it.
 pub(crate) fn history_of(id: &str) -> Option<Word> {
@@ -55,12 +57,16 @@ impl OwnIds {
 
     fn add(&self, id: String) {
         let mut ids = self.load();
-        if ids.contains(&id) {
+        if ids.contains(&id) || id == NO_ID && ids.is_empty() {
             return;
         }
-        ids.insert(0, id);
-        ids.truncate(IDS_MAX);
-        let text = format!("{HEADER}{}\n", ids.join("\n"));
+        if id == NO_ID {
+            ids.clear();
+        } else {
+            ids.insert(0, id);
+            ids.truncate(IDS_MAX);
+        }
+        let text = ids.iter().fold(HEADER.to_owned(), |text, id| text + id + "\n");
         if let Err(why) = durable::replace(&self.path, text.as_bytes()) {
             tracing::warn!(%why, "cannot store the member's id, so its next start may be refused");
         }
@@ -99,5 +105,10 @@ mod tests {
             std::fs::write(&ids.path, &stored.as_bytes()[..length]).unwrap();
             assert!(!is_foreign("b2"), "{length}");
         }
+        ids.add(NO_ID.to_owned());
+        ids.add("a1".to_owned());
+        assert!(is_foreign(NO_ID));
+        ids.add(NO_ID.to_owned());
+        assert!(!is_foreign(NO_ID));
     }
 }

@@ -36,6 +36,11 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
     replicas.claim(MEMBERS[0], &declaration).expect("the survivor claims");
     replicas.report(MEMBERS[0], &declaration, Answer::Applied, Effect::Effective);
     assert!(survivor_stays_alone(&replicas), "the only member may start again");
+    if starts_without_its_log(&replicas) {
+        return vec![
+            "known-data: a member starts although one of its directories is gone".to_owned(),
+        ];
+    }
 
     let directory = replicas.genesis.agent_folder(MEMBER).join("etcd");
     let gate = GateConfig {
@@ -92,18 +97,31 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
 /// Returns whether a system file's survivor may start with the list of itself that its declaration left.
 fn survivor_stays_alone(replicas: &Replicas) -> bool {
     const SYSTEM: &str = "data = 'x'\nprobe = 'false'\nread.running = 'false'\n\
-                          alone = { before = 'true', detect = 'true' }";
+                          alone = { before = 'true', detect = 'true' }\n\
+                          directories.other_data = 'echo /nonexistent/wal'";
+    const ALONE: &str = include_str!("../../../node/tests/fixtures/system-alone-v1");
     learn(replicas, MEMBERS[0]);
     let file = configure(&replicas.genesis, MEMBERS[0]).file;
     std::fs::create_dir_all(file.with_file_name("../member/log")).expect("its data");
     let agent = std::fs::read_to_string(&file).expect("agent.toml") + TABLES;
-    for (name, text) in [("agent.toml", &*agent), ("system.toml", SYSTEM), ("system.alone", "")] {
+    for (name, text) in [("agent.toml", &*agent), ("system.toml", SYSTEM), ("system.alone", ALONE)]
+    {
         std::fs::write(file.with_file_name(name), text).expect("a file");
     }
     let (config, now) = (Config::load(&file).expect("a configuration"), replicas.now);
     let gate = Gate::of(&config, Clock::new(move || now)).expect("a gate");
     let start = gate.file_start(&config).expect("a valid file").expect("a system file");
     start.ordinary(Launch::new(["store"], [], None), &mut Vec::new()).is_ok()
+}
+
+/// Returns whether that survivor also starts once its second directory is known to have held data.
+fn starts_without_its_log(replicas: &Replicas) -> bool {
+    let path = configure(&replicas.genesis, MEMBERS[0]).data_dir.join("system.directories");
+    let list = r#"[{"path":"/nonexistent/wal","names":["*"]}]"#;
+    std::fs::write(&path, format!("quorate-other-data/v1\n{list}\n")).expect("a file");
+    let starts = survivor_stays_alone(replicas);
+    std::fs::remove_file(path).expect("the file");
+    starts
 }
 
 /// Returns whether the gate lets a container of a healthy cluster's member start with a list of itself alone.

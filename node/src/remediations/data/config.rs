@@ -171,7 +171,7 @@ impl DataTable {
             let why = "expected the name of an entry directly in the data directory";
             return Err(table.refuse("preserve", name, why));
         }
-        Ok(Directory { path, fixed: ExcludedEntries(self.preserve.clone()) })
+        Ok(Directory { path, fixed: ExcludedEntries(self.preserve.clone()), part: None })
     }
 
     /// Returns the kinds that the settings make possible, or those of them that `kinds` selects.

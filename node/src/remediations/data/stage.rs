@@ -14,6 +14,7 @@ use super::request::Request;
 use super::swap::{Swap, give_tree};
 use super::system::run;
 use crate::action::{Order, Prepared};
+use crate::host::OtherData;
 use crate::toolkit::copies::CallerInterest;
 use crate::toolkit::forensic;
 
@@ -38,6 +39,18 @@ impl Job<'_> {
         let swap = self.swap.clone();
         Ok(on_a_thread(move || step(&swap).map_err(disk(verb, &swap.new_data()))).await?)
     }
+}
+
+/// Copies all of a member's directories into `to`, in the layout of a backup.
+fn copy_data(main: &Path, others: &[OtherData], to: &Path) -> io::Result<()> {
+    let awaited = CallerInterest::default();
+    forensic::copy_tree(main, to, &awaited).map_err(io::Error::other)?;
+    for (index, other) in others.iter().enumerate().filter(|(_, other)| other.path.exists()) {
+        let to = to.join(OtherData::in_backup(index));
+        forensic::copy_all_but(&other.path, &other.unrelated()?, &to, &awaited)
+            .map_err(io::Error::other)?;
+    }
+    Ok(())
 }
 
 impl Data {
@@ -81,6 +94,18 @@ impl Data {
 
     /// Leaves the checked and durable new data in the job's work folder.
     pub(super) async fn stage(&self, job: &Job<'_>) -> Result<(), String> {
+        let others = match self.system.guarded.reader() {
+            Some(reader) => reader.other_data().await?,
+            None => Vec::new(),
+        };
+        Box::pin(self.build(job, others.clone())).await?;
+        if others.is_empty() || matches!(job.request, Request::Replay { .. }) {
+            return Ok(());
+        }
+        job.step("fill the further directories from", move |swap| swap.distribute(&others)).await
+    }
+
+    async fn build(&self, job: &Job<'_>, others: Vec<OtherData>) -> Result<(), String> {
         let (new, mut kept) = (job.swap.new_data(), job.kept.clone());
         if let Request::Promote { hash } = &job.request {
             let replayed = self.replayed(hash);
@@ -95,11 +120,7 @@ impl Data {
             Request::Repair => {
                 self.progress.step("copying the data");
                 let from = self.directory.path.clone();
-                let copy = move |swap: &Swap| {
-                    let copied =
-                        forensic::copy_tree(&from, &swap.new_data(), &CallerInterest::default());
-                    copied.map_err(io::Error::other)
-                };
+                let copy = move |swap: &Swap| copy_data(&from, &others, &swap.new_data());
                 job.step("copy the data to", copy).await?;
                 let printed = self.command("repair", &new, job).await?.unwrap_or_default();
                 kept.position = printed.strip_prefix("position ").and_then(|it| it.parse().ok());

@@ -9,6 +9,9 @@
 //!
 //! While the flag exists, [`Swap::undo`] puts the old contents back from any state. Quorate never
 //! deletes `old/`. The directory itself stays, with its owner and the gate's marker. These calls block.
+//!
+//! Each further directory of the data has a replacement of its own, which the main work folder lists.
+//! Those run and are undone only under the main flag, so that all directories change or none does.
 
 use std::ffi::{OsStr, OsString};
 use std::fs;
@@ -20,7 +23,9 @@ use std::path::{Path, PathBuf};
 use quorate_proto::file::{self, sync_directory};
 
 use crate::action::{Measure, Precondition, Preflight, Witness};
+use crate::host::other_data::{IN_BACKUP, OtherData};
 use crate::host::place::{self, REPLACING};
+use crate::toolkit::copies::CallerInterest;
 use crate::toolkit::forensic;
 use crate::toolkit::forensic::{SPARE_BYTES, STAGING};
 
@@ -28,6 +33,8 @@ use crate::toolkit::forensic::{SPARE_BYTES, STAGING};
 pub(super) const OWN: &str = ".quorate-";
 /// The measurement of a witness that names the action's work folder.
 const WORK: &str = "work";
+/// The file in a work folder that lists the further directories.
+const OTHERS: &str = "other-data.list";
 
 /// The entries of a data directory that are neither backed up nor replaced: Quorate's own files,
 /// the volume's `lost+found`, and the configured names.
@@ -46,6 +53,8 @@ impl ExcludedEntries {
 pub(crate) struct Directory {
     pub(super) path: PathBuf,
     pub(super) fixed: ExcludedEntries,
+    /// The member's part, if this is a further directory.
+    pub(super) part: Option<OtherData>,
 }
 
 /// One replacement of a directory's contents.
@@ -65,7 +74,7 @@ pub(crate) fn with_work_folder(witness: Witness) -> Witness {
 
 impl Directory {
     pub(crate) fn new(path: &Path) -> Self {
-        Self { path: path.to_owned(), fixed: ExcludedEntries::default() }
+        Self { path: path.to_owned(), fixed: ExcludedEntries::default(), part: None }
     }
 
     /// Returns the replacement that `witness` names.
@@ -99,7 +108,9 @@ impl Directory {
 
     fn movable(&self, folder: &Path) -> io::Result<Vec<OsString>> {
         let mut names = place::entries(folder)?;
-        names.retain(|name| !self.fixed.has(name));
+        names.retain(|name| {
+            !self.fixed.has(name) && self.part.as_ref().is_none_or(|part| part.has(name))
+        });
         Ok(names)
     }
 
@@ -190,6 +201,32 @@ impl Swap {
         Ok(())
     }
 
+    /// Moves the parts of the new data that belong into `others` to those directories' volumes.
+    pub(super) fn distribute(&self, others: &[OtherData]) -> io::Result<()> {
+        OtherData::save(&self.path(OTHERS), others)?;
+        for (index, other) in self.others()?.iter().enumerate() {
+            let (from, to) =
+                (self.new_data().join(OtherData::in_backup(index)), other.begin("new")?);
+            if from.try_exists()? {
+                forensic::copy_tree(&from, &to, &CallerInterest::default())
+                    .map_err(io::Error::other)?;
+            }
+            other.seal()?;
+        }
+        remove_tree(&self.new_data().join(IN_BACKUP))
+    }
+
+    /// Returns the replacements of the further directories.
+    fn others(&self) -> io::Result<Vec<Self>> {
+        let work = self.work.to_string_lossy();
+        let name = work.rsplit(OWN).next().unwrap_or_default();
+        let swap = |other: OtherData| {
+            let whole = Directory::new(&other.path);
+            Directory { part: Some(other), ..whole }.swap(name)
+        };
+        Ok(OtherData::load(&self.path(OTHERS))?.into_iter().map(swap).collect())
+    }
+
     /// Takes over the work folder of `other`, in place of [`Self::begin`].
     pub(super) fn adopt(&self, other: &Self) -> io::Result<()> {
         rename(&other.work, &self.work)?;
@@ -218,6 +255,10 @@ impl Swap {
         self.move_all(&self.directory.path, &moving)?;
         rename(&moving, &self.old_data())?;
         sync_directory(&self.work)?;
+        for other in self.others()? {
+            other.install()?;
+            other.commit()?;
+        }
         self.move_all(&self.new_data(), &self.directory.path)
     }
 
@@ -239,6 +280,7 @@ impl Swap {
         let (old, moving) = (self.old_data(), self.path("moving"));
         if old.is_dir() {
             self.close_gate()?;
+            self.others()?.iter().try_for_each(Self::undo)?;
             fs::create_dir_all(self.new_data())?;
             self.move_all(&self.directory.path, &self.new_data())?;
             rename(&old, &moving)?;
@@ -258,6 +300,7 @@ impl Swap {
         if self.old_data().exists() || self.path("moving").exists() || self.flag().exists() {
             return;
         }
+        self.others().unwrap_or_default().iter().for_each(Self::discard);
         if let Err(error) = remove_tree(&self.work) {
             tracing::warn!(path = %self.work.display(), %error, "cannot delete it; do so by hand");
         }
@@ -333,7 +376,8 @@ mod tests {
         for name in ["a", "b", "key", ".quorate-identity"] {
             fs::write(path.join(name), "old").unwrap();
         }
-        let directory = Directory { path, fixed: ExcludedEntries(vec!["key".to_owned()]) };
+        let directory =
+            Directory { path, fixed: ExcludedEntries(vec!["key".to_owned()]), part: None };
         let swap = directory.swap("1");
         let new = swap.begin("new").unwrap();
         assert_eq!(new.starts_with(place::resolved(&directory.path)), is_volume);
@@ -345,6 +389,34 @@ mod tests {
 
     const OLD: [&str; 4] = [".quorate-identity=old", "a=old", "b=old", "key=old"];
     const NEW: [&str; 4] = [".quorate-identity=old", "b=new", "c=new", "key=old"];
+
+    #[test]
+    fn a_further_directory_changes_with_the_main_one_or_not_at_all() {
+        for steps in 0..100 {
+            let root = tempfile::tempdir().unwrap();
+            let (directory, swap) = prepared(root.path(), false);
+            let (wal, new) =
+                (root.path().join("wal"), swap.new_data().join(OtherData::in_backup(0)));
+            for (folder, name, text) in
+                [(&wal, "log1", "old"), (&wal, "x", "old"), (&new, "log2", "new")]
+            {
+                fs::create_dir_all(folder).unwrap();
+                fs::write(folder.join(name), text).unwrap();
+            }
+            swap.distribute(&[OtherData { path: wal.clone(), names: vec!["log*".to_owned()] }])
+                .unwrap();
+            STEPS_LEFT.set(steps);
+            let is_done = swap.install().and_then(|()| swap.commit()).is_ok();
+            STEPS_LEFT.set(usize::MAX);
+            directory.recover().unwrap();
+            assert_eq!(contents(&directory.path), if is_done { NEW } else { OLD }, "{steps}");
+            assert_eq!(contents(&wal), [if is_done { "log2=new" } else { "log1=old" }, "x=old"]);
+            if is_done {
+                return;
+            }
+        }
+        panic!("the replacement never ended");
+    }
 
     #[test]
     fn after_a_crash_at_any_step_of_a_replacement_and_of_its_recovery_the_old_data_is_back() {

@@ -86,6 +86,7 @@ impl Adapter for JudgedRestart {
         if let Err(why) = Precondition::require(&as_voted(&prepared.action, preconditions)) {
             return Execution::refused(why);
         }
+        self.judge.before_stop(order).await;
         match order.after_checks(began.elapsed().saturating_sub(RECHECK)) {
             Ok(rest) => self.restarter.execute(prepared, &rest).await,
             Err(refusal) => refusal,

@@ -15,8 +15,8 @@ const MARK: &str = "#+ ";
 /// Only a file with this line has marks.
 const NOTICE: &str =
     "\n# The lines that begin with #+ are in force while this line stands. Older agents skip them.";
-/// `[values]` and `[relist]` are not marked. An agent that skipped them would run wrong commands, so it
-/// must refuse the file.
+/// `[values]`, `[relist]`, `after_start` and `before_restart` are not marked. An agent that skipped them
+/// would take wrong steps, so it must refuse the file.
 const LATER_KEYS: [&str; 6] =
     ["certificates", "stop_code", "cause", "limit", "directories", "probe_tls"];
 const RELEASED_TEST_KEYS: [&str; 5] = ["create", "command", "setup", "write", "read"];

@@ -1,16 +1,21 @@
 //! The table `[directories]`, whose commands ask the member's program where it keeps its files.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
-use quorate_attest::terminal;
+use quorate_attest::{mutant, terminal};
 
 use super::adapter::FileAdapter;
 use super::installation::{ASK, Installation};
 use super::parse::{Parsed, Section};
 use super::placeholder::{OF_MEMBER, Values};
 use super::script::Script;
+use crate::host::other_data::{IN_BACKUP, OtherData};
 use crate::host::place::resolved;
 use crate::toolkit::copies::Copies;
+
+/// The file in the agent's data directory that lists the further directories which have held data.
+/// Being empty does not show a loss by itself, because a log may begin only with the first write.
+const FILLED: &str = "system.directories";
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct DirectoryCommands {
@@ -33,12 +38,34 @@ impl DirectoryCommands {
     }
 }
 
+/// Splits off the last part of `path`, if that is a pattern.
+fn split_pattern(path: PathBuf) -> Result<OtherData, String> {
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let Some(parent) = path.parent().filter(|_| name.contains(['*', '?', '[']) && !path.is_dir())
+    else {
+        return Ok(path.into());
+    };
+    glob::Pattern::new(&name).map_err(|why| {
+        format!(
+            "[directories] other_data printed {}: {}; correct the pattern",
+            path.display(),
+            why.msg
+        )
+    })?;
+    Ok(OtherData { path: parent.to_owned(), names: vec![name] })
+}
+
 impl Installation {
+    /// Returns the directories with the member's data, the main one first.
+    pub(super) async fn data_directories(&self, values: &Values) -> Result<Vec<PathBuf>, String> {
+        let others = self.other_data(values).await?.into_iter().map(|other| other.path);
+        Ok([self.data.clone()].into_iter().chain(others).collect())
+    }
+
     /// Returns every directory that the member's commands write, beginning with its data. They need
     /// not exist.
     pub(super) async fn directories(&self, values: &Values) -> Result<Vec<PathBuf>, String> {
-        let mut all = vec![self.data.clone()];
-        all.extend(self.other_data(values).await?);
+        let mut all = self.data_directories(values).await?;
         all.extend(self.paths(self.file.directories.writable.as_ref(), values).await?);
         Ok(all)
     }
@@ -50,23 +77,113 @@ impl Installation {
         Ok(used.filter(|used| *used != resolved(&self.data)))
     }
 
-    /// Returns the further data directories. None lies within another, or within the main one.
-    pub(super) async fn other_data(&self, values: &Values) -> Result<Vec<PathBuf>, String> {
-        let mut all = self.paths(self.file.directories.other_data.as_ref(), values).await?;
-        all.retain(|path| !path.starts_with(&self.data));
-        all.sort();
-        all.dedup_by(|later, earlier| later.starts_with(earlier));
+    /// Returns the further data directories in the printed order. None is a part of another, or of the
+    /// main one.
+    pub(super) async fn other_data(&self, values: &Values) -> Result<Vec<OtherData>, String> {
+        let printed =
+            Box::pin(self.paths(self.file.directories.other_data.as_ref(), values)).await?;
+        let mut all: Vec<OtherData> = Vec::new();
+        for path in printed.into_iter().filter(|path| !path.starts_with(&self.data)) {
+            let other = split_pattern(path)?;
+            match all.iter_mut().find(|known| known.path == other.path) {
+                Some(known) => known.names.extend(other.names),
+                None => all.push(other),
+            }
+        }
+        let outer = all.clone();
+        all.retain(|inner| {
+            !outer.iter().any(|outer| outer != inner && outer.contains(&inner.path))
+        });
         for kept in [&self.data, &self.folder, &self.state, &self.forensic_dir] {
-            if let Some(path) = all.iter().find(|path| resolved(kept).starts_with(path)) {
+            if let Some(other) = all.iter().find(|other| other.contains(&resolved(kept))) {
                 return Err(format!(
-                    "[directories] other_data printed {}, which contains {}; a rejoin empties it, \
-                     so print a directory that holds only further data",
-                    path.display(),
+                    "[directories] other_data printed {0}, which contains {1}; a rejoin empties it, \
+                     so name only the further data, as in {0}/log*",
+                    other.path.display(),
                     kept.display()
                 ));
             }
         }
         Ok(all)
+    }
+
+    fn filled(&self) -> Result<Vec<OtherData>, String> {
+        let path = self.state.join(FILLED);
+        OtherData::load(&path).map_err(|why| {
+            format!(
+                "cannot read {}: {why}; check the member's volumes, and remove it",
+                path.display()
+            )
+        })
+    }
+
+    /// Replaces the list of the directories that have held data.
+    pub(super) fn set_filled(&self, list: &[OtherData]) -> Result<(), String> {
+        let path = self.state.join(FILLED);
+        OtherData::save(&path, list)
+            .map_err(|why| format!("cannot write {}: {why}", path.display()))
+    }
+
+    /// Adds those of a participating member's directories that hold data. None is dropped here, because
+    /// a running member does not notice that its open files were deleted.
+    pub(super) fn note_filled(&self, mut others: Vec<OtherData>) -> Result<(), String> {
+        let known = self.filled().unwrap_or_default();
+        others.retain(|other| !known.contains(other) && other.is_filled().unwrap_or(false));
+        if others.is_empty() { Ok(()) } else { self.set_filled(&[known, others].concat()) }
+    }
+
+    /// Fails if a further directory has lost its data. With the rest, the member could vote although it
+    /// has forgotten writes that it acknowledged (*known-data*).
+    pub(super) async fn check_complete(&self, values: &Values) -> Result<(), String> {
+        let mut lost = self.filled()?;
+        lost.retain(|other| matches!(other.is_filled(), Ok(false)));
+        // An administrator may have moved the files, and changed the configuration.
+        if !lost.is_empty()
+            && let Ok(used) = self.other_data(values).await
+        {
+            lost.retain(|other| used.contains(other));
+        }
+        let Some(other) = lost.first().filter(|_| !mutant::is("partial-data-starts")) else {
+            return Ok(());
+        };
+        Err(format!(
+            "a part of its data is gone from {}; mount that volume, or rejoin the member. To go on \
+             without that part, remove {}",
+            other.path.display(),
+            self.state.join(FILLED).display()
+        ))
+    }
+
+    /// Checks that a backup with these `files` fits the member's further directories.
+    pub(super) async fn check_backup(
+        &self,
+        values: &Values,
+        files: &[&Path],
+    ) -> Result<(), String> {
+        let (others, filled) = (self.other_data(values).await?, self.filled()?);
+        let mut rest = files.to_vec();
+        for (index, other) in others.iter().enumerate() {
+            let (folder, before) = (OtherData::in_backup(index), rest.len());
+            rest.retain(|file| {
+                !file.strip_prefix(&folder).is_ok_and(|name| other.contains(&other.path.join(name)))
+            });
+            if rest.len() == before && (filled.contains(other) || other.is_filled().unwrap_or(true))
+            {
+                return Err(format!(
+                    "the backup lacks the data in {}; let `snapshot` copy that into $QUORATE_DIR/{}",
+                    other.path.display(),
+                    folder.display()
+                ));
+            }
+        }
+        let Some(stray) = rest.iter().find(|file| file.starts_with(IN_BACKUP)) else {
+            return Ok(());
+        };
+        Err(format!(
+            "the backup has {}, for which [directories] other_data names no place; configure that \
+             directory on this host, or let `snapshot` leave the file out",
+            stray.display()
+        ))
     }
 
     async fn paths(
@@ -111,6 +228,8 @@ mod tests {
             ("echo {data}; echo {data}/wal", Ok(0)),
             ("echo {data}.wal/a; echo {data}.wal; echo {data}.wal/; echo {data}.undo", Ok(2)),
             ("dirname {data}", Err("a rejoin empties it")),
+            ("echo $(dirname {data})/../log[0-9]; echo $(dirname {data})/../undo[0-9]", Ok(1)),
+            ("echo {data}.wal/log[", Err("correct the pattern")),
             ("echo wal", Err("only absolute paths")),
             ("cat missing.cfg | sort", Err("missing.cfg")),
         ] {

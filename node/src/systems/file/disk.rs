@@ -6,7 +6,6 @@
 //! changes.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,6 +21,7 @@ use tokio_util::sync::CancellationToken;
 use super::adapter::{FileAdapter, PATIENCE};
 use super::settings::Source;
 use crate::action::DiskOpener;
+use crate::host::OtherData;
 use crate::host::held::{self, HeldFile};
 use crate::host::orphan::kill_orphans;
 use crate::toolkit::wait::Wait;
@@ -64,8 +64,8 @@ pub(super) struct Disk {
     last: Arc<Mutex<Option<LastReading>>>,
     /// Ends the command, while one runs.
     command: Arc<watch::Sender<Option<CancellationToken>>>,
-    /// The further data directories as of the last reading. Asking for them at every look would be costly.
-    other_data: watch::Sender<Vec<PathBuf>>,
+    /// The further data directories as last asked for. Asking for them at every look would be costly.
+    pub(super) other_data: watch::Sender<Vec<OtherData>>,
 }
 
 /// Ends what is left of a command, also if its future is dropped.
@@ -227,9 +227,7 @@ impl FileAdapter {
         deadline: Duration,
         beside: Beside,
     ) -> Result<LastReading, String> {
-        if let Ok(others) = Box::pin(self.here.other_data(&self.values())).await {
-            self.disk.other_data.send_replace(others);
-        }
+        self.ask_for_other_data().await;
         let _no_start = self.exclude_starts(beside).await?;
         let stop = CancellationToken::new();
         let result = self.run_stopped(source, deadline, &stop).await;
@@ -302,9 +300,15 @@ impl FileAdapter {
         result
     }
 
+    pub(super) async fn ask_for_other_data(&self) {
+        if let Ok(others) = self.here.other_data(&self.values()).await {
+            self.disk.other_data.send_replace(others);
+        }
+    }
+
     async fn stamp(&self) -> u64 {
         let others = self.disk.other_data.borrow().clone();
-        stamp([vec![self.here.data.clone()], others].concat()).await
+        stamp([vec![OtherData::from(self.here.data.clone())], others].concat()).await
     }
 
     /// Returns the name by which the processes of a reading are found, also those of an earlier agent.
@@ -314,11 +318,13 @@ impl FileAdapter {
 }
 
 /// Returns a digest of the names, lengths and times of the files below `directories`.
-async fn stamp(directories: Vec<PathBuf>) -> u64 {
+async fn stamp(directories: Vec<OtherData>) -> u64 {
     let walk = move || {
         let mut hasher = DefaultHasher::new();
-        let entries =
-            |directory: PathBuf| walkdir::WalkDir::new(directory).min_depth(1).sort_by_file_name();
+        let entries = |directory: OtherData| {
+            let all = walkdir::WalkDir::new(&directory.path).min_depth(1).sort_by_file_name();
+            all.into_iter().filter_entry(move |entry| directory.contains(entry.path()))
+        };
         for entry in directories.into_iter().flat_map(entries).flatten() {
             let state = entry.metadata().ok().map(|it| (it.len(), it.modified().ok()));
             (entry.path(), state).hash(&mut hasher);

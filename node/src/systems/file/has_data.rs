@@ -14,9 +14,13 @@ use crate::host::confirmations::{Check, Standing};
 const SECOND_LOOK: Duration = Duration::from_secs(3);
 
 impl FileAdapter {
-    /// Returns whether the data directory holds a member's data. A "no" that does not count is an error.
+    /// Returns whether the data directory holds a member's data. A "no" that does not count is an error,
+    /// and so is data of which a part is gone.
     pub(super) async fn has_data(&self) -> Result<bool, String> {
         let has_data = self.here.has_data(&self.values()).await?;
+        if has_data {
+            Box::pin(self.here.check_complete(&self.values())).await?;
+        }
         if has_data || mutant::is("contradicted-has-data-counts") {
             return Ok(has_data);
         }
@@ -40,10 +44,23 @@ impl FileAdapter {
         }
         let this = self.clone();
         drop(quorate_proto::task::spawn(async move {
+            this.ask_for_other_data().await;
+            this.note_filled();
             if let Some(standing) = Box::pin(this.compare_has_data()).await {
                 this.agent.confirmations().record(Check::HasData, &this.here.member, standing);
             }
         }));
+    }
+
+    /// Remembers which further directories hold data, while the member participates.
+    pub(super) fn note_filled(&self) {
+        let others = self.disk.other_data.borrow().clone();
+        if !others.is_empty()
+            && self.agent.data_dir().is_ok()
+            && let Err(why) = self.here.note_filled(others)
+        {
+            tracing::warn!(why, "the loss of a further data directory may go unnoticed");
+        }
     }
 
     async fn compare_has_data(&self) -> Option<Standing> {

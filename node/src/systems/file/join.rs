@@ -120,10 +120,8 @@ impl Starts for FileAdapter {
         self.here.file.alone.new_history
     }
 
-    async fn keep_member_list(&self) {
-        if let Some(relist) = &self.here.file.relist {
-            Box::pin(self.follow_rejoins(relist)).await;
-        }
+    async fn tend_member(&self) {
+        tokio::join!(Box::pin(self.follow_rejoins()), Box::pin(self.follow_starts()));
     }
 
     async fn follow(&self, start: StartKind, survivor: &MemberId) -> Result<(), String> {
@@ -161,7 +159,9 @@ impl Joiner {
         let member = &it.here.member;
         let (donor, own) = tokio::join!(Box::pin(it.donor(None)), Box::pin(it.now()));
         let others = Box::pin(it.here.other_data(&it.values())).await;
-        let has_others = others.as_ref().is_ok_and(|paths| !paths.is_empty());
+        let has_others = others
+            .as_ref()
+            .is_ok_and(|all| all.iter().any(|other| other.is_filled().unwrap_or(true)));
         let mut conditions = seat_conditions(&it.here.gate, action, has_others);
         let serves = donor.as_ref().map(|donor| format!("{} takes writes", donor.name));
         conditions.push(Precondition::of("cluster-serves", serves.map_err(String::clone)));
@@ -187,8 +187,9 @@ impl Joiner {
         let mut preflight = Preflight::new(conditions);
         Box::pin(it.add_relisting(&mut preflight)).await;
         preflight.estimate = Some(USUAL);
-        let emptied =
-            others.iter().map(|path| format!("{} counts as its old data too", path.display()));
+        let emptied = others.iter().map(|other| {
+            format!("its old data includes {} in {}", other.names.join(", "), other.path.display())
+        });
         preflight.warnings.extend(emptied);
         if !others.is_empty() || it.has_data().await != Ok(false) {
             let (data, aside) = (&it.here.data, &it.copies.forensic_dir);
@@ -196,7 +197,11 @@ impl Joiner {
                 .warnings
                 .push(format!("the old data of {member} is kept in {}", aside.display()));
             let existing = aside.ancestors().find(|path| path.exists()).unwrap_or(aside);
-            let is_moved = others.iter().chain([data]).all(|path| share_a_volume(path, existing));
+            let is_moved = others
+                .iter()
+                .map(|other| &other.path)
+                .chain([data])
+                .all(|path| share_a_volume(path, existing));
             if it.here.file.join.keeps_data || !is_moved {
                 it.add_space(&mut preflight).await;
             }
@@ -242,6 +247,7 @@ impl Joiner {
             })
         };
         let old = old.map_err(|why| format!("cannot keep the old data: {why}"))?;
+        it.here.set_filled(&[])?;
         Box::pin(it.list_for_join(proposal)).await?;
         it.prepare_join(&donor.values, Some(proposal)).await?;
         open_gate(&it.here.gate, &prepared.action, order.token)

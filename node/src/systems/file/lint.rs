@@ -34,6 +34,19 @@ impl SystemFile {
                 format!("{file}: arguments: ${{{name}}} is passed on as it is; write {{{name}}}")
             }));
         }
+        let lists_members = |script: &&Script| {
+            ["members", "hosts", "addresses"].iter().any(|name| script.uses(name))
+        };
+        if let Some(script) = self.join.steps.before.as_ref().filter(lists_members)
+            && self.alone.steps.before.is_some()
+            && !self.reaches_running_members()
+        {
+            found.push(format!(
+                "{file}, line {}: [join] before gives the list of members only to the joining one; if \
+                 [alone] before cuts the survivor's list, the cluster cannot grow back without [relist]",
+                script.line
+            ));
+        }
         let data = self.data(&values);
         if data.starts_with('~') || data.contains("${") || data.starts_with('$') {
             found.push(format!("{file}: data: no shell expands its ~ or $; write the full path"));

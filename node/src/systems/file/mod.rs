@@ -4,7 +4,7 @@
 //!   `values` and `quoting`.
 //! * On a host: `init` configures it, `installation` runs its commands, and `start` is the gate's part.
 //! * The `adapter`: `reading`, `cause`, `members`, `has_data`, `directories` and `disk`; `limit`,
-//!   `examine` and `declare`; `join` and `relist`; `restart`.
+//!   `examine` and `declare`; `join`, `relist` and `followed`; `restart`.
 
 mod adapter;
 mod by_hand;
@@ -16,6 +16,7 @@ mod disk;
 mod event;
 mod examine;
 mod flush;
+mod followed;
 mod has_data;
 mod init;
 mod installation;

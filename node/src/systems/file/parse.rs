@@ -28,7 +28,7 @@ const KEYS: &[(&str, &str)] = &[
         "",
         "port data has_data unit user command start_timeout probe not_copied snapshot functions \
          certificates stop_code service read cause alone first join test values directories limit \
-         probe_tls relist",
+         probe_tls relist after_start before_restart",
     ),
     ("service", "start stop running command"),
     (
@@ -348,6 +348,8 @@ impl SystemFile {
                 name.map(str::to_owned)
             })?,
             start_timeout: top.time("start_timeout", START_TIMEOUT_MAX)?.unwrap_or(START_TIMEOUT),
+            after_start: top.script("after_start", OF_MEMBER)?,
+            before_restart: top.script("before_restart", OF_MEMBER)?,
             snapshot: top.script("snapshot", OF_MEMBER)?,
             probe: probe(&top)?,
             not_copied: not_copied(&top)?,

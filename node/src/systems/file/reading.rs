@@ -23,6 +23,7 @@ use super::script::Script;
 use super::settings::Source;
 use super::{cause, members};
 use crate::action::{DiskOpener, MemberReader};
+use crate::host::OtherData;
 use crate::host::join::join_all;
 use crate::toolkit::own_ids::history_of;
 
@@ -68,10 +69,14 @@ impl MemberReader for FileAdapter {
         self.test_has_data(&reading);
         if reading.participating == Some(true) {
             self.note_participation();
+            self.note_filled();
         }
         let is_out = reading.participating == Some(false);
+        let stale = self.stale_list().filter(|_| !is_out).map(Box::new);
+        let is_stale = stale.is_some();
+        reading.trouble = reading.trouble.or(stale);
         reading.problem = match &reading.trouble {
-            Some(trouble) if is_out || reading.serving == Some(false) => {
+            Some(trouble) if is_out || is_stale || reading.serving == Some(false) => {
                 Some(format!("{}; {}", trouble.detail, trouble.cure))
             }
             Some(_) | None => is_out.then(|| {
@@ -113,17 +118,17 @@ impl MemberReader for FileAdapter {
 
     async fn directories(&self, _deadline: Duration) -> Vec<PathBuf> {
         // `limits` reports a failure.
-        let others = self.here.other_data(&self.values()).await.unwrap_or_default();
-        [vec![self.here.data.clone()], others].concat()
+        let all = self.here.data_directories(&self.values()).await;
+        all.unwrap_or_else(|_| vec![self.here.data.clone()])
     }
 
-    async fn check_files(&self, _files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
-        let Some(other) = self.here.other_data(&self.values()).await?.pop() else { return Ok(()) };
-        Err(format!(
-            "a backup holds one directory, but the member also keeps data in {}; move that below \
-             its data directory, or use the system's own backups",
-            other.display()
-        ))
+    async fn other_data(&self) -> Result<Vec<OtherData>, String> {
+        self.here.other_data(&self.values()).await
+    }
+
+    async fn check_files(&self, files: &BTreeMap<PathBuf, u64>) -> Result<(), String> {
+        let files = Vec::from_iter(files.keys().map(PathBuf::as_path));
+        self.here.check_backup(&self.values(), &files).await
     }
 
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
@@ -271,6 +276,13 @@ fn shown(value: &str) -> String {
     format!("{}{cut}", terminal::escape(&start))
 }
 
+/// Parses a number, or a pair that compares by its term first.
+fn number_in(value: &str) -> Option<u64> {
+    let Some((term, counter)) = value.split_once(':') else { return value.parse().ok() };
+    let part = |text: &str| text.parse::<u32>().ok().map(u64::from);
+    Some((part(term)? << 32) | part(counter)?)
+}
+
 fn reading_of(found: &BTreeMap<&str, String>) -> Result<(Reading, Option<Log>), String> {
     let mut reading = Reading::default();
     let (mut written, mut flushed, mut by_id) = (None, None, None);
@@ -282,7 +294,11 @@ fn reading_of(found: &BTreeMap<&str, String>) -> Result<(Reading, Option<Log>), 
             "no" | "false" | "off" | "0" => Ok(Some(false)),
             _ => Err(wrong("yes or no")),
         };
-        let number = || value.parse::<u64>().map(Some).map_err(|_| wrong("only a number"));
+        let number = || {
+            number_in(value)
+                .map(Some)
+                .ok_or_else(|| wrong("only a number, or TERM:COUNTER with two numbers of 32 bits"))
+        };
         match *key {
             "participating" => reading.participating = answer()?,
             "serving" => reading.serving = answer()?,
@@ -334,6 +350,7 @@ pub(super) mod tests {
         let Reading { position, role, serving, participating, .. } = reading.unwrap();
         assert_eq!((position, role), (Some(7), Some(Role::Writer)));
         assert_eq!((serving, participating), (None, Some(true)));
+        assert_eq!(read("position=2:7").unwrap().position, Some(0x2_0000_0007));
         assert_eq!(read("position=-1").unwrap().position, None);
         assert_eq!(read(&format!("history={NIL_UUID}")).unwrap().history, None);
     }
@@ -362,6 +379,7 @@ pub(super) mod tests {
             ("postion=7", "did you mean position=?"),
             ("position=0x7", "only a number"),
             ("position=99999999999999999999999", "only a number"),
+            ("position=1:4294967296", "32 bits"),
             ("serving=maybe", "yes or no"),
             ("role=arbiter", "writer, follower or none"),
             ("log_flushed=1e3", "only a number"),

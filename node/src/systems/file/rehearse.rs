@@ -18,7 +18,7 @@ impl AloneSteps for FileAdapter {
     async fn footprint(&self) -> Result<Footprint, String> {
         let values = &self.values();
         Ok(Footprint {
-            data: [vec![self.here.data.clone()], self.here.other_data(values).await?].concat(),
+            data: self.here.data_directories(values).await?,
             other: self.here.directories(values).await?,
             copies: self.copies.forensic_dir.clone(),
         })
@@ -54,10 +54,19 @@ impl AloneSteps for FileAdapter {
         while !self.own.confirms_health(PROBE).await {
             start.again_or("the probe did not pass within start_timeout").await?;
         }
+        start.retry(|| self.run(file.after_start.as_ref(), values, None)).await?;
         self.run(steps.before.as_ref().filter(|_| !file.alone.restart), values, None).await?;
         let wait = Wait::at_most(within, AGAIN);
         wait.retry(|| self.run(steps.after.as_ref(), values, None)).await?;
         let position = wait.retry(|| self.served_position()).await?;
+        if !file.reaches_running_members()
+            && let Ok(Some(setting)) = self.here.detect(values).await
+        {
+            return Err(format!(
+                "the member serves alone, but its cluster could not grow back: {setting} remains, and \
+                 no step of a rejoin changes that; add [relist], or undo it in [alone] after"
+            ));
+        }
         match kept {
             Some(kept) if position < kept && (position == 0 || !file.alone.new_history) => {
                 Err(format!("the member serves position {position}, but its disk held {kept}"))

@@ -3,15 +3,18 @@
 //! A rejoin has one executor, on the joining host. The other agents follow it from their verified logs.
 //! The list leaves out the members that are declared dead, so it grows by one member with each rejoin:
 //! the old and the new majorities overlap, and empty members are never a majority (*last-copy*).
+//! `tests/model/src/relist.rs` checks these rules.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_attest::history::History;
 use quorate_attest::id::{MemberId, ProposalId};
+use quorate_attest::reading::health::Trouble;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::adapter::FileAdapter;
+use super::followed::Followed;
 use super::installation::{ASK, Installation};
 use super::limit::unchecked;
 use super::parse::{Parsed, Section};
@@ -74,6 +77,29 @@ impl FileAdapter {
         members
     }
 
+    /// Returns the state of a member that has followed every rejoin in `log`.
+    fn newest_rejoin(&self, log: &History) -> Followed {
+        let known = log.cluster(&self.here.cluster).into_iter();
+        let tokens = known.flat_map(|known| known.standing.readmitted.values()).map(|it| it.token);
+        tokens.max().map_or(Followed::Nothing, Followed::Rejoin)
+    }
+
+    fn is_behind(&self, log: &History) -> bool {
+        self.living(log).len() > 1 && Followed::read(&self.here.state) < self.newest_rejoin(log)
+    }
+
+    /// Returns the trouble of a member that has yet to follow a rejoin. It keeps the list from growing.
+    pub(super) fn stale_list(&self) -> Option<Trouble> {
+        self.here.file.relist.as_ref()?;
+        let view = self.agent.view();
+        view.history().filter(|log| self.is_behind(log))?;
+        Trouble::new(
+            "stale-list",
+            "its list of members has yet to follow the newest rejoin",
+            "wait for its agent to update it; if this lasts, read that agent's log, or arm its host",
+        )
+    }
+
     /// Returns the values for `update`, unless the member's configuration lists `members` already.
     async fn outdated(&self, relist: &Relist, members: &Members) -> Result<Option<Values>, String> {
         let values = self.values().with(LIST, relist.format(&self.here, members)?);
@@ -86,9 +112,10 @@ impl FileAdapter {
     pub(super) async fn list_for_join(&self, order: &ProposalId) -> Result<(), String> {
         let Some(relist) = &self.here.file.relist else { return Ok(()) };
         let view = self.agent.view();
-        let members = self.living(view.history().ok_or("this agent has no verified log yet")?);
-        let values = self.values().with(LIST, relist.format(&self.here, &members)?);
-        self.run(Some(&relist.update), &values, Some(order)).await
+        let log = view.history().ok_or("this agent has no verified log yet")?;
+        let values = self.values().with(LIST, relist.format(&self.here, &self.living(log))?);
+        self.run(Some(&relist.update), &values, Some(order)).await?;
+        self.newest_rejoin(log).write(&self.here.state)
     }
 
     /// Adds to a rejoin's preflight that the list grows only while every listed member can follow. One
@@ -109,12 +136,17 @@ impl FileAdapter {
         }
         // Without readings, the condition `cluster-serves` fails.
         let Ok(all) = self.agent.cluster_readings().await else { return };
-        for (member, _) in all.current().filter(|(_, it)| it.reading.participating == Some(true)) {
-            absent.remove(member);
+        for (member, note) in all.current() {
+            // A stale list is such a problem.
+            if note.reading.participating == Some(true) && note.reading.problem.is_none() {
+                absent.remove(member);
+            }
         }
         if !absent.is_empty() {
             let names = list(absent.keys().map(MemberId::as_str));
-            let why = format!("the member list must also change on {names}; bring that back first");
+            let why = format!(
+                "the member list must also change on {names}; first follow `quorate status` for that"
+            );
             preflight.preconditions.push(Precondition::of("all-listed-participate", Err(why)));
         }
     }
@@ -140,10 +172,9 @@ impl FileAdapter {
     }
 
     /// Follows the other members' rejoins for as long as the agent runs.
-    pub(super) async fn follow_rejoins(&self, relist: &Relist) {
+    pub(super) async fn follow_rejoins(&self) {
+        let Some(relist) = &self.here.file.relist else { return };
         let (cluster, own) = (&self.here.cluster, &self.here.member);
-        // A rejoin can end before this member has followed it, so its member is remembered.
-        let mut joiner: Option<MemberId> = None;
         let mut done = None;
         loop {
             tokio::time::sleep(POLL).await;
@@ -153,26 +184,26 @@ impl FileAdapter {
             let Some(log) = log else { continue };
             let Some(known) = log.cluster(cluster) else { continue };
             let pending = log.pending_readmission(cluster);
-            joiner = pending.cloned().or(joiner);
-            joiner = joiner.filter(|it| it != own && known.standing.readmitted.contains_key(it));
             let members = self.living(log);
             let change = Some((known.number, members.clone()));
-            if done == change {
-                joiner = None;
+            let is_other_action =
+                known.slot().is_some() && pending.is_none_or(|joiner| joiner == own);
+            if done == change || is_other_action || !members.contains_key(own) {
                 continue;
             }
-            if known.slot().is_some() && pending.is_none() || !members.contains_key(own) {
-                continue;
-            }
-            let is_due = match joiner.as_ref().and_then(|joiner| members.get(joiner)) {
+            let is_due = match pending.and_then(|joiner| members.get(joiner)) {
                 // Until the joiner runs, a longer list would only cost this member its quorum.
                 Some(at) => Probe::Tcp(at.to_string()).presence(PROBE).await == Presence::Somebody,
-                None => self.here.is_only_member(log) && self.agent.is_member_down(),
+                None => {
+                    self.is_behind(log)
+                        || self.here.is_only_member(log) && self.agent.is_member_down()
+                }
             };
             if !is_due || !self.may_relist().await {
                 continue;
             }
-            match Box::pin(self.change_list(relist, &members)).await {
+            let changed = Box::pin(self.change_list(relist, &members)).await;
+            match changed.and_then(|()| self.newest_rejoin(log).write(&self.here.state)) {
                 Ok(()) => done = change,
                 Err(why) => {
                     tracing::error!(why, "cannot update the member's list of members");
@@ -189,14 +220,19 @@ impl FileAdapter {
     }
 
     async fn change_list(&self, relist: &Relist, members: &Members) -> Result<(), String> {
-        let Some(values) = self.outdated(relist, members).await? else { return Ok(()) };
-        if members.len() == 1 && !self.lists_one_more(relist, members).await? {
+        let state = &self.here.state;
+        if self.outdated(relist, members).await?.is_none() {
+            if Followed::read(state) != Followed::Updating {
+                return Ok(());
+            }
+        } else if members.len() == 1 && !self.lists_one_more(relist, members).await? {
             return Ok(());
         }
+        let values = self.values().with(LIST, relist.format(&self.here, members)?);
         tracing::warn!(list = values.get(LIST), "updating the member's list of members");
+        Followed::Updating.write(state)?;
         self.run(Some(&relist.update), &values, None).await?;
         if relist.restart {
-            // No later look would repeat the restart, because the list is current now.
             let wait = Wait::at_most(self.here.file.start_timeout, RETRY);
             let advice = |why| format!("{why}; restart the member, which has its new list");
             wait.retry(|| self.service.stop()).await.map_err(advice)?;

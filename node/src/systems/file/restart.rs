@@ -9,7 +9,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 
 use super::adapter::{AGAIN, FileAdapter, PATIENCE, data_in, witness_of};
-use crate::action::{Precondition, RestartJudge, Verdict, Witness};
+use crate::action::{Order, Precondition, RestartJudge, Verdict, Witness};
 use crate::host::join::join_all;
 use crate::probe::Presence;
 use crate::toolkit::wait::Wait;
@@ -56,6 +56,25 @@ impl Data {
 }
 
 impl FileAdapter {
+    /// Runs `after_start` once for each run of the member, whoever has started it.
+    pub(super) async fn follow_starts(&self) {
+        let Some(script) = &self.here.file.after_start else { return };
+        let mut done = None;
+        loop {
+            tokio::time::sleep(AGAIN).await;
+            let Ok(run) = self.service.running().await else { continue };
+            let run = run.map(|run| run.to_string());
+            if run.is_none() {
+                done = None;
+            } else if run != done && self.agent.is_armed() && self.own.confirms_health(LOOK).await {
+                match self.run(Some(script), &self.values(), None).await {
+                    Ok(()) => done = run,
+                    Err(why) => tracing::warn!(why, "the step is repeated"),
+                }
+            }
+        }
+    }
+
     /// Returns whether another member holds data. If only an unread one may, the log decides.
     async fn cluster_has_data(&self) -> bool {
         let best = self.agent.cluster_readings().await.ok().and_then(|all| {
@@ -161,6 +180,18 @@ impl RestartJudge for FileAdapter {
         let mut conditions = vec![Precondition::of("rejoins", self.rejoins(has_data).await)];
         conditions.extend(self.lacks_data(has_data).await);
         (witness_of(&last), conditions)
+    }
+
+    async fn before_stop(&self, order: &Order) {
+        let Some(script) = &self.here.file.before_restart else { return };
+        if self.agent.is_member_down() {
+            return;
+        }
+        let (program, never) = (self.here.program(script, &self.values()), Default::default());
+        let ended = program.run(Some(&order.proposal), order.deadline / 4, &never).await;
+        if let Err(why) = script.success(ended) {
+            tracing::warn!(why, "the member is restarted all the same");
+        }
     }
 
     async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {

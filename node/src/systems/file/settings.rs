@@ -54,6 +54,8 @@ pub struct SystemFile {
     /// The user as which the unit runs the member.
     pub(super) user: Option<String>,
     pub(super) start_timeout: Duration,
+    pub(super) after_start: Option<Script>,
+    pub(super) before_restart: Option<Script>,
     /// Writes a consistent copy of the running member's data into `$QUORATE_DIR`.
     pub(super) snapshot: Option<Script>,
     pub(super) probe: Probe,
@@ -251,6 +253,18 @@ impl SystemFile {
         Some(text)
     }
 
+    /// Returns whether a rejoin has a step that could tell the running members of the new one.
+    pub(super) fn reaches_running_members(&self) -> bool {
+        let Join { steps, on_survivor, .. } = &self.join;
+        let names_survivor =
+            |script: &Script| script.uses("survivor") || script.uses("survivor_address");
+        self.relist.is_some()
+            || on_survivor.is_some()
+            || steps.after.is_some()
+            || !steps.arguments.is_empty()
+            || steps.before.as_ref().is_some_and(names_survivor)
+    }
+
     /// Returns the steps of a start alone on this occasion.
     pub(super) fn steps_alone(&self, start: Option<StartKind>) -> &Steps {
         self.first.as_ref().filter(|_| start == Some(StartKind::First)).unwrap_or(&self.alone.steps)
@@ -273,6 +287,7 @@ impl SystemFile {
     pub(super) fn scripts(&self) -> Vec<&Script> {
         let mut all = Vec::from_iter(self.service.iter().map(|(_, script)| script));
         all.extend([&self.command, &self.has_data, &self.snapshot].into_iter().flatten());
+        all.extend(self.after_start.iter().chain(&self.before_restart));
         if let Probe::Command(script) = &self.probe {
             all.push(script);
         }

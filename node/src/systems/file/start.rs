@@ -2,7 +2,7 @@
 //! start.
 
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
@@ -16,12 +16,14 @@ use super::pending::Pending;
 use super::placeholder::Values;
 use super::settings::SystemFile;
 use crate::host::launch::Launch;
+use crate::host::place::resolved;
 use crate::host::program::QUOTED_CHARS_MAX;
 use crate::host::{GateConfig, Place, durable};
 
-/// An empty file in the agent's data directory. It records that the last effective start alone has left
+/// A file in the agent's data directory. It records that the last effective start alone has left
 /// a setting which `[alone] detect` finds, such as a member list with one entry.
 const LASTING: &str = "system.alone";
+const LASTING_TEXT: &[u8] = b"quorate-system-alone/v1\n";
 
 /// The reason why a system file forbids an ordinary start.
 #[derive(Debug)]
@@ -70,6 +72,20 @@ impl FileStart {
         Some((words.first()?.into(), Launch::new(words, std::env::vars_os(), folder)))
     }
 
+    /// Returns the program's data directory, if the agent guards only the file's default, and that is
+    /// empty and unused. The installer then corrects the agent's configuration.
+    ///
+    /// # Errors
+    /// `[directories] data` has failed.
+    #[doc(hidden)]
+    pub async fn moved_data(&self) -> Result<Option<PathBuf>, String> {
+        let default = resolved(Path::new(&self.here.file.data(&self.values)));
+        if default != self.here.data || !self.here.is_empty()? {
+            return Ok(None);
+        }
+        Box::pin(self.here.unguarded_data(&self.values)).await
+    }
+
     /// Returns the start alone that the gate has just permitted.
     ///
     /// # Errors
@@ -114,6 +130,13 @@ impl FileStart {
                 warnings.push(format!("a setting that starts it alone was not checked: {why}"))
             }
         }
+        if let Err(why) = runtime.block_on(self.here.check_complete(&self.values)) {
+            if has_data() != Ok(false) {
+                return Err(StartRefused::Unfinished(why));
+            }
+            // The gate has judged it as emptied, and its directories fill anew.
+            warnings.extend(self.here.set_filled(&[]).err());
+        }
         if let Some(Pending::Join(arguments)) = pending {
             return Ok(launch.with_arguments(arguments.into_iter().map(Into::into)));
         }
@@ -143,7 +166,8 @@ impl Installation {
     /// no second cluster while every other gate is closed (*one-survivor*).
     pub(super) fn stays_alone(&self, log: &History) -> bool {
         (self.is_only_member(log) || mutant::is("former-survivor-stays-alone"))
-            && self.state.join(LASTING).exists()
+            && file::read(self.state.join(LASTING), file::LINE_BYTES_MAX)
+                .is_ok_and(|text| text == LASTING_TEXT)
     }
 
     /// Records whether the start alone that has just worked has left such a setting.
@@ -153,7 +177,7 @@ impl Installation {
             Ok(None) if path.exists() => std::fs::remove_file(&path),
             Ok(None) => Ok(()),
             // One failure of the command must not lock the only member out.
-            Ok(Some(_)) | Err(_) => durable::replace(&path, b""),
+            Ok(Some(_)) | Err(_) => durable::replace(&path, LASTING_TEXT),
         };
         if let Err(why) = noted {
             tracing::warn!(%why, path = %path.display(), "the survivor's next start may be refused");

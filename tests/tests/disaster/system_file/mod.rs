@@ -35,6 +35,24 @@ fn a_static_member_list_grows_with_each_rejoin_and_its_survivor_can_restart() {
 }
 
 #[test]
+#[ignore = "restores a backup, and rejoins twice"]
+fn a_second_data_directory_is_backed_up_and_missed_and_its_other_files_stay() {
+    run("directories");
+}
+
+#[test]
+#[ignore = "waits for a restart's stability window"]
+fn a_files_steps_follow_every_start_and_precede_a_restart() {
+    run("steps");
+}
+
+#[test]
+#[ignore = "needs openssl"]
+fn a_built_in_probe_presents_its_certificate_and_checks_the_members() {
+    run("probe_tls");
+}
+
+#[test]
 #[ignore = "watches an agent that must start nothing; needs jq"]
 fn a_new_host_does_not_follow_the_first_start_and_joins_by_the_advised_rejoin() {
     run("new_host");

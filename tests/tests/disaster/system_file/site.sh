@@ -33,9 +33,10 @@ $(cat)
 END
 }
 
-# Deploys store.toml, and founds the cluster.
+# Deploys store.toml with these further options, and founds the cluster.
+# shellcheck disable=SC2120 # The options are optional.
 found() {
-    says 'quorate system start' init --system store.toml --members "$(members)"
+    says 'quorate system start' init --system store.toml --members "$(members)" "$@"
     many_actions
     no_automation
     start_daemons

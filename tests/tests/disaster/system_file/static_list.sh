@@ -24,7 +24,7 @@ detect = "echo {port} | cmp -s - {config}"
 [relist]
 entry = "{port}"
 is_current = "echo {list} | cmp -s - {config}"
-update = "echo {list} > {config}"
+update = "echo {list} > {config} && test ! -e $PWD/{member}.stalls"
 
 [join]
 before = "cp $PWD/port-{survivor_port}/log {data}"
@@ -39,6 +39,10 @@ for n in 1 2 3; do
     echo founded | tee "$(data "$n")/log" > "n$n.wal/segment"
     { port 1; port 2; port 3; } > "$n.list"
 done
+# Without [relist], a list for the joining member alone gets a warning.
+sed -e '/^\[relist/,/^$/d' -e '/^\[join/,$c [join]\nbefore = "echo {hosts} > {config}"' store.toml > fixed.toml
+says 'cannot grow back without .relist.' quorate init fixed --network "$NETWORK" --system fixed.toml --members "$(members)"
+
 init --system store.toml --members "$(members)"
 many_actions
 no_automation
@@ -75,8 +79,16 @@ rejoin 2
 decide
 eventually counts 1 2
 eventually store ping 127.0.0.1 "$(port 1)"
+
+# The agent of n2 writes the new list, but ends before it has restarted its member.
+touch n2.stalls
 rejoin 3
 decide
+eventually says 'has yet to follow the newest rejoin' quorate status
+kill_daemon prod/agent-n2
+counts 2 2
+rm n2.stalls
+start_agents 2
 for n in 1 2 3; do
     eventually counts "$n" 3
     eventually store ping 127.0.0.1 "$(port "$n")"

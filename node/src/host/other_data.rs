@@ -1,0 +1,108 @@
+//! The directories that hold a member's data besides its main one, and their stored lists.
+
+use std::ffi::OsStr;
+use std::io;
+use std::path::{Path, PathBuf};
+
+use glob::Pattern;
+use quorate_proto::file;
+use serde::{Deserialize, Serialize};
+
+use super::{durable, place};
+
+const HEADER: &str = "quorate-other-data/v1\n";
+/// The folder of a backup, or of other new data, that has one numbered folder for each directory.
+pub(crate) const IN_BACKUP: &str = "quorate-other-data";
+
+/// A further directory with a member's data. It may hold other files too.
+#[doc(hidden)]
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct OtherData {
+    pub(crate) path: PathBuf,
+    /// Glob patterns for the names of the entries that are the member's.
+    pub(crate) names: Vec<String>,
+}
+
+impl From<PathBuf> for OtherData {
+    fn from(path: PathBuf) -> Self {
+        Self { path, names: vec!["*".to_owned()] }
+    }
+}
+
+impl OtherData {
+    /// Returns whether the entry `name` is the member's.
+    pub(crate) fn has(&self, name: &OsStr) -> bool {
+        let name = name.to_string_lossy();
+        self.names.iter().flat_map(|text| Pattern::new(text)).any(|glob| glob.matches(&name))
+    }
+
+    /// Returns whether moving the member's entries would move or empty `path`.
+    pub(crate) fn contains(&self, path: &Path) -> bool {
+        path.strip_prefix(&self.path)
+            .is_ok_and(|rest| rest.iter().next().is_none_or(|name| self.has(name)))
+    }
+
+    /// Returns whether the directory has any of the member's entries now.
+    pub(crate) fn is_filled(&self) -> io::Result<bool> {
+        let is_own = |name: &OsStr| name.as_encoded_bytes().starts_with(b".quorate-");
+        Ok(place::entries(&self.path)?.iter().any(|name| self.has(name) && !is_own(name)))
+    }
+
+    /// Returns a pattern for the whole path of each entry that is not the member's.
+    pub(crate) fn unrelated(&self) -> io::Result<Vec<Pattern>> {
+        let names = place::entries(&self.path)?.into_iter().filter(|name| !self.has(name));
+        let exact = |path: PathBuf| {
+            let pattern = path.to_str().and_then(|text| Pattern::new(&Pattern::escape(text)).ok());
+            pattern.ok_or_else(|| {
+                io::Error::other(format!("the name {} is not UTF-8; rename it", path.display()))
+            })
+        };
+        names.map(|name| exact(self.path.join(name))).collect()
+    }
+
+    /// Returns the folder of a backup that holds the directory with this `index`, counted from 0.
+    pub(crate) fn in_backup(index: usize) -> PathBuf {
+        Path::new(IN_BACKUP).join((index + 1).to_string())
+    }
+
+    /// Reads the list in the file at `path`. A missing file is an empty list.
+    pub(crate) fn load(path: &Path) -> io::Result<Vec<Self>> {
+        let Some(bytes) = file::read_optional(path, file::TEXT_BYTES_MAX)? else {
+            return Ok(Vec::new());
+        };
+        let list = bytes.strip_prefix(HEADER.as_bytes());
+        list.and_then(|list| serde_json::from_slice(list).ok())
+            .ok_or_else(|| io::Error::other("it is damaged, or of a newer version"))
+    }
+
+    /// Stores `list` durably. No file is created for an empty one.
+    pub(crate) fn save(path: &Path, list: &[Self]) -> io::Result<()> {
+        if list.is_empty() && !path.try_exists()? {
+            return Ok(());
+        }
+        durable::replace(path, format!("{HEADER}{}\n", serde_json::to_string(list)?).as_bytes())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_frozen_list_opens_and_a_damaged_one_is_not_taken_for_empty() {
+        let frozen = include_str!("../../tests/fixtures/other-data-v1");
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("list");
+        std::fs::write(&path, frozen).unwrap();
+        let list = OtherData::load(&path).unwrap();
+        assert!(list[0].contains(Path::new("/srv/wal/a/b")));
+        assert!(list[1].has("ib_logfile0".as_ref()) && !list[1].has("error.log".as_ref()));
+        OtherData::save(&path, &list).unwrap();
+        assert_eq!(std::fs::read_to_string(&path).unwrap(), frozen);
+        for damaged in ["", &frozen[..frozen.len() - 2], &frozen.replace("v1", "v2")] {
+            std::fs::write(&path, damaged).unwrap();
+            OtherData::load(&path).unwrap_err();
+        }
+    }
+}

@@ -1,0 +1,20 @@
+# shellcheck shell=bash
+# The members are sealed after every start, and hand over before a restart.
+
+describe << END
+arguments = ["--single-member"]
+END
+sed -i -e 's|^command = "|&touch {data}.sealed; exec |' \
+    -e 's|^running = "|&test ! -e {data}.sealed \&\& |' \
+    -e '1i after_start = "rm -f {data}.sealed"' \
+    -e '1i before_restart = "store ping {host} {port} && store put {data} handover"' store.toml
+found
+kill_member 2
+start_members 2
+put 1 one
+eventually reported 2 3
+
+eventually opens restart member:n3
+decide
+[ "$(log_of 1)" = 'founded one handover' ]
+echo passed
