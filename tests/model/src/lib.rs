@@ -5,6 +5,7 @@
 //! * [`declaration`]: a single survivor, dead members that return, and readmission.
 //! * [`recovery`]: the rules of version 2 in combination: waits, cancellation, starts without coordinators.
 //! * [`hosts`]: coordinators on the members' hosts, and the return of the old majority after a recovery.
+//! * [`remote`]: a survivor's suspension and abort by signed orders, with its coordinator and agent apart.
 //! * [`lifecycle`]: the rules of version 3: replaced hosts, changed keys, restores, and a second choice of survivor.
 //! * [`power`]: a declaration that does not wait for a host that is off, and that host's boot.
 //! * [`start`]: the first start and cold starts, after which the other members come back with their data.
@@ -27,5 +28,6 @@ pub mod power;
 pub mod recovery;
 pub mod relist;
 pub mod remediation;
+pub mod remote;
 pub mod start;
 pub mod watch;

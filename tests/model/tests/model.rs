@@ -14,6 +14,7 @@ use quorate_model::power::{self, PowerOff};
 use quorate_model::recovery::{self, Recovery};
 use quorate_model::relist::{self, Relisting};
 use quorate_model::remediation::{self, Agents, Remediation};
+use quorate_model::remote::{self, RemoteRecovery};
 use quorate_model::start::{self, Starts};
 use quorate_model::watch::{self, Watching};
 use stateright::{Checker, HasDiscoveries, Model};
@@ -218,6 +219,28 @@ fn removing_any_rule_for_shared_hosts_forms_a_second_cluster() {
     ] {
         let model = SharedHosts { without: Some(guard) };
         assert!(breaks(model, "one-survivor"), "without {guard:?} one-survivor still holds");
+    }
+}
+
+#[test]
+fn late_and_repeated_orders_leave_one_incarnation() {
+    explore("remote-recovery", RemoteRecovery { without: None }).assert_properties();
+}
+
+#[test]
+fn removing_any_rule_for_orders_breaks_a_guarantee() {
+    use remote::Guard;
+    for (guard, broken) in [
+        (Guard::OrderNonce, remote::WANTED),
+        (Guard::QuorumRefuses, remote::WANTED),
+        (Guard::AwaitAgent, remote::ONE_INCARNATION),
+        (Guard::AbortNonce, remote::ONE_INCARNATION),
+        (Guard::AgentKeepsSuspension, remote::ONE_INCARNATION),
+        (Guard::PlanNonce, remote::ONE_INCARNATION),
+        (Guard::HearingRefuses, remote::NEEDED),
+    ] {
+        let model = RemoteRecovery { without: Some(guard) };
+        assert!(breaks(model, broken), "without {guard:?}, `{broken}` still holds");
     }
 }
 
