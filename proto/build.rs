@@ -7,7 +7,7 @@ use std::{env, fs};
 use prost::Message;
 
 /// One file per service, and the shared types.
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "quorate/raft/v1/raft.proto",
     "quorate/v1/agent.proto",
     "quorate/v1/automation.proto",
@@ -16,6 +16,7 @@ const FILES: [&str; 15] = [
     "quorate/v1/executor.proto",
     "quorate/v1/hosts.proto",
     "quorate/v1/log.proto",
+    "quorate/v1/mailbox.proto",
     "quorate/v1/notification.proto",
     "quorate/v1/proposal.proto",
     "quorate/v1/quorum.proto",

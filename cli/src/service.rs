@@ -291,7 +291,7 @@ async fn serve(
 ) -> Result<Option<Exit>, Failure> {
     let server = Server::coordinator(loaded);
     let starting = async {
-        suspension::ended(&loaded.data_dir).await;
+        suspension::ended(loaded, notify).await;
         tokio::select! {
             started = start(loaded, notify) => Some(started),
             // Without its peers, a coordinator never finishes the rollback check.
@@ -329,7 +329,7 @@ async fn serve(
             Some(Exit::Ok)
         }
         () = suspension::begun(&loaded.data_dir) => {
-            supervision::step("closing the store for `quorate recover collect`");
+            supervision::step("closing the store for a recovery");
             None
         }
         never = supervision::report(&loaded.data_dir, || running.pulse().check()) => match never {},

@@ -8,6 +8,7 @@ use quorate_ops::files::{self, COORDINATOR_CONFIG};
 use quorate_ops::proposal::former;
 use quorate_ops::recover::{self, Collect, OpenSlot, Plan};
 use quorate_ops::runner::recovery_plan::{Signing, check_unread, question, sign_after, verified};
+use quorate_ops::signing::Signer;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::shell;
 
@@ -82,7 +83,8 @@ with a difference. It submits an amendment, which ends all open proposals.")]
     #[command(after_help = "\
 Examples:
   quorate recover abort
-  quorate recover abort --out host1.abort")]
+  quorate recover abort --out host1.abort
+  quorate recover abort --coordinator 1")]
     Abort(AbortArgs),
 }
 
@@ -186,6 +188,12 @@ pub(crate) struct AbortArgs {
     /// The suspended coordinator's configuration
     #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
     config: PathBuf,
+    /// Abort from an operator's machine, if `declare-dead` suspended this coordinator from one
+    #[arg(long, value_name = "ID", conflicts_with = "config")]
+    coordinator: Option<u64>,
+    /// The key to sign that order with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE", requires = "coordinator")]
+    key: Option<PathBuf>,
     /// Write the signed abort to this file, for operators who have signed a plan
     #[arg(long, value_name = "FILE")]
     out: Option<PathBuf>,
@@ -320,7 +328,14 @@ async fn verify(args: &VerifyArgs, env: &Env) -> CommandResult {
 }
 
 fn abort(args: &AbortArgs, env: &Env) -> CommandResult {
-    let signed = recover::abort(&args.config)?;
+    let signed = match args.coordinator {
+        None => recover::abort(&args.config)?,
+        Some(id) => crate::env::runtime()?.block_on(async {
+            let session = env.session()?;
+            let signer = Signer::of(args.key.as_deref(), &session.context)?;
+            recover::remote::abort(&session.client, &signer, id).await
+        })?,
+    };
     if let Some(out) = &args.out {
         // Only an earlier abort is overwritten.
         if files::read_note(out).is_ok_and(|bytes| bytes.starts_with(b"quorate-abort/")) {

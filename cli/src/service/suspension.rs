@@ -1,15 +1,24 @@
-//! Pauses a coordinator while `recover collect` has suspended its host, so that `recover` can open
-//! the store and no operator has to stop or start the daemon.
+//! Pauses a coordinator while its host is suspended, so that the store is free and no operator has to
+//! stop or start the daemon. After an operator's order it serves the mailbox meanwhile.
 
 use std::path::Path;
+use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_ops::recover::is_suspended;
+use quorate_coordinator::Config;
+use quorate_coordinator::app::suspended;
+use quorate_coordinator::notify::Settings;
+use quorate_coordinator::storage::suspension::order;
+use quorate_ops::recover::{daemon, is_suspended};
 
 use super::supervision;
 
 /// The interval at which the host's state is read.
-const POLL: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(250);
+/// The pause after a failure to serve the mailbox.
+const SERVE_AGAIN: Duration = Duration::from_secs(2);
+const ORDERED: &str = "an operator has suspended this host for a recovery; the coordinator starts \
+                       once `quorate declare-dead` has enough signatures, or after `quorate recover abort`";
 const SUSPENDED: &str = "`quorate recover collect` has suspended this host; the coordinator starts \
                          after `quorate recover apply` or `quorate recover abort`";
 
@@ -21,18 +30,31 @@ pub(super) async fn begun(data_dir: &Path) {
 }
 
 /// Resolves once the host is not suspended.
-pub(super) async fn ended(data_dir: &Path) {
+pub(super) async fn ended(config: &Config, notify: &Settings) {
+    let data_dir = &config.data_dir;
+    if let Err(why) = daemon::finish(config) {
+        tracing::warn!(%why, "cannot complete an interrupted step of a recovery");
+    }
     if !is_suspended(data_dir) {
         return;
     }
-    tracing::warn!("{SUSPENDED}");
+    let status = if order(data_dir).is_some() { ORDERED } else { SUSPENDED };
+    tracing::warn!("{status}");
     let resumed = async {
         while is_suspended(data_dir) {
-            tokio::time::sleep(POLL).await;
+            let Some(order) = order(data_dir).map(|it| it.statement) else {
+                tokio::time::sleep(POLL).await;
+                continue;
+            };
+            let steps = Arc::new(daemon::Steps { config: config.clone(), nonce: order.nonce });
+            if let Err(why) = suspended::run(config.clone(), notify.clone(), order, steps).await {
+                tracing::error!(%why, "cannot serve the mailbox; use `quorate recover` on this host");
+                tokio::time::sleep(SERVE_AGAIN).await;
+            }
         }
     };
     tokio::select! {
         () = resumed => {}
-        never = supervision::report(data_dir, || async { SUSPENDED.to_owned() }) => match never {},
+        never = supervision::report(data_dir, || std::future::ready(status.to_owned())) => match never {},
     }
 }

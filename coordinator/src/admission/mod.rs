@@ -54,7 +54,7 @@ use self::{
 // Released names.
 pub use self::{AdmissionLayer as Door, Permits as Places};
 
-type Limiter = RateLimiter<Identity, HashMapStateStore<Identity>, DefaultClock>;
+pub(crate) type Limiter = RateLimiter<Identity, HashMapStateStore<Identity>, DefaultClock>;
 
 /// The tower layer that admits calls to a port. Cheap to clone.
 #[derive(Clone)]
@@ -158,10 +158,7 @@ where
     }
 
     fn call(&mut self, mut request: Request<Body>) -> Self::Future {
-        let is_grpc = request
-            .headers()
-            .get(header::CONTENT_TYPE)
-            .is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"));
+        let is_grpc = is_grpc(request.headers());
         let path = request.uri().path().to_owned();
         // Raft's streams never end by themselves.
         if is_grpc && !path.starts_with("/quorate.raft.") {
@@ -194,6 +191,11 @@ where
             Err(problem) => Box::pin(std::future::ready(Ok(refusal(*problem, is_grpc)))),
         }
     }
+}
+
+pub(crate) fn is_grpc(headers: &http::HeaderMap) -> bool {
+    let kind = headers.get(header::CONTENT_TYPE);
+    kind.is_some_and(|kind| kind.as_bytes().starts_with(b"application/grpc"))
 }
 
 /// Renders a refusal as a gRPC status, or as JSON with the mapped HTTP code.

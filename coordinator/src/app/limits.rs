@@ -389,6 +389,30 @@ fn notifications() -> Section {
     Section { title: "Notifications and drafts", rows }
 }
 
+fn mailbox() -> Section {
+    use crate::{
+        api::grpc::mailbox,
+        storage::{letters, suspension},
+    };
+    let oldest = "that operator's oldest are deleted";
+    let rows = vec![
+        row("bytes of a topic", letters::TOPIC_BYTES_MAX, "`MALFORMED`"),
+        row("a letter", bytes(letters::BODY_BYTES_MAX), "`MALFORMED`; pass it as a file"),
+        row("letters of one operator", letters::AUTHOR_LETTERS_MAX, oldest),
+        row("their size together", bytes(letters::AUTHOR_BYTES_MAX), oldest),
+        row("age of a letter", letters::KEPT_FOR.words(), "not served; the next post deletes it"),
+        row(
+            "letters, orders and plans of one operator in a second",
+            mailbox::WRITES_PER_SECOND,
+            "`CALLER_LIMITED`; the client waits",
+        ),
+        row("a request of `Mailbox`", bytes(grpc::ANSWER_BYTES_MAX), "`OUT_OF_RANGE`"),
+        row("a request of `Grants`", bytes(mailbox::GRANTS_BYTES_MAX), "`OUT_OF_RANGE`"),
+        row("aborts that are served", suspension::ABORTS_MAX, "older ones stay on the host"),
+    ];
+    Section { title: "The mailbox", rows }
+}
+
 fn files() -> Section {
     let file = |what, max| row(what, bytes(usize::try_from(max).unwrap()), "refused unread");
     let rows = vec![
@@ -417,6 +441,7 @@ fn reference() -> String {
         bad_hosts(),
         calls(),
         messages(),
+        mailbox(),
         files(),
         answers(),
         work(),

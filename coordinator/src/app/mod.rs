@@ -16,6 +16,8 @@ mod replica;
 mod running;
 mod serve;
 pub mod shutdown;
+#[doc(hidden)]
+pub mod suspended;
 
 use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 

@@ -3,6 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::join;
+use quorate_proto::hosts::WaitStatus;
 use quorate_store::{Fault, FaultCell, StoreGuard};
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -20,6 +21,8 @@ use crate::{
 const DRAIN: Duration = Duration::from_secs(5);
 /// The drain time for peers, whose requests can no longer be answered.
 const DRAIN_PEERS: Duration = Duration::from_millis(500);
+/// Both drain times of a suspended coordinator without a quorum.
+const DRAIN_SURVIVOR: Duration = Duration::from_millis(50);
 
 /// The addresses on which a coordinator listens.
 #[derive(Debug, Clone, Copy)]
@@ -90,8 +93,14 @@ impl Running {
     /// and closes the files. Peers come after Raft, because their connections carry its streams.
     pub async fn shutdown(mut self) {
         self.readiness.ready.send_replace(false);
-        shutdown::hand_over(&self.handle).await;
-        self.clients.end(DRAIN).await;
+        // Lost hosts take over nothing and close no connection, and the recovery waits for this.
+        let is_survivor =
+            self.handle.may_be_behind() && self.signer.hosts().status() == WaitStatus::Suspended;
+        let limited = |usual| if is_survivor { DRAIN_SURVIVOR } else { usual };
+        if !is_survivor {
+            shutdown::hand_over(&self.handle).await;
+        }
+        self.clients.end(limited(DRAIN)).await;
         self.stop.cancel();
         self.tasks.close();
         if timeout(DRAIN, join(self.tasks.wait(), self.signer.ended())).await.is_err() {
@@ -99,7 +108,7 @@ impl Running {
         }
         self.readings.save(&self.handle, true).await;
         self.end_raft().await;
-        self.peers.end(DRAIN_PEERS).await;
+        self.peers.end(limited(DRAIN_PEERS)).await;
         self.close().await;
     }
 

@@ -15,7 +15,7 @@ use quorate_proto::{
     tls::{ClientAuth, TlsMaterial},
 };
 use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 use tonic::{
     service::Routes,
@@ -29,7 +29,10 @@ use crate::{
         board,
         call_limit::CallLimit,
         directory::DirectoryLayer,
-        grpc::{self, Context},
+        grpc::{
+            self, Context,
+            mailbox::{MailboxService, Mode},
+        },
         http::{self, HttpState},
         local_refusals::LocalRefusals,
     },
@@ -61,12 +64,24 @@ pub(crate) const AGE: Duration = Duration::from_secs(600);
 /// The time between that GOAWAY and the close.
 pub(crate) const AGE_GRACE: Duration = Duration::from_secs(30);
 
-const LIFETIME: Option<Duration> = Some(AGE.saturating_add(AGE_GRACE));
+pub(super) const LIFETIME: Option<Duration> = Some(AGE.saturating_add(AGE_GRACE));
 
 /// Builds a server that sends GOAWAY at [`AGE`]. The connection ends itself after its [`LIFETIME`],
 /// because tonic sends no GOAWAY at all when its own grace period is set.
 fn aging_server() -> Server {
     Server::builder().max_connection_age(AGE)
+}
+
+/// Builds a server with the public port's limits.
+pub(super) fn public_server() -> Server {
+    aging_server()
+        .accept_http1(true)
+        .max_concurrent_streams(STREAMS_MAX)
+        .concurrency_limit_per_connection(STREAMS_MAX as usize)
+        .load_shed(true)
+        .http2_keepalive_interval(Some(PING_EVERY))
+        .http2_keepalive_timeout(Some(PING_TIMEOUT))
+        .http2_max_header_list_size(HEADERS_BYTES_MAX)
 }
 
 /// The listeners to start.
@@ -191,19 +206,19 @@ impl Plan<'_> {
         let alerts =
             http::alertmanager::router(self.context.handle.clone(), notifier.settings.token);
         let router = router.layer(axum::Extension(notifier)).merge(alerts);
-        grpc::routes(Routes::from(router), &self.context, self.config.reflection)
+        let mailbox = MailboxService::new(
+            self.config,
+            self.environment.clock.clone(),
+            self.context.signer.hosts().clone(),
+            Arc::clone(&self.context.notifier.settings),
+            Mode::Running { handle: self.context.handle.clone(), since: Instant::now() },
+        );
+        grpc::routes(mailbox.add_to(Routes::from(router)), &self.context, self.config.reflection)
             .map_err(|error| StartError::Reflection(error.to_string()))
     }
 
     fn public(&self, routes: Routes) -> Router<Layers> {
-        aging_server()
-            .accept_http1(true)
-            .max_concurrent_streams(STREAMS_MAX)
-            .concurrency_limit_per_connection(STREAMS_MAX as usize)
-            .load_shed(true)
-            .http2_keepalive_interval(Some(PING_EVERY))
-            .http2_keepalive_timeout(Some(PING_TIMEOUT))
-            .http2_max_header_list_size(HEADERS_BYTES_MAX)
+        public_server()
             .layer(CallLimit(Some(CALL_TIMEOUT)))
             .layer(Timed { clock: self.environment.clock.clone() })
             .layer(DirectoryLayer(self.context.handle.clone()))
@@ -303,7 +318,6 @@ mod tests {
     use tokio::{
         io::{AsyncReadExt as _, AsyncWriteExt as _, DuplexStream, duplex},
         sync::{Mutex, mpsc},
-        time::Instant,
     };
 
     use super::*;

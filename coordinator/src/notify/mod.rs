@@ -13,6 +13,7 @@ mod enqueue;
 mod event;
 mod export;
 mod host_wait;
+pub(crate) mod old_quorum;
 mod outbox;
 mod page;
 mod rollback;

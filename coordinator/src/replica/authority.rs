@@ -33,6 +33,10 @@ pub(crate) fn check_call(
     if path.starts_with("/quorate.v1.Hosts/") {
         return Ok(());
     }
+    // It checks its callers by the newest charter on the disk, which needs no quorum.
+    if path.starts_with("/quorate.v1.Mailbox/") {
+        return Ok(());
+    }
     // This method has always refused a removed operator with another reason.
     if path.ends_with("/ReissueAction") {
         return check_operator(handle, Some(&caller.key_name()));

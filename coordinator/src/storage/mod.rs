@@ -2,6 +2,7 @@
 
 pub mod catalog;
 pub mod create;
+pub(crate) mod letters;
 mod notes;
 pub(crate) mod pages;
 pub mod positions;
@@ -13,3 +14,5 @@ pub mod replay;
 pub mod rolled_back;
 pub mod store_watch;
 pub mod survivor;
+#[doc(hidden)]
+pub mod suspension;

@@ -13,14 +13,16 @@ use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,
 };
 
-const SERVICES: [&str; 14] = [
+const SERVICES: [&str; 16] = [
     "Agents",
     "Automation",
     "Charters",
     "Evidence",
     "Executors",
+    "Grants",
     "Hosts",
     "Log",
+    "Mailbox",
     "Marks",
     "Notifications",
     "Proposals",

@@ -18,7 +18,9 @@ use crate::config::Config;
 use crate::host::GateConfig;
 use crate::host::identity::HostIdentity;
 use crate::log::trust::View;
-use crate::offline::{Confirmer, Giver, PermitFiles, Server, Statements, TlsPeers, log_permits};
+use crate::offline::{
+    Confirmer, Giver, PermitFiles, Server, Statements, SuspensionFollower, TlsPeers, log_permits,
+};
 use crate::telemetry::Telemetry;
 
 /// The tasks, prepared and not yet started.
@@ -54,6 +56,11 @@ impl OfflineTasks {
             permits: PermitFiles::new(&config.data_dir),
             confirmer: Confirmer {
                 name: config.name.clone(),
+                suspension: SuspensionFollower {
+                    key: identity.key().clone(),
+                    data_dir: config.data_dir.clone(),
+                    listener: table.map(|table| table.listen),
+                },
                 identity,
                 wait,
                 client: client.clone(),

@@ -54,6 +54,10 @@ pub struct HostIdentity {
 }
 
 impl HostIdentity {
+    pub(crate) const fn key(&self) -> &VerifierKey {
+        &self.key
+    }
+
     /// Returns the identity of the agent that starts with `key`. The record of another key, or a
     /// damaged one, says nothing about it.
     #[must_use]

@@ -11,17 +11,20 @@ use quorate_attest::id::KeyName;
 use quorate_proto::blocking;
 use quorate_proto::client::Client;
 use quorate_proto::hosts::{Wait, WaitStatus};
+use quorate_proto::pb::v1::HostStatus;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::TlsPeers;
+use super::{SuspensionFollower, TlsPeers};
 use crate::host::identity::HostIdentity;
 use crate::log::trust::View;
 
 /// The interval between two exchanges with one peer, while this agent waits and otherwise.
 const WAITING: Duration = Duration::from_millis(500);
 const IDLE: Duration = Duration::from_secs(2);
+/// The same with its own host's coordinator, during a suspension or while one may begin.
+const RECOVERING: Duration = Duration::from_millis(200);
 /// The time limit of one call to a coordinator.
 const ANSWER_WITHIN: Duration = Duration::from_secs(2);
 
@@ -31,6 +34,7 @@ pub(crate) struct Confirmer {
     pub(crate) name: KeyName,
     pub(crate) identity: HostIdentity,
     pub(crate) wait: Wait,
+    pub(crate) suspension: SuspensionFollower,
     pub(crate) client: Client,
     pub(crate) peers: Option<Arc<TlsPeers>>,
 }
@@ -40,6 +44,7 @@ impl Confirmer {
     pub(crate) async fn run(self, mut view: watch::Receiver<View>) {
         let mut tasks = JoinSet::new();
         let mut called = BTreeSet::new();
+        let silent = watch::Sender::new(BTreeSet::new());
         tasks.spawn(self.clone().call_agents());
         let mut logged = WaitStatus::NotShared;
         loop {
@@ -49,7 +54,11 @@ impl Confirmer {
             }
             // Amendments add endpoints to the shared client.
             for endpoint in self.client.endpoints().filter(|one| called.insert(one.id)) {
-                tasks.spawn(self.clone().call_coordinator(endpoint.id));
+                tasks.spawn(self.clone().call_coordinator(
+                    endpoint.id,
+                    view.clone(),
+                    silent.clone(),
+                ));
             }
             let status = self.wait.status();
             if status != logged {
@@ -74,20 +83,46 @@ impl Confirmer {
         if self.is_waiting() { WAITING } else { IDLE }
     }
 
-    async fn call_coordinator(self, id: u64) {
+    /// Keeps calling coordinator `id`. `silent` holds those whose last call failed.
+    async fn call_coordinator(
+        self,
+        id: u64,
+        view: watch::Receiver<View>,
+        silent: watch::Sender<BTreeSet<u64>>,
+    ) {
         let client = self.client.clone().with_deadline(ANSWER_WITHIN);
+        let mut logged = None;
         loop {
             let charter = self.wait.charter();
-            let is_shared = charter.host_of(&self.name).is_some();
+            let host = charter.host_of(&self.name);
+            let mut is_suspended = false;
             let key =
                 charter.coordinator.iter().find(|key| charter.node_id(key.name()) == Some(id));
-            if let Some(key) = key.filter(|_| is_shared) {
+            if let Some(key) = key.filter(|_| host.is_some()) {
                 let reply = client.exchange_confirmations(id, self.wait.report()).await.ok();
+                silent.send_if_modified(|it| {
+                    if reply.is_some() { it.remove(&id) } else { it.insert(id) }
+                });
+                is_suspended = reply.as_ref().is_some_and(|it| {
+                    it.status() == HostStatus::Suspended
+                        || self.wait.status() == WaitStatus::Suspended
+                });
                 if let Some(answer) = reply.and_then(|it| self.wait.take_reply(key.name(), &it)) {
                     let _retried = client.exchange_confirmations(id, answer).await;
                 }
             }
-            sleep(self.pause()).await;
+            if is_suspended && host == Some(id) {
+                let followed =
+                    self.suspension.follow(&client, id, Arc::clone(&charter), &view).await;
+                let failure = followed.err().map(|why| why.to_string());
+                if let Some(why) = failure.as_ref().filter(|_| failure != logged) {
+                    tracing::warn!(%why, "cannot follow the suspension of this host");
+                }
+                logged = failure;
+            }
+            let lost = charter.node_ids().filter(|it| silent.borrow().contains(it)).count();
+            let is_recovering = is_suspended || lost * 2 >= charter.coordinator.len();
+            sleep(if is_recovering && host == Some(id) { RECOVERING } else { self.pause() }).await;
         }
     }
 

@@ -19,6 +19,7 @@ mod recall;
 mod roster;
 mod server;
 mod statements;
+mod suspension;
 mod wire;
 
 pub use quorate_proto::uptime::Uptime;
@@ -33,4 +34,5 @@ pub use self::recall::{Recalled, recall};
 pub use self::roster::report_roster;
 pub(crate) use self::server::Server;
 pub use self::statements::Statements;
+pub(crate) use self::suspension::SuspensionFollower;
 pub use self::wire::{StatementReply, StatementRequest};

@@ -52,6 +52,8 @@ pub mod failpoint;
 mod gate_wait;
 pub mod head;
 pub mod history;
+#[doc(hidden)]
+pub mod host_order;
 pub mod host_permit;
 pub mod id;
 pub mod incarnation;

@@ -14,6 +14,7 @@ mod evidence;
 mod exclude;
 mod executors;
 mod hosts;
+mod mailbox;
 mod methods;
 mod nodes;
 mod notifications;
@@ -38,6 +39,8 @@ pub use channel::{
 pub use check_ins::CheckIns;
 pub use directory::Directory;
 pub use error::{Attempt, Attempts, CallError};
+#[doc(hidden)]
+pub use mailbox::grant_topic;
 pub use methods::{Answer, request_id};
 pub use nodes::ADDED_MAX;
 pub use watch::{DecisionWatch, LogWatch, ProposalWatch, Watch, Watched};

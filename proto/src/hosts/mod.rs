@@ -5,6 +5,7 @@
 //! its incarnation. The survivor never does: `recover` has suspended or retired it in its
 //! [`HostFile`]. Coordinators, agents and gates share this code and differ only in transport.
 
+mod order;
 mod record;
 mod status;
 mod wait;

@@ -69,6 +69,25 @@ impl HostRecord {
         self.state == HostState::Suspended && self.origin.incarnation >= origin.incarnation
     }
 
+    /// Returns the nonce of the suspension, while it lasts.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn open_suspension(&self) -> Option<Nonce> {
+        self.suspension.filter(|_| self.state == HostState::Suspended)
+    }
+
+    /// Returns the record that suspends `origin` after `before`.
+    pub(super) fn suspended(
+        before: Option<Self>,
+        origin: &Origin,
+        nonce: Nonce,
+    ) -> io::Result<Self> {
+        refuse_retired(before.as_ref(), origin)?;
+        let incarnation = before.and_then(|record| record.incarnation);
+        let (origin, state) = (origin.clone(), HostState::Suspended);
+        Ok(Self { origin, state, suspension: Some(nonce), incarnation })
+    }
+
     fn to_bytes(&self) -> Vec<u8> {
         let mut writer = TextWriter::start(FIRST_LINE);
         let suspension = self.suspension.map_or_else(|| "-".to_owned(), |it| it.to_string());
@@ -142,12 +161,7 @@ impl HostFile {
     /// # Errors
     /// `origin` is retired, or the file cannot be read or written.
     pub fn suspend(&self, origin: &Origin, suspension: Nonce) -> io::Result<()> {
-        self.update(|before| {
-            refuse_retired(before.as_ref(), origin)?;
-            let incarnation = before.and_then(|record| record.incarnation);
-            let (origin, state) = (origin.clone(), HostState::Suspended);
-            Ok(Some(HostRecord { origin, state, suspension: Some(suspension), incarnation }))
-        })
+        self.update(|before| HostRecord::suspended(before, origin, suspension).map(Some))
     }
 
     /// Ends the suspension of `origin`, if there is one. For running processes this is a break.
@@ -194,7 +208,7 @@ impl HostFile {
 
     /// Writes the record that `change` returns, if any. The lock `host.lock` keeps an abort from
     /// overwriting a retirement.
-    fn update(
+    pub(super) fn update(
         &self,
         change: impl FnOnce(Option<HostRecord>) -> io::Result<Option<HostRecord>>,
     ) -> io::Result<()> {

@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use quorate_attest::charter::{Charter, Version};
+use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{KeyName, Nonce, Origin};
-use quorate_attest::incarnation::Release;
+use quorate_attest::incarnation::{Abort, Release};
+use quorate_attest::log_time::CosignTime;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
 use quorate_node::vote::Guard;
@@ -28,7 +30,7 @@ type ReturnScenario = fn(&mut Hosts<'_>);
 
 pub(super) fn play(chance: Seed) -> Vec<String> {
     let mut replicas = Replicas::found(chance, |_| {});
-    let plots: [(&str, ReturnScenario); 6] = [
+    let plots: [(&str, ReturnScenario); 7] = [
         ("they boot without a route", |hosts| {
             hosts.recover();
             hosts.boot_old();
@@ -36,6 +38,15 @@ pub(super) fn play(chance: Seed) -> Vec<String> {
         ("they boot and reach the survivor before it applies", |hosts| {
             hosts.collect();
             let incarnation = hosts.sign();
+            hosts.boot_old();
+            hosts.exchange(&[0, 1, 2]);
+            hosts.apply(&incarnation);
+        }),
+        ("an earlier order and its abort reach the survivor again", |hosts| {
+            hosts.order(2);
+            let incarnation = hosts.sign();
+            hosts.order(1);
+            hosts.abort(1);
             hosts.boot_old();
             hosts.exchange(&[0, 1, 2]);
             hosts.apply(&incarnation);
@@ -157,6 +168,26 @@ impl<'a> Hosts<'a> {
     fn collect(&self) {
         let file = HostFile::new(self.folders[0].path());
         file.suspend(&self.charter.origin, Nonce::from_bytes([1; 16])).expect("a file");
+    }
+
+    /// Passes the survivor an operator's order to suspend under this nonce.
+    fn order(&self, nonce: u8) {
+        let (origin, nonce) = (self.charter.origin.clone(), Nonce::from_bytes([nonce; 16]));
+        let order = HostOrder { origin, coordinator: 1, action: HostAction::Suspend, nonce };
+        let note = self.genesis.signers[OPERATORS[0]].signed(order).to_bytes();
+        HostFile::new(self.folders[0].path())
+            .take_order(&note, &self.charter, 1)
+            .expect("an order");
+    }
+
+    /// Passes it the signed abort of the suspension with this nonce.
+    fn abort(&self, nonce: u8) {
+        let (origin, suspension) = (self.charter.origin.clone(), Nonce::from_bytes([nonce; 16]));
+        let time = CosignTime::new(1).expect("a time");
+        let note = self.genesis.cosigner(1).abort(Abort { origin, suspension }, time).to_bytes();
+        HostFile::new(self.folders[0].path())
+            .take_abort(&note, &self.charter, 1)
+            .expect("an abort");
     }
 
     /// Signs the incarnation with the keys of the first two operators.

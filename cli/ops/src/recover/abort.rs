@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::charter::Charter;
 use quorate_attest::incarnation::{Abort, Release};
 use quorate_attest::signed::Signed;
+use quorate_coordinator::storage::suspension::abort_path;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::hosts::HostState;
 
@@ -17,7 +18,10 @@ use crate::{clock, files};
 /// # Errors
 /// The host was never suspended, or an incarnation was committed for its suspension.
 pub fn abort(config: &Path) -> Result<Signed<Abort>, Failure> {
-    let host = Host::open(config, false)?;
+    abort_on(&Host::open(config, false)?)
+}
+
+pub(super) fn abort_on(host: &Host) -> Result<Signed<Abort>, Failure> {
     host.check_not_committed()?;
     let never = || refused("this host is not suspended");
     let record = host.record()?.ok_or_else(never)?;
@@ -27,7 +31,7 @@ pub fn abort(config: &Path) -> Result<Signed<Abort>, Failure> {
     }
     record.suspension.ok_or_else(never)?;
     host.resume(&record.origin)?;
-    save(&host)?.ok_or_else(never)
+    save(host)?.ok_or_else(never)
 }
 
 /// Signs the abort of the last suspension, if it was aborted, and keeps it in the data directory.
@@ -39,8 +43,8 @@ pub(super) fn save(host: &Host) -> Result<Option<Signed<Abort>>, Failure> {
     };
     let abort = Abort { origin: record.origin, suspension };
     let signed = host.signer.abort(abort, clock::now()?.to_cosign_time());
-    let path = host.config.data_dir.join(format!("abort-{suspension}"));
-    file::replace(&path, &signed.to_bytes(), Replace::DURABLE).map_err(|why| host.failed(why))?;
+    let path = abort_path(&host.config.data_dir, suspension);
+    file::replace(&path, &signed.to_bytes(), Replace::PRIVATE).map_err(|why| host.failed(why))?;
     Ok(Some(signed))
 }
 

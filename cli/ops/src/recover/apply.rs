@@ -2,7 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_attest::operator_statement::IncarnationStatement;
+use quorate_attest::signed::Signed;
 use quorate_coordinator::storage::recovered::{self, Builder};
+use quorate_coordinator::storage::suspension::hears_old_quorum;
+use quorate_coordinator::tasks::suspension::old_quorum_is_back;
 use quorate_proto::shell;
 use serde::Serialize;
 
@@ -36,7 +40,10 @@ pub struct Applied {
 /// # Errors
 /// Signatures are missing, the plan does not name this host's suspension, or the disk failed.
 pub fn apply(plan: &Plan, log: Option<&Path>, config: &Path) -> Result<Applied, Failure> {
-    let host = Host::open(config, false)?;
+    apply_to(&Host::open(config, false)?, plan, log)
+}
+
+pub(super) fn apply_to(host: &Host, plan: &Plan, log: Option<&Path>) -> Result<Applied, Failure> {
     let statement = plan.incarnation();
     let committed = recovered::incarnation(&host.config).map_err(|why| host.failed(why))?;
     let committed = committed.filter(|signed| signed.statement == *statement);
@@ -49,17 +56,23 @@ pub fn apply(plan: &Plan, log: Option<&Path>, config: &Path) -> Result<Applied, 
         repeated: committed.is_some(),
     };
     if committed.is_none() {
-        check(plan, &host)?;
-        commit(plan, &host, log.unwrap_or(&host.collection()))?;
+        check(plan, host)?;
+        commit(plan, host, log.unwrap_or(&host.collection()))?;
     }
+    install(host, committed.as_ref().unwrap_or(plan.signed().0))?;
+    Ok(applied)
+}
+
+/// Moves the store of a committed incarnation into place, and ends the suspension.
+pub(super) fn install(host: &Host, signed: &Signed<IncarnationStatement>) -> Result<(), Failure> {
     recovered::install(&host.config).map_err(|why| {
         host.failed(why).help("correct that, then repeat this command; it continues from here")
     })?;
     // A later suspension belongs to the next recovery.
-    if statement.may_apply(host.config.id, host.suspension()?) {
-        host.retire(committed.as_ref().unwrap_or(plan.signed().0))?;
+    if signed.statement.may_apply(host.config.id, host.suspension()?) {
+        host.retire(signed)?;
     }
-    Ok(applied)
+    Ok(())
 }
 
 /// Checks that the operators signed the plan for this key and this very suspension.
@@ -128,6 +141,10 @@ fn commit(plan: &Plan, host: &Host, log: &Path) -> Result<(), Failure> {
             "no agent's report supports the plan's `roster-known` line for {cluster}"
         ))
         .help("use the unchanged file from `quorate recover plan`"));
+    }
+    // Last, because a long log takes its time.
+    if hears_old_quorum(&host.config.data_dir) {
+        return Err(refused(old_quorum_is_back(host.config.id)));
     }
     // A new key gets this store, and no empty one later.
     quorate_proto::key_file::take_unused(&host.config.cosign_key)?;

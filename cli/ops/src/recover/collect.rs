@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_attest::charter::Charter;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::head::CosignedHead;
-use quorate_attest::id::Origin;
+use quorate_attest::id::{Nonce, Origin};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::CosignTime;
 use quorate_attest::proof::TlogProof;
@@ -84,11 +84,17 @@ pub fn collect(request: &Collect) -> Result<Collection, Failure> {
                 }
                 source => {
                     let other = source.and_then(|(_, log)| log.collection);
-                    from_store(&host, request, (&survivor, &survey), other)?
+                    // The charter in force may put more agents on this host than the configured one.
+                    from_store(&host, (&survivor, &survey), other, |charter| {
+                        suspend(&host, &charter.origin, &find_agents(request, &host, charter)?)
+                    })?
                 }
             }
         }
     };
+    // A coordinator that an order has suspended serves this file, under its own user.
+    let own = File::open(host.collection()).map_err(|why| host.failed(why))?;
+    file::give_to_owner(&own, &host.config.data_dir);
     if let Some(out) = &request.out {
         write_file(out, |out| io::copy(&mut File::open(host.collection())?, out).map(drop))?;
     }
@@ -103,11 +109,12 @@ fn is_ahead(log: &Log, own: &Survey, host: &Host) -> bool {
 }
 
 /// Collects the host's own log. `other` is a further collection, whose reports are added.
-fn from_store(
+/// `suspended` gets the log's last charter, and returns the identity of the suspended host.
+pub(super) fn from_store(
     host: &Host,
-    request: &Collect,
     (survivor, survey): (&Survivor, &Survey),
     other: Option<Collection>,
+    suspended: impl FnOnce(&Charter) -> Result<Collection, Failure>,
 ) -> Result<Collection, Failure> {
     let uncertified = || {
         refused(format!("no known head certifies the {} stored entries", survey.stored)).help(
@@ -134,8 +141,7 @@ fn from_store(
         uncertified: lost.map(|(at, leaf)| LostLeaf::of(*at, leaf)).collect(),
         open_proposals: survey.open_proposals,
         applied: applied.iter().map(|leaf| text(&leaf.to_bytes())).collect(),
-        // The charter in force may put more agents on this host than the configured one.
-        ..suspend(host, &charter.origin, &find_agents(request, host, charter)?)?
+        ..suspended(charter)?
     };
     add_reports(&mut collection, host, Some(survey), other.as_ref());
     write_file(&host.collection(), |out| {
@@ -227,20 +233,28 @@ fn suspend(host: &Host, origin: &Origin, agents: &[AgentConfig]) -> Result<Colle
     let listener = |agent: &AgentConfig| {
         Some((last(agent.name.as_str()).to_owned(), agent.peer_statements.as_ref()?.listen))
     };
+    let suspension = host.suspend(successor.as_ref().unwrap_or(origin), &folders)?;
     Ok(Collection {
         listeners: agents.iter().filter_map(listener).collect(),
-        coordinator: host.config.id,
-        key: host.signer.vkey().to_string(),
-        suspension: host.suspend(successor.as_ref().unwrap_or(origin), &folders)?.to_string(),
-        origin: origin.to_string(),
         agents: agents.iter().map(|agent| agent.name.to_string()).collect(),
         replaced_by: successor.map(|origin| origin.to_string()),
-        ..Collection::default()
+        ..identity(host, origin, suspension)
     })
 }
 
+/// Returns a summary that only names the coordinator and its suspension.
+pub(super) fn identity(host: &Host, origin: &Origin, suspension: Nonce) -> Collection {
+    Collection {
+        coordinator: host.config.id,
+        key: host.signer.vkey().to_string(),
+        suspension: suspension.to_string(),
+        origin: origin.to_string(),
+        ..Collection::default()
+    }
+}
+
 /// Opens the store as soon as the suspended coordinator has closed it.
-fn open(host: &Host) -> Result<Survivor, Failure> {
+pub(super) fn open(host: &Host) -> Result<Survivor, Failure> {
     when_released(host)?.map_err(|why| {
         host.failed(format!("cannot read the store: {why}"))
             .help("collect on another survivor; or move the *.redb files elsewhere, and restore a backup or \

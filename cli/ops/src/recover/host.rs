@@ -10,7 +10,7 @@ use quorate_attest::key::CosignSigner;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
 use quorate_coordinator::Config;
-use quorate_coordinator::storage::recovered;
+use quorate_coordinator::storage::{recovered, suspension::COLLECTION};
 use quorate_proto::file::{self, Replace};
 use quorate_proto::hosts::{HostFile, HostRecord, HostState};
 use quorate_proto::identity::Identity;
@@ -23,8 +23,6 @@ use crate::{files, signing};
 const AGENTS: &str = "recovery.agents";
 /// The empty file that a `recover` command locks.
 const LOCK: &str = "recovery.lock";
-/// The host's own collection.
-const COLLECTION: &str = "recovery.collection";
 
 /// Returns whether `recover collect` has suspended the coordinator with this data directory.
 pub fn is_suspended(data_dir: &Path) -> bool {
@@ -38,17 +36,23 @@ pub(super) struct Host {
     /// The charter of the stored incarnation, possibly of an older epoch.
     pub(super) charter: Charter,
     pub(super) signer: CosignSigner,
+    /// Whether this is the coordinator's own process, which leaves the agents' files to them.
+    is_daemon: bool,
     _lock: File,
 }
 
 impl Host {
     /// Reads the coordinator's configuration and key, and locks its data directory.
     pub(super) fn open(path: &Path, may_create: bool) -> Result<Self, Failure> {
-        let invalid = |error: &dyn std::error::Error| {
-            Failure::local(LocalReason::ConfigInvalid, chain(error))
-                .help("name the surviving coordinator's configuration with `--config FILE`")
-        };
-        let config = Config::load(path).map_err(|error| invalid(&error))?;
+        Self::of(Config::load(path).map_err(|error| invalid(&error))?, may_create)
+    }
+
+    /// Like [`Self::open`], in the coordinator's own process.
+    pub(super) fn of_daemon(config: &Config) -> Result<Self, Failure> {
+        Ok(Self { is_daemon: true, ..Self::of(config.clone(), false)? })
+    }
+
+    fn of(config: Config, may_create: bool) -> Result<Self, Failure> {
         let configured = Signed::new(files::read_charter(&config.charter)?, Vec::new());
         let failed = |why| Failure::file(&config.data_dir, why);
         let charter = recovered::newest_charter(&config, configured).map_err(failed)?.statement;
@@ -69,7 +73,7 @@ impl Host {
             }
             TryLockError::Error(why) => failed(why),
         })?;
-        Ok(Self { config, charter, signer, _lock: lock })
+        Ok(Self { config, charter, signer, is_daemon: false, _lock: lock })
     }
 
     /// Builds the failure for an error in the data directory.
@@ -88,8 +92,7 @@ impl Host {
 
     /// Returns the nonce of the suspension, while it lasts.
     pub(super) fn suspension(&self) -> Result<Option<Nonce>, Failure> {
-        let record = self.record()?.filter(|record| matches!(record.state, HostState::Suspended));
-        Ok(record.and_then(|record| record.suspension))
+        Ok(self.record()?.and_then(|record| record.open_suspension()))
     }
 
     /// Refuses once `recover apply` has committed an incarnation for the present suspension.
@@ -181,11 +184,16 @@ impl Host {
         }
         // Leftovers are harmless: the next suspension replaces both files.
         drop(std::fs::remove_file(self.collection()));
-        drop(std::fs::remove_file(self.config.data_dir.join(AGENTS)));
+        if !self.is_daemon {
+            drop(std::fs::remove_file(self.config.data_dir.join(AGENTS)));
+        }
         Ok(())
     }
 
     fn agents(&self) -> Result<Vec<PathBuf>, Failure> {
+        if self.is_daemon {
+            return Ok(Vec::new());
+        }
         let path = self.config.data_dir.join(AGENTS);
         let read = file::read_optional(&path, file::TEXT_BYTES_MAX);
         let Some(list) = read.map_err(|why| Failure::file(&path, why))? else {
@@ -193,6 +201,11 @@ impl Host {
         };
         serde_json::from_slice(&list).map_err(|why| Failure::file(&path, why))
     }
+}
+
+fn invalid(error: &dyn std::error::Error) -> Failure {
+    Failure::local(LocalReason::ConfigInvalid, chain(error))
+        .help("name the surviving coordinator's configuration with `--config FILE`")
 }
 
 /// Builds the failure for a step that the host's or the plan's state does not allow.

@@ -13,6 +13,8 @@ mod abort;
 mod apply;
 mod collect;
 mod collection;
+#[doc(hidden)]
+pub mod daemon;
 mod declare;
 mod exchange;
 mod forecast;
@@ -21,6 +23,8 @@ mod obstacles;
 mod plan;
 mod plan_file;
 mod redeclare;
+#[doc(hidden)]
+pub mod remote;
 mod report;
 mod roster;
 mod settled;

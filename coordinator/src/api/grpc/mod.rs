@@ -24,6 +24,7 @@ mod incidents;
 mod leaves;
 mod log;
 mod log_watch;
+pub(crate) mod mailbox;
 mod marks;
 mod notifications;
 pub(crate) mod proposals;
@@ -125,7 +126,7 @@ pub struct Context {
     pub peers: BTreeMap<u64, String>,
 }
 
-/// Adds every service of the public port to `routes`.
+/// Adds every service of the public port, except the mailbox, to `routes`.
 pub(crate) fn routes(
     routes: Routes,
     context: &Context,
@@ -174,8 +175,10 @@ pub(crate) fn routes(
         ChartersServer::<Context>::NAME,
         EvidenceServer::<Context>::NAME,
         ExecutorsServer::<Context>::NAME,
+        pb::v1::grants_server::SERVICE_NAME,
         HostsServer::<Context>::NAME,
         LogServer::<Context>::NAME,
+        pb::v1::mailbox_server::SERVICE_NAME,
         MarksServer::<Context>::NAME,
         NotificationsServer::<Context>::NAME,
         ProposalsServer::<Context>::NAME,

@@ -25,7 +25,9 @@ use rustls::{ClientConfig, ConfigBuilder};
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use self::Access::{Agents, AnyCoordinator, AnyOf, Operators, Peers, Read, Validators};
+use self::Access::{
+    Agents, AnyCoordinator, AnyOf, Anyone, Listed, Operators, Peers, Read, Validators,
+};
 use crate::bad_input::messages::{self, RequestInputs};
 use crate::bad_input::peers::peers;
 use crate::bad_input::site::{Delta, Site, WITHIN, refusal};
@@ -45,6 +47,10 @@ enum Access {
     AnyCoordinator,
     /// These roles, in the charter or not: the method takes nothing from a caller that is not.
     AnyOf(&'static [Role]),
+    /// Every caller, even without a certificate.
+    Anyone,
+    /// These roles, if the charter lists the caller.
+    Listed(&'static [Role]),
     /// Operators of the charter.
     Operators,
     /// Agents of the charter, for their own cluster.
@@ -98,6 +104,8 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Executors/RunPreflight", Operators),
     ("quorate.v1.Executors/SubmitInspection", Agents(messages::inspection)),
     ("quorate.v1.Executors/SubmitPreflight", Agents(messages::preflight)),
+    ("quorate.v1.Grants/CopySinks", Listed(&[Role::Coordinator])),
+    ("quorate.v1.Grants/FetchGrant", Anyone),
     ("quorate.v1.Hosts/ExchangeConfirmations", AnyOf(&[Role::Coordinator, Role::Agent])),
     ("quorate.v1.Hosts/InspectHost", Read),
     ("quorate.v1.Hosts/SubmitHostPermit", AnyOf(&[Role::Operator])),
@@ -111,6 +119,13 @@ const TABLE: &[(&str, Access)] = &[
     ("quorate.v1.Log/ListLeaves", Read),
     ("quorate.v1.Log/WatchDecisions", Read),
     ("quorate.v1.Log/WatchLog", Read),
+    ("quorate.v1.Mailbox/ApplyPlan", Operators),
+    ("quorate.v1.Mailbox/FollowSuspension", Listed(&[Role::Agent])),
+    ("quorate.v1.Mailbox/InspectRecovery", Operators),
+    ("quorate.v1.Mailbox/PostLetter", Operators),
+    ("quorate.v1.Mailbox/ReadCollection", Listed(&[Role::Coordinator, Role::Operator])),
+    ("quorate.v1.Mailbox/ReadLetters", Listed(&[Role::Agent, Role::Operator])),
+    ("quorate.v1.Mailbox/SubmitHostOrder", Operators),
     ("quorate.v1.Marks/ExchangeMarks", Read),
     ("quorate.v1.Notifications/DismissDraft", Operators),
     ("quorate.v1.Notifications/InspectSinks", Read),
@@ -185,20 +200,22 @@ impl Caller {
         let has_role = match access {
             Read => self.role != Role::Alertmanager,
             Peers | AnyCoordinator => self.role == Role::Coordinator,
-            AnyOf(roles) => roles.contains(&self.role),
+            Anyone => true,
+            AnyOf(roles) | Listed(roles) => roles.contains(&self.role),
             Operators => self.role == Role::Operator,
             Agents(_) => self.role == Role::Agent,
             Validators(_) => matches!(self.role, Role::Agent | Role::Operator),
         };
         match (access, self.listed) {
             _ if !has_role => Some("ROLE_NOT_ALLOWED"),
-            (Read | AnyCoordinator | AnyOf(_), _) | (_, CharterStatus::Current) => None,
+            (Read | Anyone | AnyCoordinator | AnyOf(_), _) | (_, CharterStatus::Current) => None,
             (Peers, _) => Some("ROLE_NOT_ALLOWED"),
             (_, CharterStatus::Removed) if method.ends_with("/ReissueAction") => {
                 Some("ROLE_NOT_ALLOWED")
             }
             (_, CharterStatus::Removed) => Some("UNKNOWN_VALIDATOR"),
-            // It names no cluster.
+            // These name no cluster.
+            (Listed(_), _) => None,
             _ if method.ends_with("/SubmitInspection") => None,
             _ if method.ends_with("/OpenProposal") => Some("ROLE_NOT_ALLOWED"),
             (_, CharterStatus::OtherCluster) => Some("NOT_YOURS"),
@@ -220,9 +237,8 @@ impl Caller {
             _ if method.ends_with("Quorum/TransferLeader") => {
                 TransferLeaderRequest { to: 99, ..Default::default() }.encode_to_vec()
             }
-            Read | Peers | AnyCoordinator | AnyOf(_) | Operators | Agents(_) | Validators(_) => {
-                Vec::new()
-            }
+            Read | Anyone | Listed(_) | Peers | AnyCoordinator | AnyOf(_) | Operators
+            | Agents(_) | Validators(_) => Vec::new(),
         };
         let is_peers = matches!(access, Peers | AnyCoordinator);
         let channel = if is_peers { &self.peer } else { &self.public };
@@ -309,7 +325,7 @@ async fn every_method_admits_its_roles_and_no_other() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_caller_without_a_role_reaches_only_the_health_service() {
+async fn a_caller_without_a_role_reaches_only_the_public_methods() {
     let mut site = Site::begin().await;
     let before = site.status().await;
     let anonymous = without_certificate(&site);
@@ -322,7 +338,7 @@ async fn a_caller_without_a_role_reaches_only_the_health_service() {
         ("another network", named(&site, &[uri(&site, "other.example/net", "o1")]), not_accepted),
     ];
     for (who, channel, expected) in callers {
-        for method in methods() {
+        for (method, _) in TABLE.iter().filter(|(_, access)| !matches!(access, Anyone)) {
             let what = format!("{who} calls {method}");
             let status = call(channel.clone(), &format!("/{method}"), Vec::new(), None).await;
             expected.check(&what, &status.expect_err(&what));

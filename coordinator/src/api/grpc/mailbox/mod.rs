@@ -1,0 +1,226 @@
+//! The services `Mailbox` and `Grants`. They need neither a quorum nor the store, so a suspended
+//! coordinator serves them too.
+
+mod grants;
+mod host;
+
+use std::{num::NonZeroU32, path::PathBuf, sync::Arc, time::Duration};
+
+use governor::{Quota, RateLimiter};
+use quorate_attest::charter::Charter;
+use quorate_proto::{
+    blocking,
+    error_code::ErrorCode,
+    hosts::Wait,
+    identity::{Identity, Role},
+    pb::v1::{
+        self as pb,
+        grants_server::GrantsServer,
+        mailbox_server::{Mailbox, MailboxServer},
+    },
+    problem::Problem,
+};
+use tokio::sync::Mutex;
+use tonic::{Request, Response, Status, service::Routes};
+
+pub(crate) use self::host::Mode;
+use super::{ANSWER_BYTES_MAX, caller, parse_optional, size_limit::Room};
+use crate::{
+    admission::Limiter,
+    notify::Settings,
+    replica::{authority, error::malformed},
+    runtime::{clock::Clock, config::Config},
+    storage::{
+        letters::{BODY_BYTES_MAX, Letter, Letters, TOPIC_BYTES_MAX},
+        suspension,
+    },
+};
+
+/// The letters, orders and plans that one operator may send in a second.
+pub(crate) const WRITES_PER_SECOND: NonZeroU32 = NonZeroU32::new(5).expect("it is not zero");
+/// The largest request of `Grants`, which anybody can send.
+pub(crate) const GRANTS_BYTES_MAX: usize = 1_024;
+/// The start of the topics that agents may read.
+const FOR_AGENTS: &str = "permit/";
+
+/// The state of both services. Cheap to clone.
+#[derive(Clone)]
+pub(crate) struct MailboxService {
+    id: u64,
+    data_dir: PathBuf,
+    clock: Clock,
+    wait: Wait,
+    notify: Arc<Settings>,
+    mode: Mode,
+    /// Also held while an order is written.
+    letters: Arc<Mutex<Letters>>,
+    writes: Arc<Limiter>,
+}
+
+impl MailboxService {
+    pub(crate) fn new(
+        config: &Config,
+        clock: Clock,
+        wait: Wait,
+        notify: Arc<Settings>,
+        mode: Mode,
+    ) -> Self {
+        let (id, data_dir) = (config.id, config.data_dir.clone());
+        let letters = Arc::new(Mutex::new(Letters::load(&data_dir)));
+        let writes = Arc::new(RateLimiter::hashmap(Quota::per_second(WRITES_PER_SECOND)));
+        Self { id, data_dir, clock, wait, notify, mode, letters, writes }
+    }
+
+    /// Adds both services to `routes`.
+    pub(crate) fn add_to(self, routes: Routes) -> Routes {
+        let grants = GrantsServer::new(self.clone()).max_decoding_message_size(GRANTS_BYTES_MAX);
+        let mailbox = MailboxServer::new(self).max_decoding_message_size(ANSWER_BYTES_MAX);
+        routes.add_service(grants).add_service(mailbox)
+    }
+
+    /// Returns the newest charter on this disk. After a restart without a quorum, none is in force.
+    fn charter(&self) -> Arc<Charter> {
+        if let Mode::Running { handle, .. } = &self.mode
+            && let Some(in_force) = handle.in_force()
+        {
+            self.wait.follow(&in_force.charter);
+        }
+        self.wait.charter()
+    }
+
+    /// Returns the caller, if the charter lists it.
+    fn listed<T>(&self, request: &Request<T>) -> Result<Identity, Status> {
+        let (caller, charter) = (caller(request)?, self.charter());
+        let name = caller.key_name();
+        if charter.coordinator.iter().all(|key| *key.name() != name) {
+            authority::check_name(&charter, &name, None).map_err(|it| Status::from(*it))?;
+        }
+        Ok(caller)
+    }
+
+    /// Like [`Self::listed`], for a call that writes to the disk.
+    fn writer<T>(&self, request: &Request<T>) -> Result<Identity, Status> {
+        let caller = self.listed(request)?;
+        if self.writes.check_key(&caller).is_ok() {
+            return Ok(caller);
+        }
+        let what = format!("{caller} exceeds the mailbox's {WRITES_PER_SECOND} writes a second");
+        let problem = Problem::new(ErrorCode::CallerLimited, what).with("limit", WRITES_PER_SECOND);
+        Err(problem.retry_after(Duration::from_secs(1) / WRITES_PER_SECOND.get()).into())
+    }
+
+    /// Runs work on the data directory off the runtime's threads.
+    async fn on_disk<T: Send + 'static>(
+        &self,
+        work: impl FnOnce() -> std::io::Result<T> + Send + 'static,
+    ) -> Result<T, Status> {
+        blocking::run(work).await.unwrap_or_else(|why| Err(why.into())).map_err(|why| {
+            let (id, folder) = (self.id, self.data_dir.display());
+            Status::internal(format!("coordinator {id} cannot use {folder}: {why}; check its disk"))
+        })
+    }
+}
+
+#[tonic::async_trait]
+#[quorate_macros::cache_send_proofs]
+impl Mailbox for MailboxService {
+    async fn post_letter(
+        &self,
+        request: Request<pb::PostLetterRequest>,
+    ) -> Result<Response<pb::PostLetterResponse>, Status> {
+        let author = self.writer(&request)?.key_name();
+        let pb::PostLetterRequest { topic, body } = request.into_inner();
+        let is_plain = topic.bytes().all(|it| it.is_ascii_alphanumeric() || b"-_./".contains(&it));
+        if !is_plain || !(1..=TOPIC_BYTES_MAX).contains(&topic.len()) {
+            let rule = format!("use 1 to {TOPIC_BYTES_MAX} letters, digits and characters of -_./");
+            return Err(malformed("topic", rule));
+        }
+        if body.len() > BODY_BYTES_MAX {
+            let mib = BODY_BYTES_MAX >> 20;
+            return Err(malformed("body", format!("it has over {mib} MiB; pass it as a file")));
+        }
+        let mut letters = Arc::clone(&self.letters).lock_owned().await;
+        let letter = Letter { topic, author, time: self.clock.now(), body };
+        self.on_disk(move || letters.post(letter)).await?;
+        Ok(Response::new(pb::PostLetterResponse {}))
+    }
+
+    async fn read_letters(
+        &self,
+        request: Request<pb::ReadLettersRequest>,
+    ) -> Result<Response<pb::ReadLettersResponse>, Status> {
+        let readable = if self.listed(&request)?.role() == Role::Agent { FOR_AGENTS } else { "" };
+        let pb::ReadLettersRequest { prefix, page_token } = request.into_inner();
+        let (letters, charter) = (self.letters.lock().await, self.charter());
+        let wanted = letters.current(self.clock.now()).filter(|it| {
+            it.topic.starts_with(&prefix)
+                && it.topic.starts_with(readable)
+                && it.key() >= page_token
+                && charter.operator(&it.author).is_some()
+        });
+        let (mut page, mut room) = (pb::ReadLettersResponse::default(), Room::of_page(usize::MAX));
+        for letter in wanted {
+            let Letter { topic, author, time, body } = letter.clone();
+            let (author, post_time) = (author.to_string(), Some(time.into()));
+            let shown = pb::Letter { topic, author, body, post_time };
+            if !room.take(&shown) {
+                page.next_page_token = letter.key();
+                break;
+            }
+            page.letters.push(shown);
+        }
+        Ok(Response::new(page))
+    }
+
+    async fn inspect_recovery(
+        &self,
+        request: Request<pb::InspectRecoveryRequest>,
+    ) -> Result<Response<pb::InspectRecoveryResponse>, Status> {
+        self.listed(&request)?;
+        let (state, data_dir) = (self.state(), self.data_dir.clone());
+        let aborts = self.on_disk(move || Ok(suspension::aborts(&data_dir))).await?;
+        Ok(Response::new(pb::InspectRecoveryResponse { aborts, ..state }))
+    }
+
+    async fn submit_host_order(
+        &self,
+        request: Request<pb::SubmitHostOrderRequest>,
+    ) -> Result<Response<pb::SubmitHostOrderResponse>, Status> {
+        self.writer(&request)?;
+        self.obey(request.into_inner().order).await?;
+        Ok(Response::new(pb::SubmitHostOrderResponse {}))
+    }
+
+    async fn read_collection(
+        &self,
+        request: Request<pb::ReadCollectionRequest>,
+    ) -> Result<Response<pb::ReadCollectionResponse>, Status> {
+        self.listed(&request)?;
+        let part = self.collection_from(request.into_inner().offset).await?;
+        Ok(Response::new(pb::ReadCollectionResponse { part }))
+    }
+
+    async fn apply_plan(
+        &self,
+        request: Request<pb::ApplyPlanRequest>,
+    ) -> Result<Response<pb::ApplyPlanResponse>, Status> {
+        self.writer(&request)?;
+        self.apply(request.into_inner()).await?;
+        Ok(Response::new(pb::ApplyPlanResponse {}))
+    }
+
+    async fn follow_suspension(
+        &self,
+        request: Request<pb::FollowSuspensionRequest>,
+    ) -> Result<Response<pb::FollowSuspensionResponse>, Status> {
+        let (agent, report) = (self.listed(&request)?.key_name(), request.into_inner());
+        let own = parse_optional("suspension", &report.suspension)?;
+        if let Mode::Suspended(suspension) = &self.mode {
+            suspension.note_agent(agent, report);
+        }
+        Ok(Response::new(pb::FollowSuspensionResponse {
+            order: suspension::order(&self.data_dir).map(|it| it.to_bytes()).unwrap_or_default(),
+            abort: own.and_then(|it| suspension::abort(&self.data_dir, it)).unwrap_or_default(),
+        }))
+    }
+}
