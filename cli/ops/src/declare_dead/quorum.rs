@@ -2,15 +2,19 @@
 
 use std::time::Duration;
 
-use quorate_proto::client::CallError;
+use quorate_proto::client::{Attempt, Attempts, CallError, Endpoint};
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::{Consistency, GetStatusRequest, GetStatusResponse};
+use quorate_proto::pb::v1::{Consistency, GetStatusRequest, GetStatusResponse, RecoveryStage};
+use quorate_proto::{pace, resolve};
+use tokio::task::JoinSet;
 
 use crate::failure::{Failure, FailureKind};
-use crate::session::Session;
+use crate::session::{ACCEPT_WITHIN, Session};
 
 /// The time that each coordinator gets to give its own view.
 const ANSWER_WITHIN: Duration = Duration::from_secs(3);
+/// The seconds without a quorum that no election explains.
+const ALONE_SECONDS: i64 = 5;
 /// The operating system's words for a full disk. A failed call keeps its cause only as text.
 const NO_SPACE: &str = "No space left on device";
 
@@ -31,6 +35,40 @@ impl Quorum {
     /// # Errors
     /// They refuse the caller, or only full disks keep them from a quorum.
     pub async fn ask(session: &Session, is_expected: bool) -> Result<Self, Failure> {
+        tokio::select! {
+            asked = Box::pin(Self::ask_all(session, is_expected)) => asked,
+            Some(lost) = Box::pin(Self::ask_survivors(session)) => Ok(lost),
+        }
+    }
+
+    /// Finds a lost quorum without waiting for the lost hosts, if two sides agree: most coordinators
+    /// accept no connection from here, and each of the others has missed them for some seconds.
+    async fn ask_survivors(session: &Session) -> Option<Self> {
+        let connections: JoinSet<_> = session.client.endpoints().cloned().map(connect).collect();
+        let mut attempts = connections.join_all().await;
+        attempts.sort_by_key(|attempt| attempt.id);
+        let left = Vec::from_iter(attempts.iter().filter(|it| it.answered).map(|it| it.id));
+        if left.is_empty() || 2 * left.len() > attempts.len() {
+            return None;
+        }
+        let mut answers = Vec::new();
+        for id in left {
+            let stage = session.client.inspect_recovery(id).await.ok()?.stage();
+            if matches!(stage, RecoveryStage::Collecting | RecoveryStage::Collected) {
+                continue;
+            }
+            let status = session.client.status_of(id, false).await.ok()?;
+            let age = status.read.as_ref()?.age?;
+            if stage != RecoveryStage::Alone || age.seconds < ALONE_SECONDS {
+                return None;
+            }
+            answers.push(status);
+        }
+        let refusal = Failure::from(CallError::Unreachable { attempts: Attempts(attempts) });
+        Some(Self { answers, refusal: Some(refusal) }).filter(Self::is_minority)
+    }
+
+    async fn ask_all(session: &Session, is_expected: bool) -> Result<Self, Failure> {
         let each = session.client.clone().with_deadline(ANSWER_WITHIN);
         let answers = each.status_everywhere().await;
         Self::check_disks(&answers)?;
@@ -78,10 +116,19 @@ impl Quorum {
     }
 }
 
+/// Finds out whether a coordinator's port accepts a connection.
+async fn connect(Endpoint { id, address }: Endpoint) -> Attempt {
+    let limit = pace::extend(ACCEPT_WITHIN);
+    let (answered, why) = match resolve::timeout(limit, resolve::connect(&address)).await {
+        Ok(Ok(_)) => (true, "it has no quorum".to_owned()),
+        Ok(Err(source)) => (false, format!("cannot connect to {address}: {source}")),
+        Err(_) => (false, format!("{address} did not answer within {} ms", limit.as_millis())),
+    };
+    Attempt { id, address, why, answered }
+}
+
 #[cfg(test)]
 mod tests {
-    use quorate_proto::client::{Attempt, Attempts};
-
     use super::*;
 
     #[test]
