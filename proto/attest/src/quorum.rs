@@ -14,6 +14,7 @@ use crate::declaration::Declaration;
 use crate::id::MemberId;
 use crate::mutant;
 use crate::proposal::Proposal;
+use crate::remediation::Kind;
 use crate::start::StartKind;
 
 /// Returns n − k + 1 + f, the number of refusals that void a decision. Even if f coordinators both

@@ -150,4 +150,5 @@ pub enum Caution {
     HasFailed,
     MaySign,
     LastResort,
+    GuidedRegrowth,
 }

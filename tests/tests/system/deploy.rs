@@ -199,6 +199,7 @@ fn a_joined_host_is_installed_by_one_command_that_goes_on_after_a_refusal() {
     for (name, text) in [
         ("host/agent/agent.toml", agent),
         ("host/coordinator/coordinator.toml", ""),
+        ("host/coordinator/data/store", "empty"),
         ("root/var/lib/quorate/store", ""),
     ] {
         std::fs::create_dir_all(at(name).parent().expect("a folder")).expect("a folder");
@@ -215,6 +216,17 @@ fn a_joined_host_is_installed_by_one_command_that_goes_on_after_a_refusal() {
     assert!(second.status.success(), "{second:?}");
     assert!(at("root/etc/systemd/system/etcd.service.d/quorate-gate.conf").is_file());
     assert!(at("root/etc/quorate/coordinator/coordinator.toml").is_file());
+
+    // This leaves what an interrupted installation would, after which somebody started the daemon.
+    std::fs::rename(at("host/coordinator.installed"), at("host/coordinator.installing"))
+        .expect("the marker");
+    std::fs::remove_file(at("root/etc/quorate/coordinator/data")).expect("the link");
+    std::fs::write(at("root/var/lib/quorate/data/store"), "used").expect("the store");
+    assert!(install().status.success());
+    assert_eq!(
+        std::fs::read(at("root/etc/quorate/coordinator/data/store")).expect("the store"),
+        b"used"
+    );
 }
 
 /// Installs an agent beside an `etcd.service` with these files below `systemd/system`. Returns the

@@ -253,7 +253,13 @@ impl Adapter for ReadmitAdapter {
     ) -> Result<Prepared, PrepareRefused> {
         self.check(action, plan)?;
         if let Some(joiner) = self.joiner_of(action) {
-            return joiner.prepare(action, plan, deadline).await;
+            let mut prepared = joiner.prepare(action, plan, deadline).await?;
+            // An adapter from another crate may not know this parameter.
+            let is_checked = prepared.preconditions.iter().any(|it| it.name == CONTENTS);
+            if action.param(CONTENTS).is_some() && !is_checked {
+                prepared.preconditions.extend(self.conditions(action));
+            }
+            return Ok(prepared);
         }
         let (witness, preconditions) = (self.measure(), self.conditions(action));
         Ok(Prepared { action: action.clone(), plan: plan.clone(), witness, preconditions })

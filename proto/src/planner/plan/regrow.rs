@@ -8,7 +8,7 @@ use super::decisions::{follow, inspect, votes};
 use super::wrong_data::remount;
 use super::{RecoveryPlan, look_again, run_agent, start};
 use crate::planner::member::{Member, ids};
-use crate::planner::reason::{Reason, Situation};
+use crate::planner::reason::{Caution, Reason, Situation};
 use crate::planner::service::Service;
 use crate::planner::state::ClusterState;
 use crate::planner::step::{Operation, PlannedStep, Symptom, When};
@@ -31,6 +31,11 @@ impl ClusterState {
             return None;
         }
         let mut steps = Vec::from_iter(missing.iter().flat_map(|member| self.bring_back(member)));
+        let needs_host = missing.iter().any(|member| member.is_dead() && !member.has_agent());
+        let by_hand = steps.iter_mut().find(|it| matches!(it.operation, Operation::Enrol { .. }));
+        if let Some(step) = by_hand.filter(|_| needs_host && self.takes_writes()) {
+            step.cautions.insert(0, Caution::GuidedRegrowth);
+        }
         steps.extend(idle.iter().flat_map(|member| self.reconnect(member)));
         let members = self.roster().len();
         let situation = Situation::Incomplete { members, missing: ids(&missing), idle: ids(&idle) };

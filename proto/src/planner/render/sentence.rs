@@ -151,6 +151,11 @@ fn caution(renderer: &Renderer, caution: &Caution, reason: &Reason, name: &str) 
             "{survivor} can be the survivor instead of {former}. Every write since it was \
              declared dead is then lost. {KEEP}\n"
         ),
+        Caution::GuidedRegrowth => format!(
+            "To grow back, run `{}`. It prints one command for each new host and one for each \
+             approving operator, and no file is copied. The following steps do the same by hand.\n",
+            quorate("declare-dead").argument(&renderer.cluster)
+        ),
         Caution::LastResort => "Go on only if the steps above do not help.\n".to_owned(),
         Caution::HasFailed => format!("Or repair {name}, and try it again. "),
         Caution::MaySign => {

@@ -78,6 +78,7 @@ impl Caution {
             Self::MayNeedBackup => "may-need-backup",
             Self::SecondChoice { .. } => "second-choice",
             Self::HasFailed => "has-failed",
+            Self::GuidedRegrowth => "guided-regrowth",
             Self::LastResort => "last-resort",
             Self::MaySign => "may-sign",
         }

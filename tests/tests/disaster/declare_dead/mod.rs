@@ -113,6 +113,16 @@ fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
 }
 
 #[test]
+#[ignore = "three minutes; needs etcd, etcdctl and jq"]
+fn new_hosts_join_with_one_command_each_and_page_like_the_old_ones() {
+    manual::run_script(
+        &["disaster/recover/shared/hosts", "disaster/declare_dead/regrow"],
+        "",
+        "15m",
+    );
+}
+
+#[test]
 #[ignore = "three minutes; needs etcd, etcdctl, jq and script"]
 fn prompts_lead_from_lost_shared_hosts_to_three_members_in_one_terminal() {
     let scripts = ["disaster/recover/shared/hosts", "disaster/declare_dead/terminal"];

@@ -1,0 +1,130 @@
+# shellcheck shell=bash
+# Two of three shared hosts are lost, and the deployment grows back without a copied file. Each machine
+# is a directory with only its own keys. Only ben has the TLS authority's key, and chen is away.
+
+on_machine() {
+    local setting=--unset=QUORATE_CONFIG
+    [ ! -f "$1/config.toml" ] || setting=QUORATE_CONFIG=config.toml
+    env -C "$1" "$setting" "${@:2}"
+}
+
+# Starts a command on the machine $1, whose screen is $1.log. `finish` waits for its success.
+begin() {
+    : > "$1.log"
+    (set +x && on_machine "$@" >> "$1.log" 2>&1) &
+    PIDS[$1]=$!
+}
+
+finish() {
+    local machine
+    for machine; do
+        wait "${PIDS[$machine]}"
+        unset "PIDS[$machine]"
+    done
+}
+
+end_new_hosts() {
+    local file
+    for file in new?/quorate-n?/{*.pid,agent/data/member.pid}; do end_process "$file" KILL || true; done
+}
+trap 'stop_all; end_new_hosts' EXIT
+
+# shellcheck disable=SC2119 # It takes the charter of `init` as it is.
+install_hosts
+(umask 077 && echo "http://$(at 39)/secret" > chat.url)
+for n in 1 2 3; do
+    cat >> "host$n/coordinator/coordinator.toml" << END
+
+[notify.sinks.script]
+type = "exec"
+command = ["/bin/sh", "-c", "cat >> pages"]
+
+[notify.sinks.chat]
+type = "slack"
+url_file = "$PWD/chat.url"
+END
+done
+boot host1 host2 host3
+for n in 1 2 3; do eventually start_member_of "host$n"; done
+write 2 before
+holds_all 1
+for who in ana ben; do
+    mkdir -p "$who/operators"
+    cp -a "prod/operators/$who" "$who/operators"
+    cp prod/charter.leaf "$who"
+    sed "s/^default = .*/default = \"$who\"/" prod/config.toml > "$who/config.toml"
+done
+mv prod/ca.key ben/operators/ben
+find prod -mindepth 1 ! -path prod/charter.leaf -delete
+export QUORATE_CONFIG=$PWD/ana/config.toml
+holds 'any(.notes[]; test("regrowth.*operator needs ca.key"))' doctor
+holds 'any(.notes[]; test("regrowth.*this machine can issue"))' doctor --client-config ben/config.toml
+sleep 5
+
+power_off host2 host3
+rm -r host2 host3
+eventually exits 4 quorate status
+RECOVER=(quorate declare-dead kv --suspend --stays-off 'n2,n3' --confirm=kv --wait=3m)
+begin ana "${RECOVER[@]}"
+eventually grep -q "On ben's machine" ana.log
+begin ben "${RECOVER[@]}"
+finish ana ben
+write 1 after
+cp ana.log printed
+eventually says 'To grow back, run .quorate declare-dead kv' quorate status
+
+# Prints the command for the new host of member number $1, at a new address.
+host_command() {
+    grep -E "^ +quorate declare-dead kv --join n$1=" printed |
+        sed "s/HOST:PORT/$(address $(($1 + 2)))/; s/HOST/$(at $((26 + 2 * $1)))/; s/\$/ --no-install --wait=3m/"
+}
+read -ra JOIN2 < <(host_command 2)
+read -ra JOIN3 < <(host_command 3)
+mkdir new2 new3
+begin new2 "${JOIN2[@]}" --confirm
+# The other host's command stops, and keeps its keys when it is repeated.
+on_machine new3 "${JOIN3[@]}" --no-wait > new3.log
+LINE2=$(eventually grep '^quorate-request:' new2.log)
+LINE3=$(grep '^quorate-request:' new3.log)
+on_machine new3 "${JOIN3[@]}" --no-wait | grep -xF "$LINE3"
+
+GROW=(quorate declare-dead kv --confirm=kv --wait=3m)
+refused 'cut off or changed' on_machine ana "${GROW[@]}" --approve "${LINE2::-9}"
+says 'need an operator who has ca.key' on_machine ana "${GROW[@]}" --approve "$LINE2,$LINE3" --no-wait
+# --confirm does not approve what somebody else has posted.
+exits 6 on_machine ben "${GROW[@]}"
+FINGERPRINTS=$(grep -ohP 'fingerprint is \K\w+' new2.log new3.log | paste -sd ,)
+has "add --approve $FINGERPRINTS"
+says 'needs another signature' on_machine ben "${GROW[@]}" --approve "$FINGERPRINTS" --no-wait
+stop host1/coordinator
+start host1/coordinator/coordinator.toml
+eventually voters 1
+begin ana "${GROW[@]}" --approve "$LINE2,$LINE3"
+begin ben "${GROW[@]}" --approve "$FINGERPRINTS"
+
+read -ra OTHER < <(host_command 3 | sed -E "s/--pin \w+/--pin ${FINGERPRINTS%,*}/")
+refused 'not those of --pin' on_machine new3 "${OTHER[@]}" --confirm
+exits 6 on_machine new3 "${JOIN3[@]}"
+has 'command = .*"etcd".*ben has signed its configuration'
+test ! -e new3/quorate-n3/agent/agent.toml
+begin new3 "${JOIN3[@]}" --confirm
+finish new2 new3 ana ben
+grep 'has no dead member' ana.log
+
+write 5 grown
+for n in 1 4 5; do holds_all "$n"; done
+[ "$(etcd_at 1 member list | grep -c ', started,.*false$')" = 3 ]
+eventually has_two_followers
+audit
+[ "$(grep -c '^param contents empty$' log.txt)" = 2 ]
+cat new2/quorate-n2/*.pid > pids
+says 'This host has joined' on_machine new2 "${JOIN2[@]}"
+cat new2/quorate-n2/*.pid | cmp - pids
+
+quorate notify test script
+for folder in new?/quorate-n?/coordinator; do
+    grep -q quorate.test "$folder/pages"
+    cmp chat.url "$folder/notify.sinks.chat.url_file"
+    cmp {host1/coordinator,"$folder"}/webhook.pem
+done
+echo passed
