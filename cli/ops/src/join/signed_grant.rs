@@ -116,3 +116,63 @@ impl Verified {
         shown
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::files;
+    use crate::join::{RequestLine, sinks};
+
+    fn frozen(name: &str) -> String {
+        let folder =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures/signed-grant-1");
+        files::read_edited(&folder.join(name)).unwrap()
+    }
+
+    #[test]
+    fn the_frozen_grant_verifies_only_as_it_was_signed() {
+        let line: RequestLine = frozen("request.line").parse().unwrap();
+        assert_eq!(line.to_string(), frozen("request.line").trim());
+        let pinned: Digest = frozen("pin").trim().parse().unwrap();
+        let refusal = |pinned: Digest, change: fn(&mut Envelope)| {
+            let mut envelope: Envelope =
+                serde_json::from_str(&frozen("join.signed-grant")).unwrap();
+            change(&mut envelope);
+            verify(&serde_json::to_vec(&envelope).unwrap(), &line.request, pinned)
+                .err()
+                .unwrap_or_default()
+        };
+        assert_eq!(refusal(pinned, |_| ()), "");
+        assert!(refusal(line.ticket, |_| ()).contains("--pin"));
+        assert!(
+            refusal(pinned, |it| it.grant.roles[1].files.clear())
+                .contains("no operator has signed")
+        );
+        let with_new_digest = refusal(pinned, |it| {
+            let before = it.grant.fingerprint().to_string();
+            it.grant.authorities.clear();
+            it.approval = it.approval.replace(&before, &it.grant.fingerprint().to_string());
+        });
+        assert!(with_new_digest.contains("no operator has signed"));
+        let with_one_signer = refusal(pinned, |it| {
+            let end = it.grant.charter.trim_end().rfind('\n').unwrap();
+            it.grant.charter.truncate(end + 1);
+        });
+        assert!(with_one_signer.contains("too few operators"));
+    }
+
+    #[test]
+    fn the_frozen_sinks_are_read_unless_they_would_replace_other_settings_or_files() {
+        let text = frozen("sinks.json");
+        assert_eq!(sinks::commands(&sinks::parse(text.as_bytes()).unwrap()), [r#"["/bin/cat"]"#]);
+        for (old, new) in [
+            ("alertmanager.token", "cosign.pem"),
+            ("alertmanager.token", "notify./../x"),
+            ("\"notify\"", "\"raft\""),
+        ] {
+            assert!(sinks::parse(text.replace(old, new).as_bytes()).is_err(), "{new}");
+        }
+    }
+}

@@ -42,7 +42,7 @@ pub(crate) async fn fetch(
     ))
 }
 
-fn parse(bytes: &[u8]) -> Result<SinksCopy, String> {
+pub(super) fn parse(bytes: &[u8]) -> Result<SinksCopy, String> {
     let is_valid = |copy: &SinksCopy| {
         copy.format == SinksCopy::FORMAT
             && copy
