@@ -21,7 +21,7 @@ const INSTALLED: &str = "installed";
 const FAILS_WITHIN: Duration = Duration::from_secs(3);
 
 /// Returns the installer if systemd runs this host, as sd_booted(3) tells.
-pub(crate) fn installer() -> Result<Option<PathBuf>, Failure> {
+pub(crate) fn installer(directory: &Path) -> Result<Option<PathBuf>, Failure> {
     if !Path::new("/run/systemd/system").exists() {
         return Ok(None);
     }
@@ -32,6 +32,14 @@ pub(crate) fn installer() -> Result<Option<PathBuf>, Failure> {
     };
     if !fs::metadata("/proc/self").is_ok_and(|own| own.uid() == 0) {
         return Err(refused("root", "repeat this command with sudo"));
+    }
+    let absolute =
+        std::path::absolute(directory).map_err(|error| Failure::file(directory, error))?;
+    if ["/etc/quorate", "/var/lib/quorate", "/var/lib/quorate-agent"]
+        .iter()
+        .any(|it| absolute.starts_with(it))
+    {
+        return Err(refused("a directory outside their own", "name another one with --into"));
     }
     let path = env::var_os("PATH").unwrap_or_default();
     let folders = env::split_paths(&path).chain([PathBuf::from("/usr/sbin")]);
@@ -61,12 +69,13 @@ pub(crate) fn install(installer: &Path, directory: &Path) -> Result<(), Failure>
     fs::write(&marker, "").map_err(|error| Failure::file(&marker, error))
 }
 
-/// Removes the folders that were installed. A daemon could sign twice with their empty stores.
+/// Removes the keys and settings that were installed, with which a second daemon could sign twice.
 pub(crate) fn remove_copies(directory: &Path) -> Result<(), Failure> {
-    let folders = ["agent", "coordinator"].map(|role| directory.join(role));
-    folders.iter().filter(|it| it.exists()).try_for_each(|folder| {
-        fs::remove_dir_all(folder).map_err(|error| Failure::file(folder, error))
-    })
+    let folders = ["agent", "coordinator"].map(|role| fs::read_dir(directory.join(role)));
+    let paths = folders.into_iter().flatten().flatten().flatten().map(|entry| entry.path());
+    paths
+        .filter(|path| path.is_file())
+        .try_for_each(|path| fs::remove_file(&path).map_err(|error| Failure::file(&path, error)))
 }
 
 /// Starts each daemon that does not run yet, with `ROLE.log` and `ROLE.pid` beside its folder.

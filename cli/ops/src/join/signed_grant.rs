@@ -25,6 +25,10 @@ pub(crate) fn pin(charter: &Charter) -> Digest {
     for line in &charter.operator {
         writer.line("operator", &line.key);
     }
+    // The charter that a host receives must not choose how many signatures it needs.
+    for line in charter.text().lines().filter_map(|it| it.strip_prefix("class * charter ")) {
+        writer.line("policy", line);
+    }
     Digest::of(writer.finish().as_bytes())
 }
 

@@ -294,6 +294,8 @@ impl Guide<'_> {
             } else if let Some(first) = posted.first() {
                 let is_own = self.own_name().is_some_and(|name| name.as_str() == first.author);
                 self.memory.drafter = (!is_own).then(|| last(&first.author).to_owned());
+            } else if self.memory.drafter.is_some() && self.reporter.waits() && self.is_settling() {
+                return self.reporter.pause().await;
             } else {
                 return self.await_issuer("start-hosts").await;
             }
@@ -302,8 +304,8 @@ impl Guide<'_> {
             self.source(charter).map(|(from, pin)| (from, pin.to_string())).unwrap_or_default();
         let summary = format!(
             "The new hosts of {} are approved. Their commands (--from {from} --pin {pin}) now fetch the \
-             grants and ask before they start; repeat any that has stopped. If a new host is lost, \
-             run its command on another one, and give that request to --approve.",
+             grants and ask before they start; repeat any that has stopped. If a new host keeps \
+             waiting, or you replace it, give its line to --approve again.",
             Vec::from_iter(lines.iter().map(RequestLine::member)).join(", ")
         );
         let again = (!self.reporter.waits())

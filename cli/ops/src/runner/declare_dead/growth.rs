@@ -480,8 +480,9 @@ impl Guide<'_> {
         if !missing.is_empty() {
             why = format!("One approving operator needs {missing}, which this machine lacks.\n");
         }
-        why += "Give the lines that the new hosts print for REQUEST, separated by commas. Once a \
-                second operator has done the same, this brings the members back:";
+        why += "Give the lines that the new hosts print for REQUEST, separated by commas. If only old \
+                hosts return, leave out --approve.\nThis asks for a second operator, and brings the \
+                members back:";
         let line = self.reporter.line().option("--approve", "REQUEST");
         let line = self
             .args

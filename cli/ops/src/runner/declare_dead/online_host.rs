@@ -34,7 +34,8 @@ impl NewHost<'_> {
         if launch::is_installed(directory) {
             return self.installed(reporter);
         }
-        let installer = if self.args.growth.no_install { None } else { launch::installer()? };
+        let installer =
+            if self.args.growth.no_install { None } else { launch::installer(directory)? };
         let path = directory.join("join.request");
         new_host::request(self.agent, self.args, directory, &path)?;
         let ticket = fetch::ticket(directory)?;
