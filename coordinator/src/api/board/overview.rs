@@ -321,7 +321,15 @@ impl Members {
         let card = frame.verdicts.iter().find(|it| it.cluster == cluster.name);
         let tile = |member: &pb::MemberStatus| {
             let is_missing = card.is_some_and(|it| it.verdict.missing.contains(&member.member));
-            Tile::new(member, &pb::MemberReading::of(member, read), is_missing, frame, is_detailed)
+            let reading = pb::MemberReading::of(member, read);
+            let mut tile = Tile::new(member, &reading, is_missing, frame, is_detailed);
+            // Without a quorum every member is out of service, including the one to recover from.
+            let is_lost = card.is_some_and(|it| it.verdict.cause == "quorum-lost");
+            let is_counted = member.tombstoned_by.is_empty() && !member.removed && !reading.retired;
+            if is_lost && is_counted && is_running(member, &reading) {
+                tile.state = Chip::new(Tone::Busy, "survives");
+            }
+            tile
         };
         let mut tiles: Vec<_> = cluster.members.iter().map(tile).collect();
         let alarms = read.into_iter().flat_map(|it| &it.alarms).map(|alarm| {
@@ -345,6 +353,12 @@ impl Members {
     }
 }
 
+fn is_running(member: &pb::MemberStatus, reading: &pb::MemberReading) -> bool {
+    reading.current
+        && reading.source() == pb::ReadingSource::Running
+        && member.agent_state() == AgentState::Live
+}
+
 impl Tile {
     fn new(
         member: &pb::MemberStatus,
@@ -355,9 +369,6 @@ impl Tile {
     ) -> Self {
         // A released coordinator sends only the state that the rules see.
         let is_known = member.health() != MemberState::Unspecified;
-        let is_running = reading.current
-            && reading.source() == pb::ReadingSource::Running
-            && member.agent_state() == AgentState::Live;
         let state = match if is_known { member.health() } else { member.state() } {
             _ if member.removed => Chip::new(Tone::Quiet, "removed"),
             _ if reading.retired && member.tombstoned_by.is_empty() => {
@@ -368,7 +379,7 @@ impl Tile {
             {
                 Chip::new(Tone::Bad, "unreachable")
             }
-            MemberState::Down if is_missing && is_running => {
+            MemberState::Down if is_missing && is_running(member, reading) => {
                 Chip::new(Tone::Warn, "out of service")
             }
             // A member can answer without doing its part, and no observation arrives without a quorum.
