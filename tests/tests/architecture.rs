@@ -51,10 +51,10 @@ const LAYERS: &[(&str, &str)] = &[
          deployment instructions etcd leader members texts decisions failover growth idle overload \
          recover steady votes board fleet results all summary",
     ),
-    ("cli/src", "exit failpoint output view args confirm env service demo lab trial command"),
+    ("cli/src", "exit failpoint output view args env confirm service demo lab trial command"),
     (
         "cli/ops/src",
-        "failure names clock files tls session signing permit amendment audit settle evidence checklist \
+        "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
          deployment join proposal recovery draft recover declare_dead hosts upgrade backup doctor \
          runner",
     ),

@@ -5,7 +5,7 @@
 //! commands take a console.
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
-//! [`session`], [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
+//! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
 //! [`recovery`], [`doctor`], [`recover`], [`declare_dead`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
 pub mod amendment;
@@ -22,6 +22,8 @@ pub mod failure;
 pub mod files;
 pub mod hosts;
 pub mod join;
+#[doc(hidden)]
+pub mod mailbox;
 pub mod names;
 pub mod permit;
 pub mod proposal;

@@ -1,12 +1,12 @@
 //! Emergency permits: two operators let one member start without a fresh head. Works offline.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
-use quorate_attest::id::KeyName;
+use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::offline_start::{is_permit, permit_signers};
 use quorate_attest::operator_statement::Override;
@@ -18,6 +18,8 @@ use quorate_node::offline::PermitFiles;
 
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
+use crate::mailbox::gather;
+use crate::session::{Options, Session};
 
 /// The time a waiting gate has to take a permit: two rounds with peers that do not answer.
 const TAKEN_WITHIN: Duration = Duration::from_secs(20);
@@ -44,10 +46,58 @@ fn history_in(path: &Path, charter: &Signed<Charter>) -> Result<History, Failure
 /// Joins and verifies the operators' notes, and passes them to the gate that waits on this host.
 /// Returns the signers once the gate has taken the permit.
 pub fn apply(config: &Config, notes: &[PathBuf]) -> Result<BTreeSet<KeyName>, Failure> {
-    let permit = join(notes)?;
+    offer(config, join(notes)?)
+}
+
+/// Returns the topic of the letters that hold permits for `member`.
+#[doc(hidden)]
+pub fn topic(cluster: &ClusterId, member: &MemberId) -> String {
+    format!("permit/{cluster}/{member}/")
+}
+
+/// Like [`apply`], with the newest permit that operators have left in the coordinators' mailboxes.
+#[doc(hidden)]
+pub async fn apply_shared(
+    config: &Config,
+    timeout: Duration,
+) -> Result<BTreeSet<KeyName>, Failure> {
+    let mut endpoints =
+        BTreeMap::from_iter(config.endpoints.iter().map(|it| (it.id, it.address.clone())));
+    let joined = own_history(config)?.charter().coordinator_addresses();
+    endpoints.extend(joined.into_iter().map(|(id, address)| (id, address.client)));
+    let mut options = Options::new(timeout);
+    options.endpoints = endpoints.iter().map(|(id, address)| format!("{id}={address}")).collect();
+    options.identity = Some(quorate_proto::file::parent(&config.tls.certificate).to_owned());
+    let client = Session::open(&options)?.client;
+    let read = |id| {
+        let (client, topic) = (client.clone(), topic(&config.cluster, &config.member));
+        async move { client.read_letters(id, &topic).await }
+    };
+    let mut letters =
+        Vec::from_iter(gather(endpoints.into_keys(), read).await.into_values().flatten());
+    letters.sort_by_key(|letter| crate::clock::timestamp_ms(letter.post_time.as_ref()));
+    let notes = letters.iter().rev().filter_map(|it| Signed::<Override>::parse(&it.body).ok());
+    let notes = Vec::from_iter(notes.filter(|note| is_permit(&note.statement)));
+    let newest = notes.first().map(|note| note.statement.clone()).ok_or_else(|| {
+        Failure::usage(format!("no coordinator that answers holds a permit for {}", config.member))
+            .help(
+                "two operators run `quorate permit sign` with --share; or name their notes' files",
+            )
+    })?;
+    let lines = notes.into_iter().filter(|note| note.statement == newest).flat_map(|it| it.lines);
+    let lines = BTreeMap::from_iter(lines.map(|line| (line.name.clone(), line)));
+    offer(config, Signed::new(newest, lines.into_values().collect()))
+}
+
+/// Returns the log that this host's agent has verified.
+fn own_history(config: &Config) -> Result<History, Failure> {
     let pinned = Signed::<Charter>::parse(&files::read_note(&config.charter)?)
         .map_err(|why| Failure::local(LocalReason::ConfigInvalid, chain(&why)))?;
-    let history = history_in(&GateState::path(&config.data_dir), &pinned)?;
+    history_in(&GateState::path(&config.data_dir), &pinned)
+}
+
+fn offer(config: &Config, permit: Signed<Override>) -> Result<BTreeSet<KeyName>, Failure> {
+    let history = own_history(config)?;
     let operators = permit_signers(&permit, history.charter()).map_err(|why| {
         Failure::unverified(format!("the permit is refused: {why}")).help(
             "two operators of the charter each run the `quorate permit sign` that the gate printed",

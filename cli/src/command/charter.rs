@@ -2,6 +2,7 @@
 
 pub(super) mod edit;
 pub(super) mod review;
+mod shared;
 
 use std::path::{Path, PathBuf};
 
@@ -71,6 +72,14 @@ Examples:
   quorate charter sign --key ana.pem next.charter > ana.note
   quorate charter sign --key ben.pem ana.note > both.note")]
     Sign(SignArgs),
+    /// Show an amendment that another operator has shared, sign it, and submit it or pass it on
+    #[command(after_help = "\
+Examples:
+  quorate charter approve sha256:5f0e0d0c0b0a090807060504030201005f0e0d0c0b0a09080706050403020100
+  quorate charter approve sha256:5f0e0d0c0b0a090807060504030201005f0e0d0c0b0a09080706050403020100 --confirm=example.org/prod
+
+The first signer's command prints this line if it has --share.")]
+    Approve(shared::ApproveArgs),
     /// Submit the signed charter of the next epoch; this ends all open proposals
     #[command(after_help = "\
 Examples:
@@ -143,6 +152,9 @@ pub(crate) struct SignArgs {
     /// The key to sign with
     #[arg(long, value_name = "FILE")]
     key: PathBuf,
+    /// Leave the note with the coordinators for `charter approve`, instead of printing it
+    #[arg(long)]
+    share: bool,
     #[command(flatten)]
     comparison: Comparison,
 }
@@ -196,6 +208,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Set(args) => edit::set(&args, env).await,
         Verb::Diff(args) => review::diff(&args, env).await,
         Verb::Sign(args) => sign(&args, env).await,
+        Verb::Approve(args) => Box::pin(shared::approve(&args, env)).await,
         Verb::Amend(args) => amend(args, env).await,
         Verb::ResetTime(args) => reset_time(args, env).await,
     }
@@ -363,7 +376,11 @@ async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
     let mut lines = read.lines;
     let own = signer.try_sign(read.statement)?;
     lines.extend(own.lines);
-    env.printer.raw(&Signed::new(own.statement, lines).to_bytes())?;
+    let signed = Signed::new(own.statement, lines);
+    if args.share {
+        return shared::post(&signed, env).await;
+    }
+    env.printer.raw(&signed.to_bytes())?;
     Ok(Exit::Ok)
 }
 

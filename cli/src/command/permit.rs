@@ -17,13 +17,14 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Allowed, Closed, Gate, Means, Refusal};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::mailbox::Mailboxes;
 use quorate_ops::permit;
 use quorate_ops::runner::console::Console as _;
 use quorate_ops::signing::Signer;
 use quorate_proto::shell;
 use serde::Serialize;
 
-use crate::env::Env;
+use crate::env::{Env, block_on};
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
 use crate::service;
@@ -91,6 +92,9 @@ pub(crate) struct SignArgs {
     /// The key to sign with [default: key.pem of the identity]
     #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
+    /// Leave the note with the coordinators that answer, instead of printing it
+    #[arg(long)]
+    share: bool,
     /// Another agent's gate.state, to show the guard that a declaration ended undecided
     #[arg(long, value_name = "FILE")]
     state: Option<PathBuf>,
@@ -105,8 +109,8 @@ pub(crate) struct ApplyArgs {
     /// Configuration file of the member's agent
     #[arg(long, value_name = "FILE", default_value = AGENT_CONFIG)]
     config: PathBuf,
-    /// The notes from `permit sign`, by two operators
-    #[arg(required = true, value_name = "NOTE")]
+    /// The notes from `permit sign`, by two operators [default: those signed with --share]
+    #[arg(value_name = "NOTE")]
     notes: Vec<PathBuf>,
 }
 
@@ -127,7 +131,7 @@ impl View for AppliedPermit {
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Sign(args) => sign(*args, env),
-        Verb::Apply(args) => apply(&args, env),
+        Verb::Apply(args) => block_on(Box::pin(apply(&args, env))),
     }
 }
 
@@ -155,14 +159,27 @@ fn sign(args: SignArgs, env: &Env) -> CommandResult {
         request.member,
         request.cluster
     ));
+    if args.share {
+        return block_on(Box::pin(async {
+            let topic = permit::topic(&request.cluster, &request.member);
+            Mailboxes::find(&env.session()?).await.post(&topic, &permit.to_bytes()).await?;
+            env.printer
+                .say("Once two operators have signed, run `quorate permit apply` on its host.");
+            Ok(Exit::Ok)
+        }));
+    }
     env.printer.raw(&permit.to_bytes())?;
     Ok(Exit::Ok)
 }
 
-fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
+async fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
     let config =
         Config::load(&args.config).map_err(|error| service::refused(&args.config, &error))?;
-    let operators = permit::apply(&config, &args.notes)?;
+    let operators = if args.notes.is_empty() {
+        permit::apply_shared(&config, env.options().timeout).await?
+    } else {
+        permit::apply(&config, &args.notes)?
+    };
     let operators = operators.iter().map(ToString::to_string).collect();
     env.printer.print(&AppliedPermit { member: config.member.to_string(), operators })?;
     Ok(Exit::Ok)
@@ -181,6 +198,7 @@ pub(super) fn request(
     env.printer.say_lines(format!(
         "gate: {} waits{} for the coordinators, for peer statements or for a permit.\n\
          Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
+         If any coordinator answers, they can add --share instead, and you leave out the files.\n\
          Then, on this host:\n  {} {PERMIT_REQUEST_END}",
         config.member,
         limit.map(|limit| format!(" up to {} s", limit.as_secs())).unwrap_or_default(),

@@ -4,12 +4,14 @@ use std::path::PathBuf;
 
 use clap::Args;
 use quorate_attest::charter::Charter;
+use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_ops::amendment::{self, Setting};
 use quorate_ops::failure::Failure;
 use serde::Serialize;
 
 use super::review::{self, ReviewedResult};
+use super::shared::sign_and_pass_on;
 use super::{Submission, base, signed_by, submit};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -42,6 +44,9 @@ pub(crate) struct DraftArgs {
     /// Sign with this operator's key and submit; repeat it for each operator
     #[arg(long = "key", value_name = "FILE")]
     keys: Vec<PathBuf>,
+    /// Sign with your own key, and leave the amendment with the coordinators for `charter approve`
+    #[arg(long)]
+    share: bool,
     #[command(flatten)]
     submission: Submission,
 }
@@ -107,6 +112,10 @@ impl DraftArgs {
     ) -> CommandResult {
         let old = base(self.file.as_deref(), env).await?;
         let draft = change(&old)?;
+        if self.share {
+            let next = Signed::new(draft, Vec::new());
+            return Box::pin(sign_and_pass_on(&old, next, &self.keys, &self.submission, env)).await;
+        }
         if !self.keys.is_empty() {
             return submit(&signed_by(draft, &self.keys)?, &self.submission, None, env).await;
         }
@@ -115,7 +124,7 @@ impl DraftArgs {
         env.printer.print(&ReviewedResult { result: Draft { text: draft.text() }, review })?;
         env.printer.explain(
         "This draft is not in force. Save it, have operators run `quorate charter sign`, then run \
-         `quorate charter amend`.",
+         `quorate charter amend`. With --share, nobody has to copy a file.",
     );
         Ok(Exit::Ok)
     }

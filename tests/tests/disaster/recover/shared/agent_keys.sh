@@ -31,8 +31,8 @@ gate host3 --wait-for-permit 2m > gate.out 2>&1 &
 waiting=$!
 eventually grep -q 'quorate permit sign' gate.out
 read -ra sign < <(grep -m 1 'quorate permit sign' gate.out)
-for operator in ana ben; do "${sign[@]}" --context "$operator" > "$operator.permit"; done
-quorate permit apply --config host3/agent/agent.toml ana.permit ben.permit
+for operator in ana ben; do "${sign[@]}" --context "$operator" --share; done
+quorate permit apply --config host3/agent/agent.toml
 wait "$waiting"
 holds_all 3
 audit
