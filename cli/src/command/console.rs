@@ -54,7 +54,9 @@ impl Console for Env {
         match aside {
             Aside::Preflight(preflight) => view::draw_preflight(&mut paper, preflight),
             Aside::Cost(cost) => view::draw_cost(&mut paper, cost),
-            Aside::Step(step) => step.draw(&mut paper),
+            Aside::Screen { heading, facts } => {
+                view::guided::draw_screen(&mut paper, heading, facts)
+            }
             Aside::Amendment { old, new } => return charter::explain(old, new, self),
             Aside::Declaration { summary, steps, survivor, why } => {
                 summary.iter().for_each(|line| paper.line(line));

@@ -43,10 +43,10 @@ Examples:
 
 If the lost hosts can come back soon, start them instead: nothing is lost.
 
-Each run does what is due on this machine, and prints who runs what next and which file to copy. It
-is safe to interrupt and to repeat. If the coordinators have lost their quorum too, it recovers them
-first. Once the cluster serves, it joins new hosts and rejoins their members. Its files are in the
-current directory, and hold no secret.
+Two operators each run it once, on their own machines. It shows one screen, asks, and follows the
+recovery until the cluster takes writes. It is safe to interrupt and to repeat. If the coordinators
+have lost their quorum too, the surviving one passes the plan between the operators. Without a
+network path to it, run this there with --config, and copy the files that it names.
 
 A host that a fence device reports as off needs no attestation; this command powers nothing off. For
 any other, the survivor waits until an old permission to start has expired (64 s by default), unless
@@ -78,6 +78,9 @@ pub(crate) struct Args {
     /// still followed
     #[arg(long)]
     no_wait: bool,
+    /// Also show Quorate's own bookkeeping, and every check of the preflight
+    #[arg(long)]
+    details: bool,
     /// The reason of the declaration, which becomes part of the log
     #[arg(long, value_name = "SENTENCE", default_value = "quorum lost")]
     reason: String,
@@ -99,7 +102,10 @@ pub(crate) struct Args {
     /// On a surviving coordinator's host: its configuration
     #[arg(long, value_name = "FILE", help_heading = "Lost coordinators")]
     config: Option<PathBuf>,
-    /// Suspend that host without a prompt; --confirm does not imply it
+    /// Make a plan of your own, instead of going on with the one that the survivor holds
+    #[arg(long, help_heading = "Lost coordinators")]
+    new_plan: bool,
+    /// Suspend the surviving hosts without a prompt; --confirm does not imply it
     #[arg(long, help_heading = "Lost coordinators")]
     suspend: bool,
     /// A file from `recover abort`, one per survivor of a plan that this key signed
@@ -158,6 +164,8 @@ pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
         own_ca: args.own_ca,
         config: args.config.clone(),
         suspend: args.suspend,
+        new_plan: args.new_plan,
+        details: args.details,
         abort: args.abort.clone(),
         survivor_destroyed: args.survivor_destroyed,
         join: args.join.clone(),
@@ -209,6 +217,10 @@ impl Commands for Nested<'_> {
 
     fn attestation(&self, plan: &Plan) -> Vec<String> {
         PlanView::of(plan).attestation()
+    }
+
+    fn concessions(&self, plan: &Plan) -> Vec<String> {
+        PlanView::of(plan).concessions(&plan.powered_off())
     }
 
     fn describe(&self, query: &Query) -> Result<Cluster, Failure> {

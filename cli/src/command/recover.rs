@@ -7,7 +7,7 @@ use quorate_ops::failure::Failure;
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
 use quorate_ops::proposal::former;
 use quorate_ops::recover::{self, Collect, OpenSlot, Plan};
-use quorate_ops::runner::recovery_plan::{Signing, check_unread, question, sign_after, verified};
+use quorate_ops::runner::recovery_plan::{Signing, check_unread, question, verified};
 use quorate_ops::signing::Signer;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::shell;
@@ -269,22 +269,22 @@ fn sign(
     env: &Env,
 ) -> Result<(), Failure> {
     let (key, survivor_destroyed) = (args.key.as_deref(), args.survivor_destroyed);
-    sign_after(plan, &Signing { key, abort: &args.abort, survivor_destroyed }, env, |plan| {
-        let view = PlanView::of(plan);
-        if args.confirmation.confirm.is_none() {
-            let mut paper = env.printer.aside();
-            view.draw(&mut paper);
-            env.printer.explain_page(paper);
-        } else if let Some(listing) = &plan.report().settlement {
-            attest_plan(listing).for_each(|line| env.printer.explain(line));
-        }
-        let network = plan.charter().origin.network.to_string();
-        let question = question(plan, view.attestation(), network);
-        let declared = plan.declarations().iter();
-        let staying = Vec::from_iter(declared.flat_map(|it| former::staying_off(it.proposal())));
-        question.check_staying_off(&staying, stays_off, &args.confirmation.confirm, can_ask())?;
-        question.settle(&args.confirmation.confirm, None, env).map(drop)
-    })
+    let signer = Signing { key, abort: &args.abort, survivor_destroyed }.prepare(plan, env)?;
+    let view = PlanView::of(plan);
+    if args.confirmation.confirm.is_none() {
+        let mut paper = env.printer.aside();
+        view.draw(&mut paper);
+        env.printer.explain_page(paper);
+    } else if let Some(listing) = &plan.report().settlement {
+        attest_plan(listing).for_each(|line| env.printer.explain(line));
+    }
+    let network = plan.charter().origin.network.to_string();
+    let question = question(plan, view.attestation(), network);
+    let declared = plan.declarations().iter();
+    let staying = Vec::from_iter(declared.flat_map(|it| former::staying_off(it.proposal())));
+    question.check_staying_off(&staying, stays_off, &args.confirmation.confirm, can_ask())?;
+    question.settle(&args.confirmation.confirm, None, env)?;
+    signer.sign(plan, env)
 }
 
 /// Writes the plan, and prints it with the next step.

@@ -43,11 +43,6 @@ impl BundleView {
     /// Summarises `bundle`, unless it is invalid under `charter`.
     pub(crate) fn of(bundle: &Bundle, charter: &Charter) -> Option<Self> {
         let (review, proposal) = (bundle.review(charter).ok()?, bundle.proposal());
-        let positions = review.positions.iter().map(|line| MemberPosition {
-            member: line.member.to_string(),
-            position: line.last_known.map(|(position, _)| position),
-            observed: line.last_known.map(|(_, time)| time.into()),
-        });
         let overrides = review.overrides.iter();
         let overrides = overrides
             .map(|(rule, reason)| OverrideView { rule: rule.to_string(), reason: reason.clone() });
@@ -57,7 +52,7 @@ impl BundleView {
             proposer: proposal.proposer.to_string(),
             survivor: review.survivor.to_string(),
             dead: review.dead.iter().map(ToString::to_string).collect(),
-            positions: positions.collect(),
+            positions: review.position_messages(),
             loss: review.loss.to_string(),
             loss_extent: review.extent.map(|extent| extent.to_string()),
             accepted_loss: review.accepted.to_string(),
@@ -90,9 +85,13 @@ impl BundleView {
         let ungated =
             self.params.iter().filter_map(|it| it.strip_prefix("ungated ")?.split(' ').next());
         lines.extend(ungated.map(attest_ungated));
-        let overrides = self.overrides.iter();
-        lines.extend(overrides.map(|it| format!("You override {}: {}.", it.rule, it.reason)));
+        lines.extend(self.overridden());
         lines
+    }
+
+    /// Says which rules a signer overrides, and why.
+    pub(crate) fn overridden(&self) -> impl Iterator<Item = String> {
+        self.overrides.iter().map(|it| format!("You override {}: {}.", it.rule, it.reason))
     }
 }
 

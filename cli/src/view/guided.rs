@@ -2,8 +2,26 @@
 
 use quorate_ops::recovery::start::Part;
 use quorate_ops::runner::report::{Next, Place, Report, StartView};
+use quorate_proto::cost::LOSS_LABEL;
 
-use crate::output::{Paper, View};
+use crate::output::{Paper, Tone, View, wrap};
+
+/// The width of a screen's values, which with their labels fit into 100 columns.
+const VALUE_WIDTH: usize = 80;
+
+/// Draws the facts before an answer, without those that are empty.
+pub(crate) fn draw_screen(paper: &mut Paper, heading: &str, facts: &[(&str, String)]) {
+    let mut rows = Vec::new();
+    for (label, text) in facts.iter().filter(|(_, text)| !text.is_empty()) {
+        let is_grave = ["must be off", LOSS_LABEL, "warning"].contains(label);
+        for (index, line) in wrap(text, VALUE_WIDTH).into_iter().enumerate() {
+            let line = if is_grave { paper.tone(Tone::Warn, line) } else { line };
+            rows.push((if index == 0 { *label } else { "" }, line));
+        }
+    }
+    paper.heading(heading);
+    paper.facts(&rows);
+}
 
 fn place(next: &Next) -> String {
     let place = match (next.on, next.name.as_deref()) {

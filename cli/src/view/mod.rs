@@ -8,7 +8,7 @@ mod charter;
 mod decision;
 pub(crate) mod doctor;
 pub(crate) mod drill;
-mod guided;
+pub(crate) mod guided;
 pub(crate) mod hosts;
 mod incident;
 mod leaf;

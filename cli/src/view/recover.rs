@@ -176,13 +176,40 @@ impl PlanView {
             ),
             "or suspended by `recover collect`. Disconnected or paused is not enough.".to_owned(),
         ];
-        lines.extend(self.wipe_old_hosts.then(|| WIPE.to_owned()));
+        lines.extend(self.side_effects());
+        lines.extend(self.declarations.iter().flat_map(BundleView::attestation));
+        lines
+    }
+
+    fn side_effects(&self) -> Vec<String> {
+        let mut lines = Vec::from_iter(self.wipe_old_hosts.then(|| WIPE.to_owned()));
         lines.extend(self.report.settlement.iter().flat_map(super::settlement::attest_plan));
         lines.extend(self.settles.iter().map(|line| format!("You settle {line}")));
         lines.extend(self.abandons.iter().map(|it| {
             format!("You abandon {}: its executors on the lost hosts act no more.", it.describe())
         }));
-        lines.extend(self.declarations.iter().flat_map(BundleView::attestation));
+        lines
+    }
+
+    /// Returns what a signer gives up or risks besides the declarations and the hosts that are `off`.
+    pub(crate) fn concessions(mut self, off: &[String]) -> Vec<String> {
+        if let Some(listing) = &mut self.report.settlement {
+            listing.unknown.retain(|unknown| !off.contains(&unknown.agent));
+        }
+        let (mut lines, report) = (self.side_effects(), &self.report);
+        lines
+            .extend(self.new_keys.iter().map(|key| format!("You trust the new coordinator {key}")));
+        lines.extend(self.declarations.iter().flat_map(BundleView::overridden));
+        lines.extend(report.lost.iter().map(|leaf| format!("Quorate forgets {}", leaf.summary)));
+        if report.open_proposals > 0 {
+            lines.push(format!("Open proposals that end: {}.", report.open_proposals));
+        }
+        let obstacles = report.obstacles.iter();
+        lines.extend(
+            obstacles
+                .map(|it| format!("{} would wait for {}: {}", it.cluster, it.cause, it.remedy)),
+        );
+        lines.extend(report.warnings.iter().map(|warning| format!("warning: {warning}")));
         lines
     }
 }

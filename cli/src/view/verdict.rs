@@ -4,7 +4,6 @@ use std::cmp::Reverse;
 
 use quorate_attest::reading::Cause::{ColdStart, NoWrites, PrimaryLost, QuorumLost, Stalled};
 use quorate_attest::wording::FirstStep;
-use quorate_ops::files::COORDINATOR_CONFIG;
 use quorate_ops::recovery::{Action, Recovery, Step, in_context};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterVerdict, GetStatusResponse, ServiceState,
@@ -78,15 +77,11 @@ pub(crate) fn draw_without_quorum(
     });
 }
 
-/// Returns the verdict's command for the case that most coordinators are lost too. A declaration then
-/// begins on the survivors: on an operator's machine it would only print this step.
+/// Returns the verdict's command for the case that most coordinators are lost too.
 fn after_loss(verdict: &ClusterVerdict, context: Option<&str>) -> Option<String> {
     let command = own_command(verdict)?;
     Some(if verdict.first_step() == Some(FirstStep::DeclareDead) {
-        format!(
-            "power them off, and on each surviving coordinator's host run \
-             {command} --config {COORDINATOR_CONFIG}"
-        )
+        format!("power them off, and run {}", in_context(command, context))
     } else {
         in_context(command, context)
     })
@@ -198,12 +193,11 @@ mod tests {
     }
 
     #[test]
-    fn without_a_quorum_a_declaration_begins_on_the_survivors() {
+    fn without_a_quorum_a_declaration_still_begins_on_the_operators_machine() {
         let lost = ["quorum-lost", "it has lost quorum", "quorate declare-dead kv"];
         let verdict = reading("kv", ServiceState::NotServing, lost).verdict.unwrap();
         let step = after_loss(&verdict, Some("ben")).unwrap();
-        let command = format!("quorate declare-dead kv --config {COORDINATOR_CONFIG}");
-        assert!(step.ends_with(&command), "{step}");
+        assert_eq!(step, "power them off, and run quorate declare-dead kv --context ben");
     }
 
     #[test]

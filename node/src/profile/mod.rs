@@ -73,7 +73,8 @@ pub struct Profile {
     /// A port that implies this system under any adapter, and the probe that `init` then writes.
     pub port_probe: Option<(u16, Cow<'static, str>)>,
     /// The unit of its positions, in the plural, in which voters read a loss.
-    pub(crate) position_unit: Option<&'static str>,
+    #[doc(hidden)]
+    pub position_unit: Option<&'static str>,
     /// The recovery of a dead cluster from one survivor.
     pub declaration: Option<Declaration>,
     /// Whether it is a chain, whose stopped members only need to be started.

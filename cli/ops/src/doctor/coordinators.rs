@@ -158,7 +158,7 @@ fn quorum_fix(answered: usize, asked: usize) -> &'static str {
     } else {
         "check the network, and start the missing coordinators; `quorate doctor` on their hosts \
          names causes such as a full disk. Only if a majority is lost for good, run \
-         `quorate recover collect` on a surviving host"
+         `quorate declare-dead`, or `quorate recover collect` on a surviving host"
     }
 }
 

@@ -95,7 +95,8 @@ fn no_quorum(attempts: &Attempts) -> Failure {
     };
     let start = "start the others: `quorate coordinator run --config …`";
     let recover = format!(
-        "if most are lost for good, run `{}` on a surviving coordinator's host",
+        "if most are lost for good, run `quorate declare-dead`, or `{}` on a surviving \
+         coordinator's host",
         quorate_attest::shell::quorate("recover collect").option("--out", "survivor.collection")
     );
     let restore = quorate_attest::shell::quorate("restore")

@@ -14,7 +14,7 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
 use quorate_attest::position::Position;
 use quorate_attest::preflight::{
-    ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_PARAM, Extent, Loss, MemberPosition,
+    ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_CHECK, EXTENT_PARAM, Extent, Loss, MemberPosition,
 };
 use quorate_attest::proposal::{Param, Proposal};
 use quorate_attest::reading::data::DataNote;
@@ -26,8 +26,9 @@ use quorate_attest::text::Statement;
 use quorate_node::execute::preflight::left_behind;
 use quorate_node::systems;
 use quorate_node::vote::Guard;
+use quorate_proto::cost::UNIT_CHECK;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::pb::v1::SubmitOverrideRequest;
+use quorate_proto::pb::v1::{self as pb, SubmitOverrideRequest};
 use serde::{Deserialize, Serialize};
 
 use super::ballot::{self, Ballot, from_text, parse_note, to_text};
@@ -184,6 +185,19 @@ pub struct Review {
     pub overrides: Vec<(RuleName, String)>,
     /// The risks that it leaves, each with its remedy.
     pub warnings: Vec<String>,
+}
+
+impl Review {
+    /// Returns the positions as the API gives them.
+    #[doc(hidden)]
+    pub fn position_messages(&self) -> Vec<pb::MemberPosition> {
+        let message = |line: &MemberPosition| pb::MemberPosition {
+            member: line.member.to_string(),
+            position: line.last_known.map(|(position, _)| position),
+            observed: line.last_known.map(|(_, time)| time.into()),
+        };
+        self.positions.iter().map(message).collect()
+    }
 }
 
 /// Returns whether a bundle can recover `cluster`. Other systems need parameters for a new host.
@@ -400,13 +414,9 @@ impl Bundle {
             format!("its preflight will refuse a loss of {loss}; run `quorate recover plan` again")
         });
         let behind = self.is_left_behind.then(|| left_behind(&declaration.survivor));
-        let reused = bump.filter(|it| proposal.single(&it.param).is_none()).map(|it| {
-            format!(
-                "{}. Only if `quorate doctor` has offered --param {}=N for this cluster, you can \
-                 add that instead",
-                it.warning, it.param
-            )
-        });
+        // Only the survivor's agent knows whether its host can bump, so the option is not advised.
+        let reused = bump.filter(|it| proposal.single(&it.param).is_none());
+        let reused = reused.map(|it| it.warning.clone());
         Ok(Review {
             loss,
             extent,
@@ -418,6 +428,37 @@ impl Bundle {
             overrides: self.overrides.rules().into_iter().collect(),
             warnings: [behind, unread, too_low, reused].into_iter().flatten().collect(),
         })
+    }
+
+    /// Returns what the last readings show, in the form of the preflight that will check it.
+    pub(crate) fn forecast(&self, charter: &Charter) -> Result<pb::Preflight, Failure> {
+        let review = self.review(charter)?;
+        let line = charter.cluster(&self.proposal().cluster);
+        let unit = line.and_then(|line| systems::profile(line.adapter.as_str())?.position_unit);
+        let extent = review.extent.map(|extent| extent.to_string());
+        let check = |(name, fact): (&str, Option<String>)| {
+            Some(pb::PreflightCheck {
+                name: name.to_owned(),
+                result: "passed".to_owned(),
+                fact: fact?,
+            })
+        };
+        let checks = [(UNIT_CHECK, unit.map(str::to_owned)), (EXTENT_CHECK, extent)];
+        Ok(pb::Preflight {
+            passed: true,
+            loss: review.loss.to_string(),
+            positions: review.position_messages(),
+            checks: checks.into_iter().filter_map(check).collect(),
+            warnings: review.warnings,
+            ..pb::Preflight::default()
+        })
+    }
+
+    /// Replaces the readings by those that the signer has collected.
+    pub(crate) fn set_readings(&mut self, mut known: LastKnown, charter: &Charter) {
+        known.reduce(charter, &self.proposal().cluster);
+        known.data.retain(|_| charter.is_v4());
+        self.known = known;
     }
 
     /// Adds an operator's approval, which `guard` records first, and signs the overrides. Signing

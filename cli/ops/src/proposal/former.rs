@@ -29,6 +29,18 @@ pub fn staying_off(proposal: &Proposal) -> Vec<String> {
     hosts.iter().filter(|host| !is_covered(host)).map(|host| (*host).to_owned()).collect()
 }
 
+/// Returns `proposal` with the attestation that each host which it attests to be off also stays off.
+pub(crate) fn with_hosts_staying_off(proposal: &Proposal) -> Proposal {
+    let mut stronger = proposal.clone();
+    for param in &mut stronger.param {
+        let is_attested = param.extra.as_ref().is_some_and(|it| it.as_str().starts_with("attest:"));
+        if is_attested && ["dead", "fenced", FORMER_PARAM].contains(&param.key.as_str()) {
+            param.extra = format!("attest:{STAYS_OFF}").parse().ok();
+        }
+    }
+    stronger
+}
+
 /// Names in `draft` the hosts that `refusal` misses, as far as it attests that their members are off.
 /// Returns whether it added any.
 pub fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {

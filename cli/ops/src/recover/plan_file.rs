@@ -162,7 +162,7 @@ impl Plan {
         })
     }
 
-    fn parse(text: &str) -> Result<Self, String> {
+    pub(crate) fn parse(text: &str) -> Result<Self, String> {
         let value: serde_json::Value = serde_json::from_str(text).map_err(|why| why.to_string())?;
         let format = value.get("format").and_then(serde_json::Value::as_str);
         if !matches!(format, Some(FORMAT_1 | FORMAT_2 | FORMAT_3)) {
@@ -215,6 +215,12 @@ impl Plan {
     /// Another file exists there, or the disk failed.
     pub fn write(&mut self, path: &Path) -> Result<(), Failure> {
         self.merge_existing(path)?;
+        file::replace(path, &self.to_bytes()?, Replace::DURABLE)
+            .map_err(|why| Failure::file(path, why))
+    }
+
+    /// Returns the content of the plan's file.
+    pub(crate) fn to_bytes(&self) -> Result<Vec<u8>, Failure> {
         let mut stored = Stored {
             format: String::new(),
             incarnation: to_text(&self.incarnation),
@@ -226,9 +232,9 @@ impl Plan {
             roster_reports: self.roster_reports.clone(),
         };
         stored.format = stored.format().to_owned();
-        let text = serde_json::to_string_pretty(&stored).map_err(|why| Failure::file(path, why))?;
-        file::replace(path, format!("{text}\n").as_bytes(), Replace::DURABLE)
-            .map_err(|why| Failure::file(path, why))
+        let text = serde_json::to_string_pretty(&stored);
+        let text = text.map_err(|why| refused(format!("cannot encode the plan: {why}")))?;
+        Ok(format!("{text}\n").into_bytes())
     }
 
     /// Adds the signatures in the file at `path`, if there is one.

@@ -36,7 +36,11 @@ pub enum Output<'a> {
 pub enum Aside<'a> {
     Preflight(&'a pb::Preflight),
     Cost(&'a Cost),
-    Step(&'a Next),
+    /// The facts that an operator reads before an answer, each with its label.
+    Screen {
+        heading: &'a str,
+        facts: &'a [(&'static str, String)],
+    },
     Amendment {
         old: &'a Charter,
         new: &'a Charter,

@@ -19,9 +19,13 @@ use crate::session::Session;
 /// The time that a vote waits for the preflight of an open proposal.
 const BEFORE_VOTE_MAX: Duration = Duration::from_secs(15);
 
-/// Shows the preflights of an open proposal before a vote on it, and waits briefly for missing ones.
-/// Returns those that it has verified.
-pub(super) async fn show_before_vote(
+/// A caller's own screen and prompt for a text and its preflights, in place of the usual ones. It
+/// returns another text if the author has attested more.
+pub(super) type Review<'a> =
+    &'a dyn Fn(&Proposal, &[pb::Preflight]) -> Result<Option<Proposal>, Failure>;
+
+/// Returns the verified preflights of an open proposal, and waits briefly for missing ones.
+pub(super) async fn before_vote(
     session: &Session,
     proposal: &Proposal,
     mut shown: pb::Proposal,
@@ -55,7 +59,6 @@ pub(super) async fn show_before_vote(
         let signed = verified(one, &charter, proposal, Purpose::Opened)?;
         results.push(pb::Preflight::evaluated(&signed, accepted));
     }
-    show(&results, console);
     if is_pending(&shown) {
         console
             .explain("an executor has not reported its preflight; nothing is decided until it has");

@@ -22,7 +22,7 @@ use super::console::{Console, Output, Pending};
 use super::disks::read_disks;
 use super::exit::{CommandResult, Exit};
 use super::intent::Intent;
-use super::preflight::{show, show_cost, with_cost};
+use super::preflight::{Review, show, show_cost, with_cost};
 use super::submission::Submission;
 use super::tally::progress;
 use super::vote::{approve_own, ask_for_votes, resume};
@@ -73,6 +73,16 @@ pub fn proposer(session: &Session) -> Result<KeyName, Failure> {
 
 /// Opens the proposal of `intent`, and approves and follows it if that is asked for.
 pub fn propose<'a>(
+    intent: Intent,
+    submit: &'a Submission,
+    console: &'a dyn Console,
+) -> Pending<'a, Exit> {
+    propose_after(None, intent, submit, console)
+}
+
+/// Like [`propose`], with the caller's `review`.
+pub(super) fn propose_after<'a>(
+    review: Option<Review<'a>>,
     mut intent: Intent,
     submit: &'a Submission,
     console: &'a dyn Console,
@@ -80,31 +90,44 @@ pub fn propose<'a>(
     Box::pin(async move {
         intent.complete_rejoin(console).await?;
         intent.complete_seat(console).await?;
-        Box::pin(open(intent, submit, console)).await
+        Box::pin(open(review, intent, submit, console)).await
     })
 }
 
-async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) -> CommandResult {
+/// Completes `intent` with the stops, the playbook's step, the method and the executors.
+async fn draft(
+    intent: &mut Intent,
+    session: &Session,
+    charter: &Charter,
+    console: &dyn Console,
+) -> Result<Draft, Failure> {
+    let cluster = session.cluster(intent.cluster.as_ref(), charter)?;
+    intent.complete_stops(session, &cluster).await?;
+    let draft = intent.draft(cluster, charter)?;
+    let asked = intent.rung.step.as_deref();
+    let mut draft = match (&intent.rung.playbook, &intent.rung.pinned) {
+        (Some(path), _) => step::apply(draft, path, asked, session, charter).await?,
+        (None, Some(pinned)) => step::apply_pinned(draft, pinned, asked, session, charter).await?,
+        (None, None) => draft,
+    };
+    add_default_method(&mut draft, charter);
+    let warn = |warning: String| console.explain(&format!("warning: {warning}"));
+    executors::choose(draft, session, charter, warn).await
+}
+
+async fn open(
+    review: Option<Review<'_>>,
+    mut intent: Intent,
+    submit: &Submission,
+    console: &dyn Console,
+) -> CommandResult {
     let session = console.session()?;
     let charter = session.charter().await?;
     let proposer = proposer(&session)?;
     let signer = intent.approve.then(|| Signer::of(submit.key.as_deref(), &session.context));
     let signer = signer.transpose()?;
-    let cluster = session.cluster(intent.cluster.as_ref(), &charter)?;
-    intent.complete_stops(&session, &cluster).await?;
-    let draft = intent.draft(cluster, &charter)?;
-    let asked = intent.rung.step.as_deref();
-    let mut draft = match (&intent.rung.playbook, &intent.rung.pinned) {
-        (Some(path), _) => step::apply(draft, path, asked, &session, &charter).await?,
-        (None, Some(pinned)) => {
-            step::apply_pinned(draft, pinned, asked, &session, &charter).await?
-        }
-        (None, None) => draft,
-    };
-    add_default_method(&mut draft, &charter);
-    let warn = |warning: String| console.explain(&format!("warning: {warning}"));
-    let draft = executors::choose(draft, &session, &charter, warn).await?;
-    let (proposal, dry_run, mut assessed) =
+    let draft = Box::pin(draft(&mut intent, &session, &charter, console)).await?;
+    let (mut proposal, dry_run, mut assessed) =
         assess(draft, proposer, intent.accept_loss, submit, &session, &charter, console).await?;
     let is_binding = preflight::is_required(&charter, &proposal);
     let preflights = dry_run.shown(&charter, &proposal);
@@ -139,21 +162,30 @@ async fn open(mut intent: Intent, submit: &Submission, console: &dyn Console) ->
         return Ok(exit_of(assessed.assessment.as_ref()));
     }
     // With a confirmation by flag the preflight follows on standard output, unless it ends here.
-    if submit.confirm.is_none() || checked.is_err() {
+    if (submit.confirm.is_none() && review.is_none()) || checked.is_err() {
         show(&preflights, console);
     }
     checked?;
     let assessment = assessed.assessment.unwrap_or_default();
     let act = format!("{} {}", proposal.kind, proposal.target);
     let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
-    let cost = show_cost(&proposal, &preflights, console);
+    let cost = if review.is_none() { show_cost(&proposal, &preflights, console) } else { None };
     submit.limits.check(&proposal, &preflights).map_err(|refusal| {
         refusal.help("to propose it all the same, repeat this command without those options")
     })?;
-    warn_of_attestations(&proposal, console);
-    let answering = asked
-        .settle(&submit.confirm, submit.expect.answering, console)
-        .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+    let mut answering = submit.expect.answering;
+    if let Some(review) = review {
+        if let Some(stronger) = review(&proposal, &preflights)? {
+            // A fencing device may contradict the stronger attestation.
+            let again = DryRun::ask(&session, &charter, &stronger, |text| console.explain(text));
+            Box::pin(again).await?.check(&stronger)?;
+            proposal = stronger;
+        }
+    } else {
+        warn_of_attestations(&proposal, console);
+        let settled = asked.settle(&submit.confirm, answering, console);
+        answering = settled.map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+    }
     if signer.is_some() {
         confirm_ungated(&proposal, console)?;
     }

@@ -5,6 +5,8 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use quorate_attest::charter::Charter;
+use quorate_attest::incarnation::Release;
+use quorate_node::vote::Guard;
 use quorate_proto::shell;
 
 use super::confirm::{Danger, Question, confirm_ungated};
@@ -54,27 +56,39 @@ pub fn question(plan: &Plan, impact: Vec<String>, name: String) -> Question {
     }
 }
 
-/// Checks the key, prints the warnings for it, and signs once `ask` has the operator's consent.
-pub fn sign_after(
-    plan: &mut Plan,
-    args: &Signing<'_>,
-    console: &dyn Console,
-    ask: impl FnOnce(&mut Plan) -> Result<(), Failure>,
-) -> Result<(), Failure> {
-    let signer = Signer::of(args.key, &Context::of(&console.options())?)?;
-    plan.check_signer(&signer)?;
-    // Not the new charter: its keys come from the collections, which nobody has signed.
-    let release = recover::release(args.abort, args.survivor_destroyed, plan.previous_charter())?;
-    let guard = console.guard(&signer)?;
-    let unpinned = pinned(console)?.map(|it| plan.check_pinned(&it)).transpose()?;
-    for warning in unpinned.into_iter().flatten().chain(plan.doubtful_declarations(&guard)?) {
-        console.explain(&format!("warning: {warning}"));
+/// An operator's key that may sign a plan.
+pub struct PlanSigner {
+    signer: Signer,
+    guard: Guard,
+    /// The evidence that the plans which it has signed before will never run.
+    pub(super) release: Release,
+}
+
+impl Signing<'_> {
+    /// Checks the key against `plan`, and prints the warnings for it.
+    pub fn prepare(&self, plan: &Plan, console: &dyn Console) -> Result<PlanSigner, Failure> {
+        let signer = Signer::of(self.key, &Context::of(&console.options())?)?;
+        plan.check_signer(&signer)?;
+        // Not the new charter: its keys come from the collections, which nobody has signed.
+        let release =
+            recover::release(self.abort, self.survivor_destroyed, plan.previous_charter())?;
+        let guard = console.guard(&signer)?;
+        let unpinned = pinned(console)?.map(|it| plan.check_pinned(&it)).transpose()?;
+        for warning in unpinned.into_iter().flatten().chain(plan.doubtful_declarations(&guard)?) {
+            console.explain(&format!("warning: {warning}"));
+        }
+        Ok(PlanSigner { signer, guard, release })
     }
-    ask(plan)?;
-    for declaration in plan.declarations() {
-        confirm_ungated(declaration.proposal(), console)?;
+}
+
+impl PlanSigner {
+    /// Signs a plan that the operator has read and confirmed.
+    pub fn sign(&self, plan: &mut Plan, console: &dyn Console) -> Result<(), Failure> {
+        for declaration in plan.declarations() {
+            confirm_ungated(declaration.proposal(), console)?;
+        }
+        plan.sign(&self.signer, &self.guard, &self.release)
     }
-    plan.sign(&signer, &guard, &release)
 }
 
 /// Verifies the recovered log, and tries again for up to `limit` while the coordinators start.

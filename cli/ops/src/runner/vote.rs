@@ -14,7 +14,7 @@ use quorate_proto::pb::v1::{self as pb, OpenProposalResponse, ProposalState, Sub
 use super::confirm::{Danger, Question, confirm_ungated, danger_of, warn_of_attestations};
 use super::console::{Console, Output};
 use super::exit::{CommandResult, Exit};
-use super::preflight::{show_before_vote, show_cost, with_cost};
+use super::preflight::{Review, before_vote, show, show_cost, with_cost};
 use super::submission::Submission;
 use super::tally::{is_undecided, next_votes};
 use crate::failure::{Failure, LocalReason};
@@ -66,6 +66,17 @@ pub async fn cast(
     submit: &Submission,
     console: &dyn Console,
 ) -> CommandResult {
+    cast_after(None, id, verdict, stays_off, submit, console).await
+}
+
+async fn cast_after(
+    review: Option<Review<'_>>,
+    id: &str,
+    verdict: Verdict,
+    stays_off: bool,
+    submit: &Submission,
+    console: &dyn Console,
+) -> CommandResult {
     let session = console.session()?;
     let signer = Signer::of(submit.key.as_deref(), &session.context)?;
     let id = resolve(&session, id).await?;
@@ -76,13 +87,18 @@ pub async fn cast(
     let (statement, shown) = fetch(&session, &id).await?;
     if verdict == Verdict::Approve {
         let has_ended = shown.leaf_index.is_some();
-        let preflights = show_before_vote(&session, &statement, shown, console).await?;
-        let cost = if has_ended { None } else { show_cost(&statement, &preflights, console) };
+        let preflights = before_vote(&session, &statement, shown, console).await?;
         if !has_ended {
             submit.limits.check_open(&statement, &preflights)?;
         }
-        confirm(&statement, stays_off, submit, console)
-            .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+        if let Some(review) = review {
+            review(&statement, &preflights)?;
+        } else {
+            show(&preflights, console);
+            let cost = if has_ended { None } else { show_cost(&statement, &preflights, console) };
+            confirm(&statement, stays_off, submit, console)
+                .map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+        }
         confirm_ungated(&statement, console)?;
     }
     send(&session, &signed(&signer, &statement, verdict, console)?, submit, console).await
@@ -225,8 +241,18 @@ async fn approve_once(
 
 /// Approves the proposal `id` without following it. The caller asks for its attestations.
 pub async fn approve(id: &str, submit: &Submission, console: &dyn Console) -> Result<(), Failure> {
+    approve_after(None, id, submit, console).await
+}
+
+/// Like [`approve`], with the caller's `review`.
+pub(super) async fn approve_after(
+    review: Option<Review<'_>>,
+    id: &str,
+    submit: &Submission,
+    console: &dyn Console,
+) -> Result<(), Failure> {
     let submit = Submission { wait: None, ..submit.clone() };
-    match Box::pin(cast(id, Verdict::Approve, true, &submit, console)).await {
+    match Box::pin(cast_after(review, id, Verdict::Approve, true, &submit, console)).await {
         // The other votes were enough, or the proposal has ended; what follows says which.
         Err(failure) if failure.reason == ErrorCode::ProposalClosed.reason() => Ok(()),
         voted => voted.map(drop),

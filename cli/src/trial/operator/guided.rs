@@ -95,9 +95,10 @@ impl Operator<'_, '_> {
         survivor: Option<Host>,
         stays_off: bool,
     ) -> Checked {
-        let first = Next { command: format!("{command} --no-wait"), ..Next::default() };
+        let suspend = if survivor.is_some() { " --suspend" } else { "" };
+        let first = Next { command: format!("{command} --no-wait{suspend}"), ..Next::default() };
         let (mut due, mut has_signed) = (VecDeque::from([first]), false);
-        let mut is_answered = false;
+        let (mut is_answered, mut unapplied) = (false, survivor);
         while let Some(next) = due.pop_front().filter(|_| self.began.0.elapsed() < self.limit) {
             let host = survivor.filter(|_| next.on == Machine::Survivor);
             let output = if host.is_some() || is_answered {
@@ -105,7 +106,23 @@ impl Operator<'_, '_> {
             } else {
                 self.read_and_answer(&next.command, stays_off)?
             };
-            let Ok(report) = serde_json::from_str::<Report>(&output.stdout) else {
+            let report = serde_json::from_str::<Report>(&output.stdout);
+            // The last signer's run applies the plan, and goes on at once if that has no declaration.
+            let is_applied = report.as_ref().map_or_else(
+                |_| has_signed && unapplied.is_some() && self.has_quorum(),
+                |it| {
+                    !matches!(
+                        it.stage,
+                        Stage::NoQuorum | Stage::Collected | Stage::SignPlan | Stage::Apply
+                    )
+                },
+            );
+            if let Some(host) = unapplied.take_if(|_| is_applied) {
+                self.resume_coordinator(host)?;
+                // A plan without a declaration leaves that to the next run, which asks again.
+                is_answered = false;
+            }
+            let Ok(report) = report else {
                 let reason = Refusal::read(&output.stderr).unwrap_or_default().reason;
                 let ends = [LocalReason::WaitTimedOut, LocalReason::ClusterServes];
                 if ends.iter().any(|end| end.word() == reason) {
@@ -120,19 +137,15 @@ impl Operator<'_, '_> {
             match report.stage {
                 Stage::NoQuorum if survivor.is_none() => return Ok(()),
                 Stage::NoQuorum => {}
-                Stage::Collected => {
-                    if let Some(host) = host {
+                Stage::Collected | Stage::SignPlan => {
+                    is_answered = report.stage == Stage::SignPlan;
+                    has_signed |= is_answered;
+                    if let Some(host) = survivor {
                         self.testbed.reboot_if_due(Interruption::RebootCollected, host)?;
                     }
                 }
-                Stage::SignPlan | Stage::Apply | Stage::Vote => {
-                    (has_signed, is_answered) = (true, true)
-                }
-                Stage::Applied => {
-                    // A plan without a declaration leaves that to the next run, which asks again.
-                    is_answered = false;
-                    host.map_or(Ok(()), |host| self.resume_coordinator(host))?;
-                }
+                Stage::Apply | Stage::Vote => (has_signed, is_answered) = (true, true),
+                Stage::Applied => {}
                 Stage::Advice | Stage::Failed => {
                     self.setback = Some((report.summary, Some(Part::Alone)));
                     return Ok(());
@@ -143,6 +156,10 @@ impl Operator<'_, '_> {
         }
         self.testbed.events.extend(has_signed.then_some(Event::GuidedRecovery));
         Ok(())
+    }
+
+    fn has_quorum(&self) -> bool {
+        self.testbed.lab.run(Host::WORKSTATION, "quorate charter show", COMMAND_MAX).is_success()
     }
 
     /// Runs the first signer's command, who reads what is asked before answering, and may attest more.

@@ -233,9 +233,11 @@ impl Renderer {
                  it out of the charter too:"
             ),
 
-            Reason::NoCoordinatorQuorum => String::from(
+            Reason::NoCoordinatorQuorum => format!(
                 "The coordinators have no quorum, so nothing can be decided. Start them; if most \
-                 are lost for good, run this on a surviving coordinator's host:",
+                 are lost for good, two operators each run `quorate declare-dead {}`. To recover \
+                 by files instead, run this on a surviving coordinator's host:",
+                self.cluster
             ),
             Reason::Stuck { decision, act, can_report } => format!(
                 "Decision {}/{decision} ({act}) is stuck and blocks the recovery. {}:",

@@ -57,6 +57,31 @@ fn a_run_that_is_overtaken_at_its_prompt_opens_no_second_proposal() {
     manual::run_script(&["disaster/declare_dead/overlap"], "", "10m");
 }
 
+/// Runs a script in which each operator has a machine of their own.
+fn on_own_machines(script: &str) {
+    let script = format!("disaster/declare_dead/{script}");
+    let scripts = ["disaster/recover/shared/hosts", "disaster/declare_dead/machines", &script];
+    manual::run_script(&scripts, "", "15m");
+}
+
+#[test]
+#[ignore = "three minutes; needs etcd, etcdctl, curl and script"]
+fn one_command_for_each_operator_recovers_shared_hosts_and_the_old_ones_start_nothing() {
+    on_own_machines("two_commands");
+}
+
+#[test]
+#[ignore = "four minutes; needs etcd, etcdctl, jq and script"]
+fn the_same_command_goes_on_after_an_abort_interruptions_and_reboots() {
+    on_own_machines("mail_interrupted");
+}
+
+#[test]
+#[ignore = "a minute; needs script"]
+fn mailboxes_pass_on_an_amendment_and_a_plan_for_two_survivors() {
+    on_own_machines("two_survivors");
+}
+
 /// Runs a script on etcd with a FAKE fence device.
 fn with_device(script: &str) {
     let script = format!("disaster/declare_dead/{script}");

@@ -13,7 +13,7 @@ NO_COLOR=1 script -qefc 'quorate declare-dead kv --accept-loss any --context ben
 PIDS+=(['ben']=$!)
 eventually grep -q "Type the cluster's name" ben.log
 quorate declare-dead kv --confirm=kv --accept-loss any --no-wait
-printf '%s\n' kv 1 kv 1 >&9
+printf '%s\n' kv kv >&9
 eventually grep -q 'ana has proposed declare-dead cluster:kv meanwhile' ben.log
 eventually holds '[.proposals[] | select(.kind == "declare-dead") | .state] == ["PROPOSAL_STATE_DECIDED"]' proposal list
 write 1 after

@@ -12,20 +12,20 @@ write 2 before
 sleep 5
 power_off host2 host3
 rm -r host2 host3
-exits 4 answering "$LINE"
+exits 6 answering "$LINE" n
 
 exits 6 answering "$HOST" n
 test ! -e coordinator-1.collection
 # An operator's key is on that host, so the run goes on to the plan.
 exits 6 answering "$HOST" y n2
 has 'Coordinator 1 is suspended.*without your word that n2,n3 are powered off'
-exits 6 answering "$LINE" n2,n3 db
+exits 6 answering "$LINE --confirm=db" n2,n3
 test ! -e recovery.plan
-says 'survivor +n1.*add the word stays-off.*needs 1 more signature' answering "$LINE" 'n2,n3 stays-off' kv
+says 'survivor +n1.*add the word stays-off.*needs 1 more signature' answering "$LINE" 'n2,n3 stays-off'
 # The names alone do not say that the hosts stay off.
 exits 6 answering "$LINE --context ben" 'n3 n2'
 has 'STAY off until the survivor has started: n2, n3.*are powered off, and stay off'
-says 'recovery.plan is signed' answering "$LINE --context ben" 'n3 n2 stays-off' kv
+says 'recovery.plan is signed' answering "$LINE --context ben" 'n3 n2 stays-off'
 says 'no wait, because operators attest.*Cluster kv serves. Still declared dead: n2, n3' answering "$HOST"
 write 1 after
 

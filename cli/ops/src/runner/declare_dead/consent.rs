@@ -8,7 +8,7 @@ use super::Guide;
 use super::attested::Attested;
 use crate::failure::{Failure, FailureKind, LocalReason};
 use crate::proposal::start_wait::attest_staying_off;
-use crate::runner::confirm::Confirm;
+use crate::runner::confirm::{Confirm, Question};
 use crate::runner::console::command_with;
 
 impl Guide<'_> {
@@ -44,13 +44,26 @@ impl Guide<'_> {
         Ok(self.offer(hosts.clone(), None)?.1)
     }
 
-    /// Like [`Self::attest`], for the author of a text, who may add that the hosts stay off if that
-    /// saves `seconds`. Also returns what was attested.
-    pub(super) fn offer(
+    /// Takes the one answer that follows a screen: the names of `hosts`, or without any, the answer to
+    /// `question`. Flags must give both. Returns what was attested, as [`Self::offer`] does.
+    pub(super) fn agree(
         &self,
         hosts: Attested,
         seconds: Option<u64>,
-    ) -> Result<(Attested, Confirm), Failure> {
+        question: &Question,
+    ) -> Result<Attested, Failure> {
+        let is_typed = !self.has_attested(&hosts) && self.console.can_ask();
+        attest_staying_off(&hosts.staying).iter().for_each(|line| self.console.explain(line));
+        let (hosts, confirm) = self.offer(hosts, seconds)?;
+        if !is_typed || confirm.is_some() {
+            question.settle(&confirm, None, self.console)?;
+        }
+        Ok(hosts)
+    }
+
+    /// Like [`Self::attest`], for the author of a text, who may add that the hosts stay off if that
+    /// saves `seconds`. Also returns what was attested.
+    fn offer(&self, hosts: Attested, seconds: Option<u64>) -> Result<(Attested, Confirm), Failure> {
         let confirm = self.args.confirm.clone().filter(|_| !self.has_waited());
         if self.has_attested(&hosts) {
             return Ok((hosts, confirm));
@@ -60,10 +73,9 @@ impl Guide<'_> {
         let offer = |how: String| {
             seconds.map(|seconds| {
                 format!(
-                    "The survivor waits {seconds} s, in case one of these hosts boots with an old \
-                     permission to start. If they, and these members' former hosts, STAY off until \
-                     it has started, {how}: it then does not wait. A stopped container is not off. \
-                     Should one be on, or boot after all, two clusters may take writes."
+                    "To save up to {seconds} s, {how}. You then promise that they, and these members' \
+                     former hosts, STAY off until the survivor has started. If one is on or boots, \
+                     two clusters may take writes."
                 )
             })
         };
@@ -73,25 +85,28 @@ impl Guide<'_> {
             return Ok((hosts, None));
         }
         console.say(
-            "These hosts must be powered off now, and their members must not run until the survivor \
-             has restarted. A paused or disconnected host is not off.",
+            "The lost hosts must be powered off now, and their members must not run until the \
+             survivor has started. A paused or disconnected host, or a stopped container, is not off.",
         );
         let word =
             offer(format!("add the word {STAYS_OFF} to their names, as in `{names} {STAYS_OFF}`"));
-        word.into_iter()
-            .chain(attest_staying_off(&hosts.staying))
-            .for_each(|line| console.say(&line));
+        word.into_iter().for_each(|line| console.say(&line));
         let answer = if hosts.staying.is_empty() {
             format!("({names})")
         } else {
             format!("and the word {STAYS_OFF} ({names} {STAYS_OFF})")
         };
         let typed =
-            console.ask(&format!("If you have made sure of that, type their names {answer}: "))?;
+            console.ask(&format!("To sign, make sure of that, and type their names {answer}: "))?;
         match answered(&hosts, &typed, seconds.is_some()) {
             Some(hosts) => Ok((hosts, confirm)),
-            None => Err(unattested(&hosts)),
+            None => Err(unattested(&hosts, &self.way_back())),
         }
+    }
+
+    /// Returns the way to drop a text that another operator has signed.
+    fn way_back(&self) -> String {
+        if self.memory.has_quorum { "veto the proposal".to_owned() } else { self.without_plan() }
     }
 
     /// Gives a missing confirmation the complete command, which also attests `hosts`.
@@ -133,7 +148,7 @@ fn answered(hosts: &Attested, typed: &str, is_offered: bool) -> Option<Attested>
     is_complete.then(|| if stays && is_offered { hosts.all_staying() } else { hosts.clone() })
 }
 
-fn unattested(hosts: &Attested) -> Failure {
+fn unattested(hosts: &Attested, way_back: &str) -> Failure {
     let mut message = format!(
         "nothing is signed without your word that {} are powered off",
         hosts.all().join(",")
@@ -142,8 +157,7 @@ fn unattested(hosts: &Attested) -> Failure {
         "power them off, or start them to lose nothing; then run this command again".to_owned();
     if !hosts.staying.is_empty() {
         message += ", and stay off";
-        help += ". If they may boot, the first operator must withdraw the proposal or move the plan \
-                 away, and begin again without stays-off";
+        help += &format!(". If they may boot, {way_back}, and begin again without stays-off");
     }
     Failure::local(LocalReason::NotConfirmed, message).help(help)
 }

@@ -3,9 +3,11 @@
 use std::path::PathBuf;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::proposal::Proposal as Text;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
-use quorate_proto::pb::v1::{Consistency, ListBudgetsRequest, Proposal, ProposalState};
+use quorate_proto::cost::Cost;
+use quorate_proto::pb::v1::{Consistency, ListBudgetsRequest, Preflight, Proposal, ProposalState};
 use quorate_proto::planner::{
     Agenda, ClusterState, Declare, Member, Operation, PlannedStep, StopEvidence,
 };
@@ -14,20 +16,22 @@ use super::attested::Attested;
 use super::reporter::{Turn, more};
 use super::survivor::START_THEM;
 use super::{Guide, Outlook, names};
+use crate::clock::now_ms;
 use crate::failure::{Failure, LocalReason};
 use crate::names::{last, short};
-use crate::proposal::{fetch, start_wait};
+use crate::proposal::{fetch, former, start_wait};
 use crate::recovery::read;
-use crate::runner::confirm::Confirm;
+use crate::runner::confirm::{Confirm, Danger, Question};
 use crate::runner::console::Aside;
 use crate::runner::disks::read_disks;
 use crate::runner::exit::Exit;
 use crate::runner::intent::{Intent, typed_param};
-use crate::runner::propose::propose;
+use crate::runner::preflight::{Review, with_cost};
+use crate::runner::propose::propose_after;
 use crate::runner::report::{Next, Place};
 use crate::runner::submission::Submission;
 use crate::runner::tally::{missing_operators, operators_needed};
-use crate::runner::vote::{approve, withdraw};
+use crate::runner::vote::{approve, approve_after, withdraw};
 use crate::signing::{Signer, sentence};
 
 /// The hosts that a declaration concerns.
@@ -197,34 +201,77 @@ impl Guide<'_> {
         let saved =
             start_wait::avoidable_seconds(charter, &self.cluster).filter(|_| may_stay_off(choice));
         let hosts = self.strengthened(Attested::powered_off(attested.clone()));
-        let (hosts, confirmation) = self.offer(hosts, saved)?;
         let target = format!("cluster:{}", self.cluster);
         let mut intent = Intent::new(Kind::DeclareDead, target, &self.cluster, &self.args.reason);
         intent.declare(declare, !hosts.staying.is_empty());
         intent.accept_loss = self.args.accept_loss;
         intent.params.extend(self.args.params.iter().map(typed_param));
-        self.propose(intent, one_vote(key, confirmation), &hosts, agenda).await
+        let review = |text: &Text, preflights: &[Preflight]| {
+            let agreed = self.review(charter, text, preflights, saved)?;
+            Ok((agreed != Attested::by_approving(text))
+                .then(|| former::with_hosts_staying_off(text)))
+        };
+        let target = self.open(intent, one_vote(key, None), Some(&review), agenda).await?;
+        Ok(self.note_opened(target))
     }
 
-    /// Opens and approves a proposal. The coordinators refuse it if another number of members answers
-    /// than the advice has seen.
+    /// Shows a declaration and asks. `saved` are the seconds that its author may save.
+    fn review(
+        &self,
+        charter: &Charter,
+        text: &Text,
+        preflights: &[Preflight],
+        saved: Option<u64>,
+    ) -> Result<Attested, Failure> {
+        self.show_declaration(charter, text, preflights);
+        let question = Question {
+            danger: Danger::Irreversible,
+            cluster: text.cluster.to_string(),
+            act: format!("{} {}", text.kind, text.target),
+            impact: Vec::new(),
+            answering: None,
+        };
+        let hosts = Attested::by_approving(text);
+        let cost = Cost::of(text, preflights, now_ms());
+        self.agree(hosts.clone(), saved, &question)
+            .map_err(|refusal| self.completed(with_cost(refusal, cost.as_ref()), &hosts))
+    }
+
+    /// Opens and approves a proposal that attests `hosts`.
     pub(super) async fn propose(
         &mut self,
         intent: Intent,
-        mut submit: Submission,
+        submit: Submission,
         hosts: &Attested,
         agenda: &Agenda,
     ) -> Result<Turn, Failure> {
+        let opened = self.open(intent, submit, None, agenda).await;
+        let target = opened.map_err(|failure| self.completed(failure, hosts))?;
+        Ok(self.note_opened(target))
+    }
+
+    /// Opens and approves a proposal, and returns its target. The coordinators refuse it if another
+    /// number of members answers than the advice has seen.
+    async fn open(
+        &self,
+        intent: Intent,
+        mut submit: Submission,
+        review: Option<Review<'_>>,
+        agenda: &Agenda,
+    ) -> Result<Option<String>, Failure> {
         submit.expect.answering = Some(agenda.answering);
         submit.known_proposals = Some(self.memory.undecided.clone());
         submit.limits = self.args.limits(intent.kind);
         let target = intent.target.clone();
-        let opened = propose(intent, &submit, self.console).await;
-        opened.map_err(|failure| self.completed(failure, hosts))?;
+        propose_after(review, intent, &submit, self.console).await?;
+        Ok(target)
+    }
+
+    fn note_opened(&mut self, target: Option<String>) -> Turn {
         self.memory.targets.extend(target);
         self.memory.settling = None;
         self.reporter.restart();
-        Ok(Turn::Again)
+        Turn::Again
     }
 
     /// Approves with one key whose vote is missing, as `vote approve` does. Returns whether there was one.
@@ -242,11 +289,20 @@ impl Guide<'_> {
         let (by, voter) = (last(proposer), last(name.as_str()));
         self.console.explain(&format!("{by} has proposed {kind} {target}. The vote of {voter}:"));
         let (text, _) = fetch(self.session, id).await?;
-        let hosts = Attested::by_approving(&text);
-        let mut submit = one_vote(key.clone(), self.consent(target, &hosts)?);
+        let mut submit = one_vote(key.clone(), None);
         submit.limits = self.args.limits(text.kind);
-        let voted = Box::pin(approve(id, &submit, self.console)).await;
-        voted.map_err(|failure| self.completed(failure, &hosts))?;
+        if text.kind == Kind::DeclareDead {
+            let charter = self.session.charter().await?;
+            let review = |text: &Text, preflights: &[Preflight]| {
+                self.review(&charter, text, preflights, None).map(|_| None)
+            };
+            Box::pin(approve_after(Some(&review), id, &submit, self.console)).await?;
+        } else {
+            let hosts = Attested::by_approving(&text);
+            submit.confirm = self.consent(target, &hosts)?.or(self.confirmed_with_hosts(&text));
+            let voted = Box::pin(approve(id, &submit, self.console)).await;
+            voted.map_err(|failure| self.completed(failure, &hosts))?;
+        }
         self.memory.votes.insert((id.clone(), key));
         self.reporter.restart();
         Ok(true)
@@ -325,7 +381,7 @@ impl Guide<'_> {
             .any(|members| !members.is_empty())
         {
             let budget = self.budget_note().await;
-            return self.ask_for_hosts(charter, outlook, &budget);
+            return Box::pin(self.ask_for_hosts(charter, outlook, &budget)).await;
         }
         let has_acted = !self.memory.targets.is_empty();
         let is_whole = agenda.serves && agenda.dead.is_empty();

@@ -1,6 +1,6 @@
 //! `quorate declare-dead`: leads from a lost quorum to a cluster of full size.
 //!
-//! Each turn derives the stage from the deployment and from the files in the current directory, and
+//! Each turn derives the stage from the deployment, its mailboxes and the current directory, and
 //! does what this machine and these keys can do. A run can therefore be interrupted and repeated.
 
 mod approval;
@@ -11,7 +11,9 @@ mod decisions;
 mod growth;
 mod new_host;
 mod online_host;
+mod remote;
 mod reporter;
+mod screen;
 mod survivor;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -66,6 +68,8 @@ pub struct Options {
     pub own_ca: bool,
     pub config: Option<PathBuf>,
     pub suspend: bool,
+    pub new_plan: bool,
+    pub details: bool,
     pub abort: Vec<PathBuf>,
     pub survivor_destroyed: bool,
     pub join: Option<(MemberName, Option<HostPort>)>,
@@ -99,6 +103,8 @@ pub trait Commands {
     fn declare_staying_off(&self, plan: &mut Plan, key: &Path) -> Result<(), Failure>;
     /// Returns what a signature on `plan` attests, as `recover sign` shows it.
     fn attestation(&self, plan: &Plan) -> Vec<String>;
+    /// Returns what its signer gives up besides its declarations and the hosts that are off.
+    fn concessions(&self, plan: &Plan) -> Vec<String>;
     /// Describes a cluster from the record that `init` wrote.
     fn describe(&self, query: &Query) -> Result<Cluster, Failure>;
     /// Returns the grant of each request with its warnings, as `join grant` does.
@@ -133,7 +139,8 @@ pub async fn run(
     let identity = session.as_ref().ok().and_then(|session| session.identity.as_ref());
     let is_operator = identity.is_some_and(|it| it.role() == Role::Operator);
     let installed = Path::new(COORDINATOR_CONFIG);
-    let is_host = args.suspend || (session.is_err() && installed.exists());
+    let is_host = (args.suspend && !is_operator)
+        || ((args.suspend || session.is_err()) && installed.exists());
     let config = args.config.as_deref().or(is_host.then_some(installed));
     let host = config.map(|config| Survivor::open(config, args)).transpose()?;
     let may_sign = is_operator && (console.can_ask() || args.confirm.is_some());
@@ -178,6 +185,10 @@ async fn cluster(
 struct Memory {
     has_quorum: bool,
     has_planned: bool,
+    /// The coordinators that this run has found suspended through their mailboxes.
+    survivors: Vec<u64>,
+    /// The terms of the plan that an operator has last agreed to.
+    agreed: Vec<String>,
     /// Whether this run has asked for the stopped members' disks.
     has_read_disks: bool,
     /// The ids of the proposals that were undecided at the start of this turn.
@@ -276,6 +287,10 @@ impl Guide<'_> {
         let has_quorum = self.memory.has_quorum;
         let is_starting =
             if has_quorum { self.memory.has_newcomers } else { self.reporter.has_reported() };
+        let is_starting = is_starting
+            || (!has_quorum
+                && !self.memory.survivors.is_empty()
+                && failure.kind == FailureKind::NoQuorum);
         failure.reason == ErrorCode::ExpectationFailed.reason()
             || (failure.kind == FailureKind::NoQuorum && (has_quorum || is_starting))
             || (failure.kind == FailureKind::Precondition && is_starting)

@@ -14,7 +14,7 @@ use crate::runner::exit::Exit;
 use crate::runner::report::{Next, Report};
 
 /// The pause between two looks at the deployment or the directory.
-pub(super) const POLL: Duration = Duration::from_millis(500);
+pub(super) const POLL: Duration = Duration::from_millis(250);
 /// The time for which a damaged file that no report has asked for may be a copy in progress.
 const COPIED_WITHIN: Duration = Duration::from_secs(30);
 

@@ -59,7 +59,7 @@ impl<'a> Survivor<'a> {
     }
 
     fn collection(&self) -> PathBuf {
-        here().join(format!("coordinator-{}.collection", self.host.id()))
+        here().join(recover::collection_name(self.host.id()))
     }
 
     /// Returns the file with the log that `plan` keeps, unless this host needs none.

@@ -21,5 +21,5 @@ power_off host2
 lost='✖ kv may not be serving: coordinator 1 cannot reach n2, n3'
 eventually verdict 12 "$lost"
 eventually exits 4 quorate status --timeout 3s
-has "^$lost. since .* next Start the silent hosts.* Only if they are lost: power them off.* quorate declare-dead kv --config .*NO_QUORUM"
+has "^$lost. since .* next Start the silent hosts.* Only if they are lost: power them off.* quorate declare-dead kv .*NO_QUORUM"
 echo passed
