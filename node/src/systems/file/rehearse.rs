@@ -17,8 +17,11 @@ use crate::toolkit::wait::Wait;
 impl AloneSteps for FileAdapter {
     async fn footprint(&self) -> Result<Footprint, String> {
         let values = &self.values();
+        let mut data = self.here.data_directories(values).await?;
+        // A shared directory cannot be copied into itself. The sandbox gives it an overlay instead.
+        data.retain(|directory| !self.copies.forensic_dir.starts_with(directory));
         Ok(Footprint {
-            data: self.here.data_directories(values).await?,
+            data,
             other: self.here.directories(values).await?,
             copies: self.copies.forensic_dir.clone(),
         })

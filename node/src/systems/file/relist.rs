@@ -199,7 +199,7 @@ impl FileAdapter {
                         || self.here.is_only_member(log) && self.agent.is_member_down()
                 }
             };
-            if !is_due || !self.may_relist().await {
+            if !is_due || !self.is_past_gate().await {
                 continue;
             }
             let changed = Box::pin(self.change_list(relist, &members)).await;
@@ -214,9 +214,8 @@ impl FileAdapter {
     }
 
     /// Somebody may be working on a stopped member's files, so it gets its list once it runs again.
-    async fn may_relist(&self) -> bool {
-        self.agent.is_armed()
-            && matches!(self.service.running().await, Ok(Some(run)) if !run.is_at_gate())
+    async fn is_past_gate(&self) -> bool {
+        matches!(self.service.running().await, Ok(Some(run)) if !run.is_at_gate())
     }
 
     async fn change_list(&self, relist: &Relist, members: &Members) -> Result<(), String> {
@@ -227,6 +226,11 @@ impl FileAdapter {
             }
         } else if members.len() == 1 && !self.lists_one_more(relist, members).await? {
             return Ok(());
+        }
+        if !self.agent.is_armed() {
+            return Err(
+                "this host is only watched; arm it, or write the list that `doctor` prints".into(),
+            );
         }
         let values = self.values().with(LIST, relist.format(&self.here, members)?);
         tracing::warn!(list = values.get(LIST), "updating the member's list of members");
