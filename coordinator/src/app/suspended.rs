@@ -101,10 +101,13 @@ async fn listen(
     routes: Routes,
 ) -> Result<serve::ListenerGroup, StartError> {
     let (id, limits, clients) = (config.id, &config.limits, serve::ListenerGroup::default());
-    let router = routes.into_axum_router().fallback(move |headers: http::HeaderMap| {
-        let is_grpc = crate::admission::is_grpc(&headers);
-        std::future::ready(crate::admission::refusal(closed(id), is_grpc))
-    });
+    let is_alive = axum::routing::get(|| std::future::ready("ok\n"));
+    let router = routes.into_axum_router().route("/livez", is_alive).fallback(
+        move |headers: http::HeaderMap| {
+            let is_grpc = crate::admission::is_grpc(&headers);
+            std::future::ready(crate::admission::refusal(closed(id), is_grpc))
+        },
+    );
     let listener = bind(environment, config.listen).await?;
     let accepted = accept(
         listener,

@@ -15,7 +15,7 @@ use quorate_attest::{
 use quorate_proto::file::{self, Replace};
 
 const FIRST_LINE: &str = "quorate-letter/v1";
-pub(crate) const TOPIC_BYTES_MAX: usize = 128;
+pub(crate) const TOPIC_BYTES_MAX: usize = 200;
 pub(crate) const BODY_BYTES_MAX: usize = 3 << 20;
 /// The most letters and bytes of one author. Its oldest letters make room, and never another's.
 pub(crate) const AUTHOR_LETTERS_MAX: usize = 64;

@@ -24,7 +24,7 @@ use quorate_proto::{
 };
 use tokio::{
     sync::{Mutex, watch},
-    time::sleep,
+    time::{Instant, sleep},
 };
 
 use crate::storage::suspension;
@@ -35,6 +35,8 @@ const HEAR_PAUSE: Duration = Duration::from_millis(250);
 /// The interval at which the collection's conditions are checked, and the pause after a failure.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 const COLLECT_AGAIN: Duration = Duration::from_secs(5);
+/// The time for which an abort waits for the reports of the agents.
+const AGENTS_WITHIN: Duration = Duration::from_secs(2);
 
 /// The newest report of each agent on this host.
 pub type AgentReports = BTreeMap<KeyName, FollowSuspensionRequest>;
@@ -201,7 +203,7 @@ impl Suspension {
     /// Applies a plan, with the log in the collection of coordinator `source`, or in the own for 0.
     pub(crate) async fn apply(&self, plan: Vec<u8>, source: u64) -> Result<(), String> {
         self.until(|it| it.old_quorum.is_some()).await;
-        if !self.progress.borrow().is_collected {
+        if self.hears_old_quorum() || !self.progress.borrow().is_collected {
             return Err(self.obstacle().unwrap_or_else(|| "wait for the collection".to_owned()));
         }
         let mut log = None;
@@ -230,6 +232,11 @@ impl Suspension {
 
     /// Ends the suspension, unless another survivor has applied a plan that may count on this one.
     pub(crate) async fn abort(&self) -> Result<(), String> {
+        // After a reboot, the agents have yet to say what they know. One that is down prevents no abort.
+        let deadline = Instant::now() + AGENTS_WITHIN;
+        while self.awaited_agent().is_some() && Instant::now() < deadline {
+            sleep(LOOK_EVERY).await;
+        }
         let is_collected = self.progress.borrow().is_collected;
         if let Some(new) = self.successor().filter(|_| is_collected) {
             return Err(format!("another survivor has applied {new}; apply the same plan here"));

@@ -19,7 +19,7 @@ pub enum WaitStatus {
         /// The ids of their coordinators.
         missing: Vec<u64>,
     },
-    /// `recover collect` has suspended this host.
+    /// A recovery has suspended this host.
     Suspended,
     /// A newer incarnation was applied.
     Retired {
@@ -72,7 +72,7 @@ impl WaitStatus {
                     ids.join(", ")
                 )
             }
-            Self::Suspended => "`quorate recover collect` has suspended this host".to_owned(),
+            Self::Suspended => "a recovery has suspended this host".to_owned(),
             Self::Retired { by } => format!("this incarnation is retired: {by} has replaced it"),
             Self::Unreadable { why } => {
                 format!("cannot tell whether this host is suspended: {why}")
@@ -89,9 +89,9 @@ impl WaitStatus {
                 "start the coordinator or agent there; if it will not return and was not recovered \
                  alone, two operators each run `quorate hosts permit`",
             ),
-            Self::Suspended => {
-                Some("finish with `quorate recover apply`, or cancel with `quorate recover abort`")
-            }
+            Self::Suspended => Some(
+                "finish with `quorate declare-dead` or `quorate recover apply`, or cancel with `quorate recover abort`",
+            ),
             Self::Retired { .. } => Some(
                 "let the agent reach the new coordinators; replace a retired coordinator with \
                  `quorate join request`",

@@ -2,6 +2,7 @@
 
 use std::fs;
 
+use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{Nonce, Origin};
 use quorate_attest::signed::Signed;
@@ -10,6 +11,7 @@ use quorate_tests::sim::genesis::Genesis;
 use quorate_tests::{binary, settings};
 
 const RETIRED: &str = include_str!("../../../fixtures/shared-hosts/host.state");
+const ORDER: &str = include_str!("../../../fixtures/mailbox-1/recovery.order");
 const PERMIT: &str = include_str!("../../../fixtures/shared-hosts/host.permit");
 
 /// Returns the host lines of the charter that `init` writes with these options.
@@ -85,6 +87,29 @@ fn a_damaged_host_state_file_blocks_the_host() {
         assert!(matches!(status, WaitStatus::Unreadable { .. }), "{damaged:?}: {status:?}");
         assert!(!status.is_open() && status.to_string().contains("host.state"));
     }
+}
+
+#[test]
+fn the_frozen_order_parses_and_suspends_no_agent_of_another_charter() {
+    let order = Signed::<HostOrder>::parse(ORDER.as_bytes()).expect("an order");
+    assert_eq!((order.statement.coordinator, order.statement.action), (1, HostAction::Suspend));
+    assert_eq!(order.to_bytes(), ORDER.as_bytes());
+
+    let (genesis, directory) = (Genesis::new(3, 0, None), tempfile::tempdir().expect("one"));
+    let (charter, file) = (&genesis.charter.statement, HostFile::new(directory.path()));
+    let own = HostOrder { origin: charter.origin.clone(), ..order.statement.clone() };
+    let take = |signer: &str, order: &HostOrder, host| {
+        file.take_order(&genesis.signers[signer].signed(order.clone()).to_bytes(), charter, host)
+    };
+    let abort = HostOrder { action: HostAction::Abort, ..own.clone() };
+    for (signer, order, host) in
+        [("ana", &order.statement, 1), ("ana", &own, 2), ("ana", &abort, 1), ("n1", &own, 1)]
+    {
+        take(signer, order, host).expect_err("a refusal");
+    }
+    assert!(!file.path().exists());
+    take("ana", &own, 1).expect("a suspension");
+    assert!(file.read().expect("a file").is_some_and(|it| it.suspends(&charter.origin)));
 }
 
 #[test]

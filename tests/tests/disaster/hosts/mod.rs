@@ -2,6 +2,7 @@
 //! loss kills both.
 
 mod formats;
+mod mailbox;
 mod restarts;
 mod returning;
 
