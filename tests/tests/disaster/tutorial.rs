@@ -10,7 +10,7 @@ fn commands_are_extracted_only_from_console_blocks() {
 }
 
 #[test]
-#[ignore = "five minutes, mostly the default charter's waits; needs etcd and etcdctl"]
+#[ignore = "three minutes, mostly the default charter's waits; needs etcd and etcdctl"]
 fn every_command_of_the_tutorial_gives_its_documented_result() {
     let page = manual::page("tutorial.md");
     // The build is this test's own, and its ports are free ones.
@@ -41,7 +41,8 @@ fn every_command_of_the_tutorial_gives_its_documented_result() {
         "unknown: a member may have taken writes that no reading shows",
         "decision kv/1  effective",
         "written before the loss\n",
-        "Cluster kv runs with 1 of 3 members; missing: n2, n3",
+        "Cluster kv serves. Still declared dead: n2, n3",
+        "n2 at 127.0.0.1, n3 at 127.0.0.1",
         "✔ verified against the pinned charter",
         "contains     3 decisions, 3 outcomes",
         "VERIFICATION_FAILED",
@@ -50,10 +51,5 @@ fn every_command_of_the_tutorial_gives_its_documented_result() {
     let printed = String::from_utf8_lossy(&output.stdout);
     assert_eq!(printed.matches(", started, n").count(), 3, "three members\n{said}");
     assert_eq!(printed.matches("\nwritten after the loss\n").count(), 2, "on n2 and n3\n{said}");
-    // Each command of the recovery is printed by the one before it.
-    for command in typed.iter().filter(|command| command.starts_with("quorate recover ")) {
-        let verb = command.split(' ').take(3).collect::<Vec<_>>().join(" ");
-        let is_printed = |start: &str| said.contains(&format!("{start}{verb} "));
-        assert!(is_printed("Next\n  ") || is_printed("run `"), "{verb} is not suggested\n{said}");
-    }
+    assert!(said.contains("run quorate declare-dead kv"), "`status` names the command\n{said}");
 }
