@@ -10,7 +10,7 @@ use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::offline_start::{is_permit, permit_signers};
 use quorate_attest::operator_statement::Override;
-use quorate_attest::signed::Signed;
+use quorate_attest::signed::{Signatures, Signed};
 use quorate_node::config::Config;
 use quorate_node::gate::GateState;
 use quorate_node::log::trust::Anchor;
@@ -63,7 +63,8 @@ pub async fn apply_shared(
 ) -> Result<BTreeSet<KeyName>, Failure> {
     let mut endpoints =
         BTreeMap::from_iter(config.endpoints.iter().map(|it| (it.id, it.address.clone())));
-    let joined = own_history(config)?.charter().coordinator_addresses();
+    let charter = own_history(config)?.charter().clone();
+    let joined = charter.coordinator_addresses();
     endpoints.extend(joined.into_iter().map(|(id, address)| (id, address.client)));
     let mut options = Options::new(timeout);
     options.endpoints = endpoints.iter().map(|(id, address)| format!("{id}={address}")).collect();
@@ -77,7 +78,10 @@ pub async fn apply_shared(
         Vec::from_iter(gather(endpoints.into_keys(), read).await.into_values().flatten());
     letters.sort_by_key(|letter| crate::clock::timestamp_ms(letter.post_time.as_ref()));
     let notes = letters.iter().rev().filter_map(|it| Signed::<Override>::parse(&it.body).ok());
-    let notes = Vec::from_iter(notes.filter(|note| is_permit(&note.statement)));
+    let notes = Vec::from_iter(notes.filter(|note| {
+        is_permit(&note.statement)
+            && note.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line)).is_ok()
+    }));
     let newest = notes.first().map(|note| note.statement.clone()).ok_or_else(|| {
         Failure::usage(format!("no coordinator that answers holds a permit for {}", config.member))
             .help(

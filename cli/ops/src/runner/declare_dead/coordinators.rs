@@ -296,12 +296,8 @@ impl Guide<'_> {
             let is_read = !is_agreed && self.review_plan(plan, &key, is_own)?;
             self.memory.agreed = self.terms(plan, &name);
             if let Some(mailboxes) = mailboxes {
-                // A key signs one recovery only, so a plan that arrived during the prompt comes first.
-                if is_first && !self.args.new_plan {
-                    let posted = remote::plans(mailboxes).await.unwrap_or_default();
-                    if remote::current(posted, mailboxes).is_some() {
-                        return Ok(false);
-                    }
+                if !has_signed && Box::pin(self.is_outdated(plan)).await {
+                    return Ok(false);
                 }
                 if is_first && !is_read {
                     let checked = plan.check_unread(recovery_plan::pinned(self.console)?.as_ref());

@@ -21,7 +21,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName};
+use quorate_attest::id::{CharterId, ClusterId, KeyName, MemberId, NetworkName};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
@@ -189,6 +189,8 @@ struct Memory {
     survivors: Vec<u64>,
     /// The terms of the plan that an operator has last agreed to.
     agreed: Vec<String>,
+    /// The charters of the posted plans that do not continue the survivors' log.
+    false_plans: Vec<CharterId>,
     /// Whether this run has asked for the stopped members' disks.
     has_read_disks: bool,
     /// The ids of the proposals that were undecided at the start of this turn.

@@ -17,7 +17,7 @@ use super::survivor::START_THEM;
 use crate::clock::now_ms;
 use crate::failure::{Failure, FailureKind, LocalReason};
 use crate::mailbox::Mailboxes;
-use crate::recover::{Exchange, Fetched, Plan, collection_name, remote};
+use crate::recover::{Exchange, Fetched, Log, Plan, collection_name, remote};
 use crate::runner::console::Aside;
 use crate::runner::exit::Exit;
 use crate::runner::recovery_plan;
@@ -46,6 +46,11 @@ fn suspensions(mailboxes: &Mailboxes) -> Vec<Suspension> {
     suspended(mailboxes).into_iter().filter_map(nonce).collect()
 }
 
+/// Returns whether coordinator `id` has applied `plan`.
+fn runs(mailboxes: &Mailboxes, plan: &Plan, id: u64) -> bool {
+    mailboxes.hosts.get(&id).is_some_and(|host| host.origin == plan.charter().origin.to_string())
+}
+
 /// Returns the suspensions whose aborts a coordinator of `charter` has signed.
 pub(super) fn aborted(mailboxes: &Mailboxes, charter: &Charter) -> Vec<Suspension> {
     let verified = |note: &Vec<u8>| {
@@ -65,7 +70,7 @@ pub(super) async fn plans(mailboxes: &Mailboxes) -> Result<Vec<Plan>, Failure> {
 }
 
 /// Returns the newest of `plans` that is for the present suspensions, and has not expired.
-pub(super) fn current(plans: Vec<Plan>, mailboxes: &Mailboxes) -> Option<Plan> {
+fn current(plans: Vec<Plan>, mailboxes: &Mailboxes) -> Option<Plan> {
     plans.into_iter().rfind(|plan| {
         plan.incarnation().suspensions() == suspensions(mailboxes)
             && plan.declarations().iter().all(|it| it.proposal().expires.get() > now_ms())
@@ -108,10 +113,9 @@ impl Guide<'_> {
         {
             return self.await_survivor(format!("coordinator {id} does not answer")).await;
         }
-        let (plans, suspensions) = (plans(mailboxes).await?, suspensions(mailboxes));
-        let runs = |plan: &Plan, id: &u64| {
-            mailboxes.hosts.get(id).is_some_and(|it| it.origin == plan.charter().origin.to_string())
-        };
+        let (mut plans, suspensions) = (plans(mailboxes).await?, suspensions(mailboxes));
+        plans.retain(|plan| !self.memory.false_plans.contains(&plan.charter().id()));
+        let runs = |plan: &Plan, id: &u64| runs(mailboxes, plan, *id);
         let mut running = at(mailboxes, &[Alone, InQuorum]);
         // The oldest one, so that all operators give all survivors the same signatures.
         let signed = plans.iter().filter(|plan| plan.missing_signatures() == 0).find(|plan| {
@@ -270,9 +274,55 @@ impl Guide<'_> {
         Ok(Turn::Again)
     }
 
+    /// Returns whether `plan` should not be signed after all, because of what happened during the prompt.
+    /// A key signs one recovery only.
+    pub(super) async fn is_outdated(&self, plan: &Plan) -> bool {
+        let now = Mailboxes::among(self.session, self.memory.survivors.clone()).await;
+        let named = plan.incarnation().suspensions();
+        let held = suspensions(&now).into_iter().filter(|it| named.contains(it)).count();
+        if held < now.hosts.len() || now.hosts.values().any(|host| !host.old_quorum.is_empty()) {
+            return true;
+        }
+        if !plan.signers().is_empty() || self.args.new_plan {
+            return false;
+        }
+        let mut posted = plans(&now).await.unwrap_or_default();
+        posted.retain(|plan| !self.memory.false_plans.contains(&plan.charter().id()));
+        current(posted, &now).is_some()
+    }
+
     /// Has each survivor that is still suspended apply the signed `plan`.
     async fn apply(&mut self, plan: &Plan, mailboxes: &Mailboxes) -> Result<Turn, Failure> {
-        let mut due = suspended(mailboxes);
+        let Err(failure) = self.apply_to_each(plan, mailboxes).await else {
+            self.reporter.restart();
+            return self.reporter.pause().await;
+        };
+        // A plan names the charter that its signatures are checked by, so one operator can make a
+        // false one look signed. It must not stand in the way of the true one.
+        let Ok(fetched) = Fetched::from(&self.session.client, &suspended(mailboxes)).await else {
+            return Err(failure);
+        };
+        let mut logs = fetched.collections.iter().map(|path| Log::read(path));
+        let kept = plan.previous_charter();
+        if logs.any(|log| log.is_ok_and(|log| log.export.history.charter() == kept)) {
+            return Err(failure);
+        }
+        self.memory.false_plans.push(plan.charter().id());
+        Ok(Turn::Again)
+    }
+
+    async fn apply_to_each(&mut self, plan: &Plan, mailboxes: &Mailboxes) -> Result<(), Failure> {
+        let (mut due, held) = (suspended(mailboxes), suspensions(mailboxes));
+        let mut named = plan.incarnation().suspensions().into_iter();
+        // The new incarnation would have no quorum without that survivor.
+        if let Some((id, _)) = named.find(|it| !held.contains(it) && !runs(mailboxes, plan, it.0)) {
+            let message =
+                format!("the signed plan needs coordinator {id}, which is silent or has aborted");
+            return Err(Failure::local(LocalReason::RecoveryRefused, message).help(format!(
+                "start it and run this command again; or run {} to begin anew",
+                abort_commands(&due)
+            )));
+        }
         let source = due.iter().copied().find(|id| collection_name(*id) == plan.report().source);
         // The others fetch the kept log from its holder, which drops it when it applies the plan.
         due.sort_by_key(|id| Some(*id) == source);
@@ -283,7 +333,6 @@ impl Guide<'_> {
             let origin = plan.charter().origin.to_string();
             client.apply_plan(id, plan.to_bytes()?, origin, source).await?;
         }
-        self.reporter.restart();
-        self.reporter.pause().await
+        Ok(())
     }
 }
