@@ -6,6 +6,7 @@
 //! outcome is reported.
 
 mod output;
+mod session;
 
 use std::ffi::OsString;
 use std::fmt::Display;
@@ -27,6 +28,7 @@ use tokio_util::sync::CancellationToken;
 
 pub use self::output::cause_lines;
 pub(crate) use self::output::{Output, QUOTED_CHARS_MAX};
+pub(crate) use self::session::Session;
 use super::orphan::{ORDER, kill_orphans};
 use super::patience;
 
@@ -363,6 +365,7 @@ pub(crate) fn locate(program: &Path, directory: &Path, path: Option<&OsString>) 
 ///
 /// The leader's id is not reused before `wait` has reaped it, and a group exists while any of its processes does, so
 /// the signal cannot reach another group.
+#[derive(Debug)]
 struct Group(Option<Pid>);
 
 impl Group {

@@ -21,6 +21,7 @@ use super::installation::{ASK, Installation, SystemTable};
 use super::join::Joiner;
 use super::placeholder::Values;
 use super::script::Script;
+use super::session::KeptClient;
 use super::settings::SystemFile;
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
@@ -74,6 +75,7 @@ pub(super) struct FileAdapter {
     pub(super) agent: AgentState,
     pub(super) lineage: Lineage,
     pub(super) disk: Disk,
+    pub(super) client: KeptClient,
     pub(super) ids: OwnIds,
     pub(super) flushes: watch::Sender<Flushes>,
     /// The cause that the last reading of the running member printed, even if it failed.
@@ -120,6 +122,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         printed_cause: watch::Sender::default(),
         agent,
         disk: Disk::default(),
+        client: KeptClient::default(),
         marker: MarkerGuard::default(),
         was_refused: watch::Sender::new(false),
         step: table.agent().execute,

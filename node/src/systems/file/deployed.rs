@@ -54,11 +54,11 @@ fn later_lines(text: &str) -> BTreeSet<usize> {
     let Ok(document) = DeTable::parse(text) else { return lines };
     let top = document.get_ref();
     let table = |name: &str| top.get(name).and_then(|value| value.get_ref().as_table());
-    let members = table("read").and_then(|read| read.get("members"));
+    let of_read = ["members", "session"].map(|key| table("read")?.get(key));
     let of_test = table("test").into_iter().flatten();
     let of_test = of_test.filter(|(key, _)| !RELEASED_TEST_KEYS.contains(&&**key.get_ref()));
     let others = LATER_KEYS.map(|key| top.get(key));
-    let others = others.into_iter().flatten().chain(members);
+    let others = others.into_iter().chain(of_read).flatten();
     let mut values: Vec<&Spanned<DeValue<'_>>> = others.chain(of_test.map(|(_, it)| it)).collect();
     while let Some(value) = values.pop() {
         lines.extend(line_at(text, value.span().start)..=line_at(text, value.span().end));

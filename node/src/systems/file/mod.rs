@@ -3,7 +3,7 @@
 //! * The file: `settings`, `parse`, `lint`, `deployed`, and for its commands `script`, `placeholder`,
 //!   `values` and `quoting`.
 //! * On a host: `init` configures it, `installation` runs its commands, and `start` is the gate's part.
-//! * The `adapter`: `reading`, `cause`, `members`, `has_data`, `directories` and `disk`; `limit`,
+//! * The `adapter`: `reading`, `session`, `cause`, `members`, `has_data`, `directories` and `disk`; `limit`,
 //!   `examine` and `declare`; `join`, `relist` and `followed`; `restart`.
 
 mod adapter;
@@ -33,6 +33,7 @@ mod rehearse;
 mod relist;
 mod restart;
 mod script;
+mod session;
 mod settings;
 #[cfg(test)]
 mod shipped_tests;

@@ -34,7 +34,7 @@ const KEYS: &[(&str, &str)] = &[
     (
         "read",
         "participating serving role history position flushed stopped_position stopped_history \
-         running stopped interval members",
+         running stopped interval members session",
     ),
     ("alone", "before arguments after restart new_history cold_start before_return detect"),
     ("first", "before arguments after"),
@@ -530,6 +530,7 @@ fn readings(read: &Section<'_>) -> Parsed<Read> {
     let remedy = "add participating and position, or one command `running` that prints both";
     Ok(Read {
         running: read.need("position", running, remedy)?,
+        session: read.script("session", OF_MEMBER)?,
         stopped: source("stopped", "stopped_", &["position", "history"], &["position"])?,
         interval: read.time("interval", INTERVAL_MAX)?,
     })

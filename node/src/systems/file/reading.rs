@@ -53,7 +53,15 @@ impl MemberReader for FileAdapter {
         }
         self.marker.remember(&self.here.data);
         let source = &self.here.file.read.running;
-        let read = self.read(source, None, deadline, &CancellationToken::new()).await;
+        let read = match Box::pin(self.ask_session(deadline)).await {
+            Ok(None) => self.read(source, None, deadline, &CancellationToken::new()).await,
+            Ok(Some(printed)) => {
+                let read = self.parse_lines(&printed).transpose();
+                read.unwrap_or_else(|| Err("it printed no reading".to_owned()))
+                    .map_err(|why| format!("[read] session: {why}"))
+            }
+            Err(why) => Err(why),
+        };
         let (mut reading, log) =
             read.inspect_err(|_| drop(self.flushes.send_replace(Flushes::default())))?;
         self.ids.learn(&mut reading);
@@ -70,6 +78,7 @@ impl MemberReader for FileAdapter {
         if reading.participating == Some(true) {
             self.note_participation();
             self.note_filled();
+            self.renew_session();
         }
         let is_out = reading.participating == Some(false);
         let stale = self.stale_list().filter(|_| !is_out).map(Box::new);
@@ -175,6 +184,21 @@ impl FileAdapter {
         })
     }
 
+    /// Notes the cause among the `printed` lines, and returns their reading if they have one.
+    fn parse_lines(&self, printed: &str) -> Result<Option<(Reading, Option<Log>)>, String> {
+        let trouble = cause::printed_in(printed, &self.here.file.causes, &self.values());
+        self.printed_cause.send_replace(trouble.clone());
+        let found = lines(printed)?;
+        if found.is_empty() {
+            return Ok(None);
+        }
+        let (mut reading, log) = reading_of(&found)?;
+        let list = printed.lines().filter_map(|it| it.trim().strip_prefix(CLUSTER_MEMBER));
+        reading.peers = self.peers(list);
+        reading.trouble = trouble.map(Box::new);
+        Ok(Some((reading, log)))
+    }
+
     /// Runs the commands of `source`. Their processes carry `order`, by which they can be found.
     pub(super) async fn read(
         &self,
@@ -192,20 +216,10 @@ impl FileAdapter {
             Source::Lines(script) => {
                 let ended = run(script).await;
                 let printed = ended.as_ref().map(|it| String::from_utf8_lossy(&it.stdout));
-                let printed = printed.unwrap_or_default().into_owned();
-                let trouble = cause::printed_in(&printed, &self.here.file.causes, values);
-                self.printed_cause.send_replace(trouble.clone());
+                let read = self.parse_lines(&printed.unwrap_or_default());
                 let output = script.success(ended)?;
-                let wrong = |why| format!("{}: {why}", script.setting);
-                let found = lines(&printed).map_err(wrong)?;
-                if found.is_empty() {
-                    return Err(script.silence("no reading", &output));
-                }
-                let (mut reading, log) = reading_of(&found).map_err(wrong)?;
-                let list = printed.lines().filter_map(|it| it.trim().strip_prefix(CLUSTER_MEMBER));
-                reading.peers = self.peers(list);
-                reading.trouble = trouble.map(Box::new);
-                return Ok((reading, log));
+                let read = read.map_err(|why| format!("{}: {why}", script.setting))?;
+                return read.ok_or_else(|| script.silence("no reading", &output));
             }
             Source::Each(each) => each,
         };

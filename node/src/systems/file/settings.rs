@@ -127,6 +127,7 @@ pub(super) struct ProbeTls {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Read {
     pub(super) running: Source,
+    pub(super) session: Option<Script>,
     pub(super) stopped: Option<Source>,
     pub(super) interval: Option<Duration>,
 }
@@ -287,6 +288,7 @@ impl SystemFile {
     pub(super) fn scripts(&self) -> Vec<&Script> {
         let mut all = Vec::from_iter(self.service.iter().map(|(_, script)| script));
         all.extend([&self.command, &self.has_data, &self.snapshot].into_iter().flatten());
+        all.extend(&self.read.session);
         all.extend(self.after_start.iter().chain(&self.before_restart));
         if let Probe::Command(script) = &self.probe {
             all.push(script);

@@ -77,7 +77,7 @@ impl SystemFile {
             let expected = match setting.split_once(' ').unwrap_or(("", setting)) {
                 ("", "command") if is_replaced => Expected::Starts,
                 ("" | "[test]", "command" | "functions") | ("[service]", _) => Expected::Installed,
-                ("[read]", key) if key.starts_with("stopped") => Expected::Runs,
+                ("[read]", key) if key.starts_with("stopped") || key == "session" => Expected::Runs,
                 ("", "probe" | "has_data" | "snapshot") | ("[read]" | "[directories]", _) => {
                     Expected::Yes
                 }
