@@ -140,11 +140,7 @@ fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
 #[test]
 #[ignore = "three minutes; needs etcd, etcdctl and jq"]
 fn new_hosts_join_with_one_command_each_and_page_like_the_old_ones() {
-    manual::run_script(
-        &["disaster/recover/shared/hosts", "disaster/declare_dead/regrow"],
-        "",
-        "15m",
-    );
+    on_own_machines("regrow");
 }
 
 #[test]

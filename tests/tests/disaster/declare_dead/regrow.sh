@@ -2,27 +2,6 @@
 # Two of three shared hosts are lost, and the deployment grows back without a copied file. Each machine
 # is a directory with only its own keys. Only ben has the TLS authority's key, and chen is away.
 
-on_machine() {
-    local setting=--unset=QUORATE_CONFIG
-    [ ! -f "$1/config.toml" ] || setting=QUORATE_CONFIG=config.toml
-    env -C "$1" "$setting" "${@:2}"
-}
-
-# Starts a command on the machine $1, whose screen is $1.log. `finish` waits for its success.
-begin() {
-    : > "$1.log"
-    (set +x && on_machine "$@" >> "$1.log" 2>&1) &
-    PIDS[$1]=$!
-}
-
-finish() {
-    local machine
-    for machine; do
-        wait "${PIDS[$machine]}"
-        unset "PIDS[$machine]"
-    done
-}
-
 end_new_hosts() {
     local file
     for file in new?/quorate-n?/{*.pid,agent/data/member.pid}; do end_process "$file" KILL || true; done
@@ -48,15 +27,8 @@ boot host1 host2 host3
 for n in 1 2 3; do eventually start_member_of "host$n"; done
 write 2 before
 holds_all 1
-for who in ana ben; do
-    mkdir -p "$who/operators"
-    cp -a "prod/operators/$who" "$who/operators"
-    cp prod/charter.leaf "$who"
-    sed "s/^default = .*/default = \"$who\"/" prod/config.toml > "$who/config.toml"
-done
-mv prod/ca.key ben/operators/ben
-find prod -mindepth 1 ! -path prod/charter.leaf -delete
-export QUORATE_CONFIG=$PWD/ana/config.toml
+mv prod/ca.key prod/operators/ben
+separate_machines ana ben
 holds 'any(.notes[]; test("regrowth.*operator needs ca.key"))' doctor
 holds 'any(.notes[]; test("regrowth.*this machine can issue"))' doctor --client-config ben/config.toml
 sleep 5
