@@ -5,12 +5,17 @@ use quorate_attest::remediation::Kind;
 use super::Config;
 use crate::action::Permits;
 use crate::host::place::entries;
+use crate::remediations::data::volume::check_mounted;
 use crate::toolkit::service::{Manager, Service};
 
-/// Returns whether the member's data directory is missing, or has only hidden files such as the gate's.
+/// Returns whether the member's data directory holds only Quorate's files. One that is missing or not
+/// mounted may come back with its data.
 pub fn is_wiped(config: &Config) -> bool {
-    let names = config.gate.directory.as_deref().and_then(|directory| entries(directory).ok());
-    names.is_some_and(|all| all.iter().all(|name| name.as_encoded_bytes().starts_with(b".")))
+    let directory = config.gate.directory.as_deref();
+    let directory = directory.filter(|path| check_mounted(path).is_ok() && path.is_dir());
+    let names = directory.and_then(|path| entries(path).ok());
+    names
+        .is_some_and(|all| all.iter().all(|name| name.as_encoded_bytes().starts_with(b".quorate-")))
 }
 
 /// A member whose recovery relies on its gate.

@@ -42,7 +42,7 @@ struct Options {
     #[arg(long, group = "mode")]
     mutants: bool,
     /// Run this scene instead of the simulation
-    #[arg(long, requires = "reproduce", value_name = "NAME")]
+    #[arg(long, conflicts_with_all = ["seeds", "minutes", "mutants"], value_name = "NAME")]
     #[arg(value_parser = |name: &str| Scene::named(name).ok_or("see docs/reference/mutants.md"))]
     scene: Option<Scene>,
     /// With --minutes: continue until N hours are simulated or a guarantee is violated

@@ -34,8 +34,8 @@ pub fn attest_staying_off(hosts: &[String]) -> Vec<String> {
 pub fn attest_ungated(member: &str) -> String {
     format!(
         "You attest that {member} does not start again, even AFTER the recovery, until its host is \
-         armed or its data is wiped. That host may have no gate, so a boot can bring the old \
-         cluster back."
+         armed, or its data is wiped and its service disabled. That host may have no gate, so a \
+         boot can bring the old cluster back."
     )
 }
 

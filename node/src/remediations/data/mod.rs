@@ -36,7 +36,7 @@ mod swap;
 mod system;
 #[cfg(test)]
 mod tests;
-mod volume;
+pub(crate) mod volume;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -46,7 +46,7 @@ pub(super) fn is_mount_point(path: &Path) -> bool {
 }
 
 /// Checks that each volume which `/etc/fstab` places at or above `path` is mounted.
-pub(super) fn check_mounted(path: &Path) -> Result<(), BackupError> {
+pub(crate) fn check_mounted(path: &Path) -> Result<(), BackupError> {
     // Resolving it first triggers an automatic mount.
     let path = resolved(path);
     let (Some(configured), Some(mounted)) = (read(CONFIGURED), read(MOUNTED)) else {

@@ -215,10 +215,10 @@ impl Renderer {
                  there as root, and then look again:"
             ),
             Reason::Ungated => format!(
-                "{name} MUST NOT START on its old data: no gate is known to hold it back, so two \
-                 clusters could take writes. Keep its host off the network, even if you replace \
-                 that host, until you have wiped the data, or stopped {name} and run this there as \
-                 root:"
+                "{name} MUST NOT START: no gate is known to hold it back, so two clusters could \
+                 take writes. Keep its host off the network, even if you replace that host, until \
+                 you have wiped its data and disabled its service, or stopped {name} and run this \
+                 there as root:"
             ),
             Reason::RestartByHand => format!(
                 "Quorate only watches {name}. If {name} hangs or stays out of the cluster, restart \

@@ -163,7 +163,7 @@ impl Host<'_> {
 
     /// Removes the gate and the agent's rights. The member keeps running.
     ///
-    /// If it `is_forced`, a wiped host needs no check, and another one needs no coordinator.
+    /// If it `is_forced`, it does without coordinators that do not answer, and accepts a wiped member.
     pub async fn disarm(&self, is_forced: bool) -> Result<(), Failure> {
         let before = arming::read(&self.config.file);
         if before != HostMode::Watching {
@@ -180,15 +180,18 @@ impl Host<'_> {
     /// (*dead-stays-dead*).
     async fn give_up_gate(&self, is_forced: bool) -> Result<(), Failure> {
         let Config { cluster, member, .. } = self.config;
-        if is_forced && is_wiped(self.config) {
+        let is_retired = is_forced && is_wiped(self.config);
+        if is_retired && self.gate.is_barred() {
             return Ok(());
         }
-        let shut_out = || {
-            refused(format!(
+        let shut_out =
+            || {
+                refused(format!(
                 "{member} is declared dead, isolated or held, and only its gate keeps it stopped"
             ))
-            .help("bring it back as `quorate status` says, or wipe its data and add --force")
-        };
+            .help("bring it back as `quorate status` says; or disable its service, empty its data \
+                 directory and add --force")
+            };
         let coordinators = match self.coordinators().await {
             Ok(coordinators) => coordinators,
             Err(_) if self.gate.is_barred() => return Err(shut_out()),
@@ -206,6 +209,9 @@ impl Host<'_> {
                 .help("operators first run `quorate system disarm --key FILE --key FILE`"));
         }
         coordinators.announce(HostMode::Arming).await?;
+        if is_retired {
+            return Ok(());
+        }
         let state = coordinators.state().await?;
         if self.gate.is_barred() || state.is_shut_out(member) {
             return Err(shut_out());
