@@ -167,7 +167,7 @@ impl Guide<'_> {
 
     /// Returns the confirmation of `text` if the operator gave it with that of the new hosts.
     pub(super) fn confirmed_with_hosts(&self, text: &Proposal) -> Confirm {
-        let charter = self.covering(&text.target.to_string())?;
+        let charter = self.covering(text.target.as_ref())?;
         let is_covered = text.epoch == charter.epoch
             && Readmission::gives_nothing_up(charter, text)
             && text.params("peer-url").next().is_none();
