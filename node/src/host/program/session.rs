@@ -50,7 +50,8 @@ impl Session {
 
     async fn until_ready(&mut self) -> Result<(), CallFailed> {
         let stdout = self.child.stdout.as_mut().ok_or(CallFailed::Stopped)?;
-        while !self.printed.ends_with(READY) {
+        // A client may log something after that line.
+        while !self.printed.windows(READY.len()).any(|line| line == READY) {
             if self.printed.len() > STDOUT_BYTES_MAX {
                 return Err(CallFailed::TooLong { limit: STDOUT_BYTES_MAX });
             }
