@@ -36,8 +36,7 @@ fn doctor(guarded: &Guarded) -> std::process::Output {
 /// Runs `quorate WORDS` as root on a host, and checks that it prints `expected`.
 fn as_root(guarded: &Guarded, at: u8, words: &str, expected: &str) {
     let program = guarded.hosts.dir.join("quorate-program");
-    let mut command =
-        process::command(&guarded.hosts.network.on(at), &[&program.to_string_lossy()]);
+    let mut command = process::command(&guarded.hosts.network.on(at), &[program]);
     let config = guarded.deployment.agent_config(MEMBERS[usize::from(at)]);
     let output = command.args(words.split(' ')).arg("--config").arg(config).output();
     let said = transcript(&output.expect("quorate runs"));
