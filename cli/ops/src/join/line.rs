@@ -47,7 +47,7 @@ impl FromStr for RequestLine {
             format!("expected the line that the new host prints ({PREFIX}…), or its fingerprint")
         })?;
         let read = || {
-            let (ticket, note) = rest.split_once(':')?;
+            let (ticket, note) = rest.rsplit_once(':')?;
             Self::new(Base64UrlUnpadded::decode_vec(note).ok()?, ticket.parse().ok()?).ok()
         };
         read().ok_or_else(|| {
