@@ -65,7 +65,7 @@ refused 'cut off or changed' on_machine ana "${GROW[@]}" --approve "${LINE2::-9}
 says 'need an operator who has ca.key' on_machine ana "${GROW[@]}" --approve "$LINE2,$LINE3" --no-wait
 # --confirm does not approve what somebody else has posted.
 exits 6 on_machine ben "${GROW[@]}"
-FINGERPRINTS=$(grep -ohP 'fingerprint is \K\w+' new2.log new3.log | paste -sd ,)
+FINGERPRINTS=$(grep -ohP 'fingerprint is \K[\w:]+' new2.log new3.log | paste -sd ,)
 has "add --approve $FINGERPRINTS"
 says 'needs another signature' on_machine ben "${GROW[@]}" --approve "$FINGERPRINTS" --no-wait
 stop host1/coordinator
@@ -74,7 +74,7 @@ eventually voters 1
 begin ana "${GROW[@]}" --approve "$LINE2,$LINE3"
 begin ben "${GROW[@]}" --approve "$FINGERPRINTS"
 
-read -ra OTHER < <(host_command 3 | sed -E "s/--pin \w+/--pin ${FINGERPRINTS%,*}/")
+read -ra OTHER < <(host_command 3 | sed -E "s/--pin \S+/--pin ${FINGERPRINTS%,*}/")
 refused 'not those of --pin' on_machine new3 "${OTHER[@]}" --confirm
 exits 6 on_machine new3 "${JOIN3[@]}"
 has 'command = .*"etcd".*ben has signed its configuration'
