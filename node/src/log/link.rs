@@ -310,7 +310,8 @@ impl Quorum for Link {
     async fn observe(&self, observe: &Signed<Observe>) -> Taken {
         let request = pb::ObserveRequest { note: observe.to_bytes() };
         let mut calls = JoinSet::new();
-        for id in self.coordinators() {
+        let asked = self.coordinators();
+        for id in asked.iter().copied() {
             let (client, request) = (self.quick.clone(), request.clone());
             calls.spawn(async move { client.observe_at(id, request).await });
         }
@@ -318,7 +319,17 @@ impl Quorum for Link {
         let needed =
             if observe.statement.withdraws_stop() { calls.len() } else { calls.len() / 2 + 1 };
         let patience = |held: usize| if held < needed { Duration::MAX } else { STRAGGLERS };
-        let answers = gather(&mut calls, patience).await;
+        // After a recovery that majority never answers, and the grace begins with the next observation.
+        let removal = async {
+            while asked.iter().all(|id| self.client.listed().any(|listed| listed == *id)) {
+                tokio::time::sleep(STRAGGLERS).await;
+            }
+        };
+        let answers = tokio::select! {
+            biased;
+            answers = gather(&mut calls, patience) => answers,
+            () = removal => Vec::new(),
+        };
         let replicated = answers.iter().filter(|answer| answer.replicated).count();
         let taken = Taken { held: answers.len(), replicated };
         // A slow coordinator must still get it, because each checks observations before it cosigns.

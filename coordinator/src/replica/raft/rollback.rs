@@ -145,7 +145,9 @@ async fn ask_enough(
             .filter(|id| !answered.contains(id))
             .map(|id| async move { (id, ask_one(peers, id).await) })
             .collect();
-        let mut grace = None;
+        // A store that a recovery has just made for a sole survivor has only lost hosts to ask.
+        let is_new_and_alone = need == 0 && record.last_index <= 1;
+        let mut grace = is_new_and_alone.then(|| Instant::now() + GRACE);
         loop {
             let next = match grace {
                 None => asked.next().await,
