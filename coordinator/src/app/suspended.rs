@@ -18,6 +18,7 @@ use quorate_proto::{
     },
     problem::Problem,
     tls::{ClientAuth, TlsMaterial},
+    uptime::Uptime,
 };
 use tokio::{sync::watch, time::sleep};
 use tonic::{Request, Response, Status, service::Routes};
@@ -53,7 +54,9 @@ pub fn run(
         let charter = suspension::charter(&data_dir)
             .map_err(|why| io_error("cannot read recovery.charter".to_owned(), why))?;
         let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca)?;
-        let wait = Wait::new(tls.identity().key_name(), &charter, &data_dir);
+        // It holds no confirmation that a pause would end, and the systemd unit hides the uptime.
+        let wait = Wait::new(tls.identity().key_name(), &charter, &data_dir)
+            .with_uptime(Uptime::new(|| Duration::ZERO));
         let client = client(&config, &charter, &tls)?;
         let (turn, progress) = (Arc::default(), watch::Sender::new(Progress::default()));
         let work = Arc::new(Suspension { order, charter, data_dir, client, steps, turn, progress });
