@@ -101,8 +101,8 @@ impl ClusterState {
     /// Returns a warning if the disk of `member` may yet prove unreadable or foreign.
     pub(super) fn being_read(&self, member: &Member) -> Option<Caution> {
         let needs_request = self.answers.system.reads_on_request;
-        member
-            .is_being_read()
+        // A watching agent takes no such request.
+        (member.is_being_read() && !(needs_request && member.is_unarmed()))
             .then(|| Caution::DiskBeingRead { member: member.id.clone(), needs_request })
     }
 }
