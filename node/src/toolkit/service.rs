@@ -171,9 +171,7 @@ impl Service {
     pub(crate) async fn running(&self) -> Result<Option<Run>, String> {
         Ok(match &self.manager {
             Manager::Process(it) => it.find().map(|it| Run::Process(it.pid.unsigned_abs())),
-            Manager::Unit(it) => {
-                Some(it.state().await?.pid).filter(|it| *it != 0).map(Run::Process)
-            }
+            Manager::Unit(it) => it.process().await?.map(Run::Process),
             Manager::Commands(it) => match it.state().await? {
                 RunState::Running(name) => Some(Run::Named(name)),
                 RunState::Pending | RunState::Stopped => None,

@@ -13,7 +13,7 @@ use crate::probe::Reading;
 
 const MANAGER: &str = "org.freedesktop.systemd1";
 const MANAGER_PATH: &str = "/org/freedesktop/systemd1";
-const UNIT: &str = "org.freedesktop.systemd1.Unit";
+pub(crate) const UNIT: &str = "org.freedesktop.systemd1.Unit";
 pub(crate) const SERVICE: &str = "org.freedesktop.systemd1.Service";
 /// The time limit of one exchange with the manager, which is D-Bus's default. On a saturated host, a start of
 /// polkit alone takes seconds.

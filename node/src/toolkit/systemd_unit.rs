@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use quorate_proto::file;
 use tokio::time::Instant;
-use zbus::OwnedObjectPath;
+use zbus::{OwnedObjectPath, OwnedVariant};
 
 use super::systemd_bus::{
-    BusFailed, CALL, SERVICE, State, call, connect, property, reset_failed, send, within,
+    BusFailed, CALL, SERVICE, State, UNIT, call, connect, property, reset_failed, send, within,
 };
 use super::wait::Wait;
 use crate::host::last_run::Ending;
@@ -110,24 +110,43 @@ impl MemberUnit {
         })
     }
 
-    /// Returns the process of a command that runs before or after the main one; 0 is none.
-    pub(crate) async fn control_pid(&self) -> Result<u32, String> {
+    /// Returns the main process. A forking unit has none until its start command ends, so until then
+    /// that command's process stands for it.
+    pub(crate) async fn process(&self) -> Result<Option<u32>, String> {
+        let State { mut pid, active, .. } = self.state().await?;
+        if pid == 0 && active == "activating" {
+            let phase: String = self.read(UNIT, "SubState").await.unwrap_or_default();
+            if phase == "start" {
+                pid = self.control_pid().await?;
+            }
+            if pid == 0 {
+                // The command may have ended meanwhile.
+                pid = self.state().await?.pid;
+            }
+        }
+        Ok((pid != 0).then_some(pid))
+    }
+
+    async fn read<T>(&self, interface: &str, name: &str) -> Result<T, String>
+    where
+        T: TryFrom<OwnedVariant, Error: std::fmt::Display>,
+    {
         let read = async {
             let bus = connect(&self.address).await?;
             let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
-            property(&bus, &path, SERVICE, "ControlPID").await
+            property::<T>(&bus, &path, interface, name).await
         };
         self.ask("read", Box::pin(read)).await
     }
 
+    /// Returns the process of a command that runs before or after the main one; 0 is none.
+    pub(crate) async fn control_pid(&self) -> Result<u32, String> {
+        self.read(SERVICE, "ControlPID").await
+    }
+
     /// Returns the directories that systemd creates for each run, and removes after it.
     pub(crate) async fn runtime_directories(&self) -> Vec<PathBuf> {
-        let read = async {
-            let bus = connect(&self.address).await?;
-            let path: OwnedObjectPath = call(&bus, "LoadUnit", &self.name.as_str()).await?;
-            property::<Vec<String>>(&bus, &path, SERVICE, "RuntimeDirectory").await
-        };
-        let names = self.ask("read", Box::pin(read)).await.unwrap_or_default();
+        let names: Vec<String> = self.read(SERVICE, "RuntimeDirectory").await.unwrap_or_default();
         names.iter().map(|name| PathBuf::from("/run").join(name)).collect()
     }
 

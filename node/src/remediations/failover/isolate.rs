@@ -220,7 +220,7 @@ impl Isolate {
                 Ok(fact) => return Ok(fact),
                 Err(why) => why,
             };
-            if self.service()?.running().await?.is_none() || !wait.again().await {
+            if !self.service()?.is_starting_or_running().await || !wait.again().await {
                 return Err(why);
             }
             tracing::debug!(why, "the member is not back yet");
