@@ -52,6 +52,7 @@ impl Rehearsal<'_> {
         inspection.checks.extend(self.unarmed());
         if !self.is_armed() {
             inspection.checks.extend(Box::pin(self.readings()).await);
+            inspection.checks.extend(Box::pin(self.devices(false)).await);
             return;
         }
         inspection.declares = self.adapters.named_by(self.system, Kind::DeclareDead).is_ok();
