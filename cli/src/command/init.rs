@@ -253,7 +253,8 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
         let Some(include) = &member.include else {
             return (!member.command.is_empty()).then_some(start);
         };
-        if include.setup.is_some() {
+        // A member with its own unit or command has its data already.
+        if include.setup.is_some() && include.unit.is_none() && args.guarded.command.is_none() {
             let script = format!("{dir}/agent-{}/{SETUP_FILE}", member.name);
             let role = if at == 0 { "primary" } else { "standby" };
             return Some(format!("{} && {start}", shell::command(["sh", &script, role])));

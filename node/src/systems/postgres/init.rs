@@ -62,7 +62,7 @@ impl Template for Init {
 
     fn write(&self, file: &mut Include, own: &SystemMember, all: &[SystemMember], _: &Flags) {
         file.text.push_str(&tables(own, all));
-        file.setup = own.has_generated_command().then(|| setup(own, all));
+        file.setup = Some(setup(own, all));
         // The probe needs no login.
         file.access.clear();
     }
@@ -189,7 +189,8 @@ END
 standby)
     PGPASSWORD=$(head -n 1 "$password_file" | tr -d '\r')
     export PGPASSWORD
-    source={source}
+    # The copy and the standby connect with the agent's settings for TLS.
+    source="$(sed -nE "s/^ *connection *= *(\"([^\"]*)\"|'([^']*)').*/\2\3/p" ./*.toml) "{source}
     # A later keyword replaces an earlier one.
     [ -z "${{2:-}}" ] || source="$source host=$(echo "${{2%:*}}" | tr -d '[]') port=${{2##*:}}"
     # The primary may have been started a moment ago.
