@@ -24,7 +24,7 @@ use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use crate::output::time::now_ms;
-use crate::view::{WithLosses, short};
+use crate::view::{WithLosses, draw_losses, short};
 
 /// The interval at which a decision is polled.
 const LOOK: Duration = Duration::from_millis(300);
@@ -207,7 +207,14 @@ async fn until_outcome(
                 decision.cause.is_empty() && decision.executions.iter().any(has_failed);
             if !lacks_cause || ended.get_or_insert_with(Instant::now).elapsed() >= CAUSE_MAX {
                 let losses = OutcomeLoss::fetch(session, &decision, true).await;
-                env.printer.print(&WithLosses { result: response, losses })?;
+                // An outer command reports a success in its own words.
+                if env.printer.is_nested() && exit == Exit::Ok {
+                    let mut paper = env.printer.aside();
+                    draw_losses(&mut paper, &losses);
+                    env.printer.explain_page(paper);
+                } else {
+                    env.printer.print(&WithLosses { result: response, losses })?;
+                }
                 return Ok(exit);
             }
         }

@@ -53,7 +53,6 @@ impl Guide<'_> {
         question: &Question,
     ) -> Result<Attested, Failure> {
         let is_typed = !self.has_attested(&hosts) && self.console.can_ask();
-        attest_staying_off(&hosts.staying).iter().for_each(|line| self.console.explain(line));
         let (hosts, confirm) = self.offer(hosts, seconds)?;
         if !is_typed || confirm.is_some() {
             question.settle(&confirm, None, self.console)?;
@@ -64,6 +63,7 @@ impl Guide<'_> {
     /// Like [`Self::attest`], for the author of a text, who may add that the hosts stay off if that
     /// saves `seconds`. Also returns what was attested.
     fn offer(&self, hosts: Attested, seconds: Option<u64>) -> Result<(Attested, Confirm), Failure> {
+        attest_staying_off(&hosts.staying).iter().for_each(|line| self.console.explain(line));
         let confirm = self.args.confirm.clone().filter(|_| !self.has_waited());
         if self.has_attested(&hosts) {
             return Ok((hosts, confirm));
@@ -84,10 +84,12 @@ impl Guide<'_> {
             flag.into_iter().for_each(|line| console.explain(&line));
             return Ok((hosts, None));
         }
-        console.say(
+        if !hosts.off.is_empty() {
+            console.say(
             "The lost hosts must be powered off now, and their members must not run until the \
              survivor has started. A paused or disconnected host, or a stopped container, is not off.",
         );
+        }
         let word =
             offer(format!("add the word {STAYS_OFF} to their names, as in `{names} {STAYS_OFF}`"));
         word.into_iter().for_each(|line| console.say(&line));

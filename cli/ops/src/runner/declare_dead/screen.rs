@@ -20,7 +20,9 @@ use crate::runner::console::{Aside, Output};
 use crate::runner::preflight;
 
 /// The parameters that the screen states in other words, or by which a signer gives nothing up.
-const TOLD: [&str; 9] = [
+const TOLD: [&str; 11] = [
+    "identity",
+    "rollback",
     "survivor",
     "dead",
     "fenced",
