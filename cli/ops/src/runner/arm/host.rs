@@ -14,7 +14,7 @@ use quorate_node::host::arming;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::refused;
-use super::turn::{Coordinators, POLL, REPORT_MAX, STEADY_LOOKS, set_mode};
+use super::turn::{Coordinators, POLL, STEADY_LOOKS, report_limit, set_mode};
 use crate::failure::Failure;
 use crate::runner::console::{Console, Pending};
 
@@ -118,7 +118,7 @@ impl Host<'_> {
         }
         self.install_gate(Some(member)).await?;
         if *is_stopped {
-            await_agent(data_dir).await;
+            await_agent(data_dir, report_limit(self.config)).await;
         } else {
             // The installer has restarted the agent, which must know its member again.
             self.check_running(member).await?;
@@ -221,7 +221,9 @@ impl Host<'_> {
                 .help("repeat this command once `quorate action current` shows none"));
         }
         // The gate may also be refusing an old or emptied disk.
-        self.participates(None, REPORT_MAX).await.map_err(|it| it.help("follow `quorate status`"))
+        self.participates(None, report_limit(self.config))
+            .await
+            .map_err(|it| it.help("follow `quorate status`"))
     }
 
     async fn coordinators(&self) -> Result<Coordinators<'_>, Failure> {
@@ -236,7 +238,7 @@ impl Host<'_> {
     }
 
     async fn check_running(&self, member: &GatedMember) -> Result<(), Failure> {
-        self.participates(Some(member), REPORT_MAX).await.map_err(|failure| {
+        self.participates(Some(member), report_limit(self.config)).await.map_err(|failure| {
             match &self.config.member_process {
                 Some(process) => failure.help(format!(
                     "{IN_AN_OUTAGE}. A member that was started by hand needs its process id in {}",
@@ -283,8 +285,8 @@ impl Host<'_> {
 }
 
 /// Gives a restarted agent the time to open its socket.
-async fn await_agent(data_dir: &Path) {
-    let end = Instant::now() + REPORT_MAX;
+async fn await_agent(data_dir: &Path, limit: Duration) {
+    let end = Instant::now() + limit;
     while Instant::now() < end
         && matches!(ask_participation(data_dir).await, Err(AskFailed::Silent(_)))
     {

@@ -11,8 +11,8 @@ use quorate_attest::id::MemberId;
 use quorate_attest::watch::HostMode;
 use quorate_node::config::Config;
 use quorate_node::host::arming;
-use quorate_proto::file;
 use quorate_proto::planner::ClusterState;
+use quorate_proto::{file, pace};
 use tokio::time::{Instant, sleep};
 
 use super::{modes, refused};
@@ -22,10 +22,14 @@ use crate::runner::console::Console;
 use crate::session::Session;
 
 pub(super) const POLL: Duration = Duration::from_millis(500);
-/// The time that the agents get to report a change.
-pub(super) const REPORT_MAX: Duration = Duration::from_secs(30);
 /// The number of looks in a row that must agree, because a report may be a second or two old.
 pub(super) const STEADY_LOOKS: u32 = 6;
+
+/// Returns the time that the agents get to report a change, which takes them a few probes.
+pub(super) fn report_limit(config: &Config) -> Duration {
+    let probe = config.probe.interval.saturating_add(config.probe.timeout);
+    pace::stretch(probe.saturating_mul(6).clamp(Duration::from_secs(30), Duration::from_secs(3600)))
+}
 
 pub(super) fn set_mode(config: &Config, mode: HostMode) -> Result<(), Failure> {
     arming::write(&config.file, mode)
@@ -69,7 +73,7 @@ impl<'a> Coordinators<'a> {
         if arming::read(file) != mode {
             set_mode(self.config, mode)?;
         }
-        let end = Instant::now() + REPORT_MAX;
+        let end = Instant::now() + report_limit(self.config);
         while Instant::now() < end {
             let mut all = modes(&self.session, &self.charter, cluster).await?;
             let unreported = (!self.charter.is_watched(cluster)).then_some(HostMode::Armed);
@@ -110,7 +114,7 @@ impl<'a> Coordinators<'a> {
     /// Checks that the cluster can do without this member.
     pub(super) async fn check_spare(&self) -> Result<(), Failure> {
         let Config { cluster, member, .. } = self.config;
-        let (end, mut looks) = (Instant::now() + REPORT_MAX, 0);
+        let (end, mut looks) = (Instant::now() + report_limit(self.config), 0);
         while looks < STEADY_LOOKS {
             sleep(POLL).await;
             looks = if self.state().await?.can_spare(member) { looks + 1 } else { 0 };
