@@ -255,6 +255,26 @@ fn the_survivor_is_killed_at_each_step_of_apply_and_the_old_hosts_start_nothing(
 
 #[test]
 #[ignore = "restarts real daemons several times"]
+fn a_command_on_the_host_completes_an_order_whose_agent_is_down() {
+    let mut site = Site::start();
+    let ana = Caller::of(&site, "operators/o1");
+    site.power_off(&[2, 3]);
+    site.agent(1).kill();
+    ana.suspend(&site, 1);
+    site.until("the advice", || ana.state(1).obstacle.contains("quorate recover collect"));
+    site.fails(2, "status", 4, ABORT);
+    site.good(1, "recover collect --config @coordinator-1/coordinator.toml --out @copy");
+    ana.download(&site, 1);
+    site.good(1, "recover plan @c1 --out @plan");
+    sign(&site, 1);
+    sign(&site, 2);
+    ana.apply(&site, 1, 0).expect("a recovery");
+    site.agent(1).start();
+    site.until_open(&[1]);
+}
+
+#[test]
+#[ignore = "restarts real daemons several times"]
 fn a_survivor_with_a_shorter_log_takes_the_other_survivors() {
     let mut site = Site(Options::of(5).build());
     (1..=5).for_each(|id| site.coordinator(id).start());
