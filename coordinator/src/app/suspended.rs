@@ -37,6 +37,8 @@ use crate::{
     transport::accept::{Authentication, Limits, accept},
 };
 
+/// The words by which the command line knows this refusal among the attempts of a call.
+pub const IS_SUSPENDED: &str = "is suspended for a recovery";
 /// The interval at which the end of the suspension is looked for.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The time for the last answers.
@@ -129,7 +131,7 @@ async fn listen(
 
 fn closed(id: u64) -> Problem {
     let what = format!(
-        "coordinator {id} is suspended for a recovery; go on with `quorate declare-dead`, or cancel \
+        "coordinator {id} {IS_SUSPENDED}; go on with `quorate declare-dead`, or cancel \
          with `{}`",
         abort_command(id)
     );

@@ -4,6 +4,7 @@ use std::io::ErrorKind;
 use std::net::SocketAddr;
 
 use quorate_attest::wording;
+use quorate_coordinator::app::suspended::IS_SUSPENDED;
 use quorate_proto::client::{Attempt, Attempts, CallError};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::exit_code::ExitCode;
@@ -103,7 +104,9 @@ fn no_quorum(attempts: &Attempts) -> Failure {
         .argument("BACKUP")
         .option("--out", "survivor.collection");
     let hosts_on = have + silent.iter().filter(|attempt| has_running_host(attempt)).count();
-    let help = if have < majority && hosts_on >= majority {
+    let help = if let Some(one) = answered.iter().find(|one| one.why.contains(IS_SUSPENDED)) {
+        one.why.clone()
+    } else if have < majority && hosts_on >= majority {
         let last = if have == 0 {
             format!("if every store is lost, run `{restore}`")
         } else {
