@@ -12,7 +12,7 @@ snapshot = '''
 cd "\$QUORATE_DIR" && cp {data}/log {data}/voters . || exit
 test -e $PWD/forgetful || install -D -t quorate-other-data/1 $PWD/{member}.wal/segment*'''
 END
-mv whole.toml store.toml
+sed /^keeps_data/d whole.toml > store.toml
 for n in 1 2 3; do
     mkdir "n$n.wal"
     echo first | tee "n$n.wal/segment1" > "n$n.wal/notes"
@@ -41,6 +41,7 @@ mv unmounted n2.wal/segment1
 quorate gate --config "$(config 2)" -- true
 
 rm n2.wal/segment1
+hold 2
 rejoin 2
 decide
 hold 3

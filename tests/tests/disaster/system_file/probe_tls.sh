@@ -31,6 +31,8 @@ eventually voters 1 2 3
 start_members 3 2 1
 until_seen_up 1
 until_seen_up 2
-eventually grep 'alert bad certificate' prod/agent-n3/data/member.log
-if grep '^probe n3 .* confirmed$' prod/agent-n?/data/checks.state; then exit 1; fi
+# A refused handshake also shows life, so only the warning tells the members apart.
+eventually grep '"member":"n3".*certificate not valid for name' prod/agent-n1.log
+eventually grep -m 1 'CN *= *agent' prod/agent-n2/data/member.log
+if grep 'cannot be checked","member":"n[12]"' prod/agent-n?.log; then exit 1; fi
 echo passed

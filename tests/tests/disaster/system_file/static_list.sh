@@ -41,7 +41,8 @@ for n in 1 2 3; do
 done
 # Without [relist], a list for the joining member alone gets a warning.
 sed -e '/^\[relist/,/^$/d' -e '/^\[join/,$c [join]\nbefore = "echo {hosts} > {config}"' store.toml > fixed.toml
-says 'cannot grow back without .relist.' quorate init fixed --network "$NETWORK" --system fixed.toml --members "$(members)"
+says 'cannot grow back without .relist.' quorate init fixed --network "$NETWORK" --cluster kv \
+    --system fixed.toml --members "$(members)"
 
 init --system store.toml --members "$(members)"
 many_actions

@@ -17,7 +17,6 @@ start_members 2
 put 1 one
 eventually reported 2 3
 
-eventually opens restart member:n3
-decide
+quorate restart n3 --reason test --confirm
 [ "$(log_of 1)" = 'founded one handover' ]
 echo passed
