@@ -31,6 +31,12 @@ fn a_watched_etcd_is_recovered_together_with_its_coordinators() {
     adopt("etcd", "shared");
 }
 
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl and jq"]
+fn declare_dead_recovers_a_watched_etcd_on_shared_hosts() {
+    adopt("etcd", "guided");
+}
+
 /// The members are FAKES.
 #[test]
 #[ignore = "two minutes; needs root, cc and jq"]

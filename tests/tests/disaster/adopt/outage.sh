@@ -15,6 +15,7 @@ refused 'add --off-until-armed n3' all_operators --stays-off n2,n3 --off-until-a
 holds '.proposals // [] | length == 0' proposal list
 recover --off-until-armed n2,n3
 has 'You attest that n2 does not start again.*You attest that n3 does not start again'
+has 'Still declared dead.*n2 MUST NOT START.*n3 MUST NOT START'
 write 1 after
 status_says 'n2 MUST NOT START.*n3 MUST NOT START'
 

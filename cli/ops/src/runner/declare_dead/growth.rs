@@ -530,6 +530,10 @@ impl Guide<'_> {
         if !uses_files {
             next = std::mem::take(&mut online);
         }
+        // A host without a gate must not simply come back.
+        let arming =
+            agenda.other_steps().filter(|step| matches!(step.operation, Operation::Arm(_)));
+        next.splice(0..0, arming.map(|step| Next::advised(step, renderer)));
         if !agenda.lost.is_empty() {
             let why =
                 "If it comes back instead of a new one, keep a copy of its member's data, and run:";
