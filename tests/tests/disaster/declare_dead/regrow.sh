@@ -88,7 +88,9 @@ for n in 1 4 5; do holds_all "$n"; done
 [ "$(etcd_at 1 member list | grep -c ', started,.*false$')" = 3 ]
 eventually has_two_followers
 audit
-[ "$(grep -c '^param contents empty$' log.txt)" = 2 ]
+# Neither rejoin has waited for a veto by chen.
+if grep 'waiting: .*veto' ana.log ben.log; then exit 1; fi
+[ "$(grep -c '^params .*accept-loss 0; contents empty' ben.log)" = 2 ]
 cat new2/quorate-n2/*.pid > pids
 says 'This host has joined' on_machine new2 "${JOIN2[@]}"
 cat new2/quorate-n2/*.pid | cmp - pids

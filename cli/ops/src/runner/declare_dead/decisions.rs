@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::declaration::Readmission;
 use quorate_attest::proposal::Proposal as Text;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
@@ -137,7 +138,7 @@ impl Guide<'_> {
             return Ok(turn);
         }
         if let Some(proposal) = agenda.proposals.iter().find(|it| operators_needed(it) > 0) {
-            return Box::pin(self.ask_for_votes(proposal)).await;
+            return Box::pin(self.ask_for_votes(proposal, &charter)).await;
         }
         match agenda.proposals.first() {
             Some(proposal) => Box::pin(self.follow(proposal.target.clone())).await,
@@ -308,7 +309,11 @@ impl Guide<'_> {
         Ok(true)
     }
 
-    async fn ask_for_votes(&mut self, proposal: &Proposal) -> Result<Turn, Failure> {
+    async fn ask_for_votes(
+        &mut self,
+        proposal: &Proposal,
+        charter: &Charter,
+    ) -> Result<Turn, Failure> {
         let (needed, names) = (operators_needed(proposal), missing_operators(proposal));
         let is_waiting = self.memory.has_second && self.reporter.waits();
         let why = if is_waiting {
@@ -316,14 +321,20 @@ impl Guide<'_> {
         } else {
             "This shows what it costs, and votes:".to_owned()
         };
-        let hosts = Attested::by_approving(&fetch(self.session, &proposal.id).await?.0);
+        let (text, _) = fetch(self.session, &proposal.id).await?;
+        let hosts = Attested::by_approving(&text);
+        let window = if Readmission::gives_nothing_up(charter, &text) {
+            "It gives nothing up, so"
+        } else {
+            "If every operator approves,"
+        };
         let (why, answers) = (hosts.introduce(why), self.reporter.answers(&hosts));
         let steps = self.by_each(&names, needed, &why).into_iter();
         let next = steps.map(|it| it.answered(answers.clone()).optional(is_waiting)).collect();
         let Proposal { id, kind, target, .. } = proposal;
         let veto = shell::quorate("proposal veto").argument(short(id)).option("--reason", "WHY");
         let summary = format!(
-            "Proposal {} ({kind} {target}) needs {}. If every operator approves, there is no veto \
+            "Proposal {} ({kind} {target}) needs {}. {window} there is no veto \
              window to wait for.\nTo stop it instead, run `{veto}`.",
             short(id),
             more(needed, "vote")

@@ -61,6 +61,8 @@ pub(super) struct Progress {
     pub(super) joined: Vec<String>,
     /// The topics of the grants that this run has posted.
     pub(super) granted: BTreeSet<String>,
+    /// Whether this run waits, and has proposed a rejoin without a veto window.
+    skips_windows: bool,
     /// The confirmed charter, and the targets whose rejoins onto empty hosts that answer covers.
     covered: Option<(Charter, Vec<String>)>,
 }
@@ -121,6 +123,10 @@ impl Guide<'_> {
                 return Box::pin(self.start_hosts(charter, &joined)).await.map(Some);
             }
         }
+        // Such a rejoin begins at once, and would change what the next one's dry run has measured.
+        if self.memory.growth.skips_windows && !agenda.proposals.is_empty() {
+            return Ok(None);
+        }
         let target = |member: &MemberId| format!("member:{member}");
         let mut targets = agenda.returned.iter().map(target);
         let Some(target) = targets.find(|it| !self.memory.targets.contains(it)) else {
@@ -140,6 +146,7 @@ impl Guide<'_> {
         let (key, _) = self.keys()?.swap_remove(0);
         let mut confirm = self.consent(&target, &Attested::NONE)?;
         if charter.is_v4() && Box::pin(self.finds_empty(&mut intent, charter)).await? {
+            self.memory.growth.skips_windows = self.reporter.waits();
             intent.params.push(format!("{CONTENTS}={EMPTY}"));
             intent.accept_loss = Some(AcceptedLoss::UpTo(Loss::NONE));
             if self.covering(&target) == Some(charter) {
