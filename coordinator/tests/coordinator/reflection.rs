@@ -98,8 +98,13 @@ fn the_api_reference_lists_the_roles_that_the_server_admits() {
     let page = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/grpc-api.md");
     let page = std::fs::read_to_string(page).unwrap();
     for (path, admits, _) in PATHS.iter().filter(|row| row.0.starts_with("/quorate.v1.")) {
-        let Admits::Roles(roles) = admits else { panic!("{path} needs no certificate") };
-        let roles: Vec<_> = roles.iter().map(|role| role.as_str()).collect();
+        let roles: Vec<&str> = match admits {
+            Admits::Roles(roles) => roles.iter().map(|role| role.as_str()).collect(),
+            Admits::Anyone => {
+                assert_eq!(*path, "/quorate.v1.Grants/FetchGrant", "it needs no certificate");
+                vec!["anyone, even without a certificate"]
+            }
+        };
         let start = format!("| `{}`", path.rsplit('/').next().unwrap());
         let row = page.lines().find(|line| line.starts_with(&start)).unwrap_or_default();
         assert!(row.ends_with(&format!("| {} |", roles.join(", "))), "{path}: {row}");

@@ -9,7 +9,6 @@ use quorate_attest::{
 use quorate_proto::{
     error_code::ErrorCode,
     hosts::HostFile,
-    pace,
     pb::v1::{self as pb, HostStatus, RecoveryStage},
     problem::Problem,
 };
@@ -114,7 +113,7 @@ impl MailboxService {
                 Ok(())
             }
             (HostAction::Suspend, Mode::Running { handle, since }, RecoveryStage::Alone) => {
-                if handle.age().min(since.elapsed()) < pace::extend(ALONE_FOR) {
+                if handle.age().min(since.elapsed()) < ALONE_FOR {
                     return Err(not_yet(format!("coordinator {id} still looks for its quorum")));
                 }
                 let data_dir = self.data_dir.clone();
