@@ -181,9 +181,6 @@ impl Host<'_> {
     async fn give_up_gate(&self, is_forced: bool) -> Result<(), Failure> {
         let Config { cluster, member, .. } = self.config;
         let is_retired = is_forced && is_wiped(self.config);
-        if is_retired && self.gate.is_barred() {
-            return Ok(());
-        }
         let shut_out =
             || {
                 refused(format!(
@@ -194,7 +191,7 @@ impl Host<'_> {
             };
         let coordinators = match self.coordinators().await {
             Ok(coordinators) => coordinators,
-            Err(_) if self.gate.is_barred() => return Err(shut_out()),
+            Err(_) if self.gate.is_barred() && !is_retired => return Err(shut_out()),
             Err(_) if is_forced => return Ok(()),
             Err(failure) => {
                 return Err(failure.help(format!(
@@ -204,6 +201,9 @@ impl Host<'_> {
                 )));
             }
         };
+        if is_retired && coordinators.state().await?.is_shut_out(member) {
+            return Ok(());
+        }
         if !coordinators.charter.is_watched(cluster) {
             return Err(refused(format!("{cluster} is armed, and relies on the gate of {member}"))
                 .help("operators first run `quorate system disarm --key FILE --key FILE`"));
