@@ -82,12 +82,10 @@ impl Plan {
 mod tests {
     use std::path::Path;
 
-    use super::*;
-
     #[test]
     fn a_signer_trusts_neither_the_log_nor_the_report_of_a_plan() {
         let fixtures = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/fixtures");
-        let [own, other] = ["recovery/collection", "recovery-2/listeners.collection"]
+        let [own, other] = ["recovery/collection", "shared-hosts/survivor.collection"]
             .map(|name| [fixtures.join(name)]);
         let mut plan = crate::recover::plan(&own, "fire", None).unwrap();
         let lost = plan.report.lost_entries;

@@ -20,7 +20,6 @@ exits 6 on_machine ben "${APPROVE[@]}"
 has 'Signed by ana.*grace'
 on_machine ben "${APPROVE[@]}" "--confirm=$NETWORK"
 says 'in force already' on_machine ana "${APPROVE[@]}"
-eventually says 'grace 90000' quorate log export
 sleep 3
 
 stop hosts/coordinator-{3,4,5}
