@@ -19,7 +19,8 @@ impl AloneSteps for EtcdAdapter {
     async fn footprint(&self) -> Result<Footprint, String> {
         Ok(Footprint {
             data: vec![self.copies.data_dir.clone(), self.wal_dir().await],
-            other: Vec::new(),
+            // A new host has no log yet.
+            other: Vec::from_iter(self.separate_wal_dir().await),
             copies: self.copies.forensic_dir.clone(),
         })
     }
