@@ -45,6 +45,8 @@ class Recipe(ABC):
     """The first argument of `quorate-install`."""
     packages = ""
     """A folder of unpacked packages among the programs, whose /usr the members' hosts get."""
+    gets_new_host = False
+    """Whether a new host replaces one of the lost ones. `install` must then also create the agent's login."""
     fails_over = False
     """Whether the outage is the loss of the primary, and not of the quorum."""
 

@@ -4,6 +4,7 @@ import json
 import re
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from pathlib import Path
 from typing import Any
 
 from client import Client
@@ -24,6 +25,7 @@ STAGES = [
     "recover",
     "boot",
     "grow",
+    "join",
     "disarm",
     "own",
 ]
@@ -106,14 +108,26 @@ class Adoption:
             )
         }
 
+    def check_only_watched(self, host: Host) -> None:
+        """The member has no gate, and its agent may neither write its files nor manage its unit."""
+        unit = self.system.unit
+        check("quorate" not in host.run(f"systemctl cat {unit}"), f"{unit} on {host.name} depends on Quorate")
+        check_confinement(host, "quorate-agent", self.system.settings + self.system.data)
+        agent = unit_property(host, "quorate-agent", "MainPID")
+        question = f"pkcheck --action-id org.freedesktop.systemd1.manage-units --process {agent} --detail unit {unit}"
+        check("requires authentication" in host.run(f"! {question} 2>&1"), f"polkit on {host.name} has not answered")
+
+    def install_member(self, host: Host) -> None:
+        self.system.install(host)
+        host.run(f"systemctl daemon-reload; systemctl enable {self.system.unit}")
+
     def cluster(self) -> None:
         hosts = [*MEMBERS, *COORDINATORS, ADMIN]
         create_network(hosts)
         with ThreadPoolExecutor() as pool:
             list(pool.map(lambda it: it.boot(self.system.packages if it in MEMBERS else ""), hosts))
         for host in MEMBERS:
-            self.system.install(host)
-            host.run(f"systemctl daemon-reload; systemctl enable {self.system.unit}")
+            self.install_member(host)
         self.system.found()
         self.client.thread.start()
         self.client.verify(MEMBERS)
@@ -137,7 +151,7 @@ class Adoption:
             host.show(f"quorate-install {system.installer} agent-{host.name}")
             system.prepare_agent(host)
             host.show("systemctl enable --now quorate-agent")
-            check_confinement(host, "quorate-agent", system.settings + system.data)
+            self.check_only_watched(host)
         await_health()
         ADMIN.show(f"{QUORATE} status; {QUORATE} doctor")
         check(any(it.get("notTried") for it in complaints()), "doctor does not say that the recovery was not tried")
@@ -149,14 +163,15 @@ class Adoption:
     def maintain(self) -> None:
         """A watched member that an operator has stopped stays stopped, with its files as they were."""
         host, system = self.follower(), self.system
-        host.show(f"systemctl stop {system.unit}")
+        host.show(f"systemctl stop {system.unit}; touch {system.data[0]}/being-copied")
         before = fingerprint(host, system.data)
         eventually(f"status misses {host.name}", lambda: host not in participants())
         ADMIN.show(f"{QUORATE} doctor > /dev/null || true; {QUORATE} status")
         self.client.verify([it for it in MEMBERS if it != host])
         changed = before ^ fingerprint(host, system.data)
         check(not changed, f"watching changed {changed}")
-        host.show(f"systemctl start {system.unit}")
+        check(unit_property(host, system.unit, "MainPID") == "0", f"{host.name} was started")
+        host.show(f"rm {system.data[0]}/being-copied; systemctl start {system.unit}")
         await_health()
 
     def faults(self) -> None:
@@ -165,6 +180,8 @@ class Adoption:
             if pattern.startswith("arm:"):
                 refusal = host.show(f"! quorate system arm {AGENT}")
                 check(re.search(pattern.removeprefix("arm:"), refusal), f"the refusal does not match {pattern}")
+                self.check_only_watched(host)
+                await_health()
             else:
                 print(*eventually(f"doctor names {pattern}", partial(named_by_doctor, pattern), 90), sep="\n")
         await_health()
@@ -205,7 +222,7 @@ class Adoption:
         if self.system.fails_over:
             eventually(
                 "the failover is effective",
-                lambda: re.search(r"failover.*\beffective", ADMIN.run(f"{QUORATE} decision list")),
+                lambda: re.search(r"\beffective +failover", ADMIN.run(f"{QUORATE} decision list")),
                 300,
             )
             ADMIN.show(f"{QUORATE} decision list")
@@ -217,6 +234,8 @@ class Adoption:
     def boot(self) -> None:
         """The lost hosts return with their old data, and their gates keep the members stopped."""
         lost = [it for it in MEMBERS if not it.is_on()]
+        if self.system.gets_new_host:
+            lost.pop()
         for host in lost:
             host.boot()
         for host in lost:
@@ -227,21 +246,42 @@ class Adoption:
         listens = host.run(f"ss --no-header --listening --tcp sport = {self.system.port}")
         if listens:
             raise AssertionError(f"{host.name} has started on its old data")
-        return unit_property(host, self.system.unit, "Result") != "success"
+        if unit_property(host, self.system.unit, "Result") != "success":
+            return True
+        # The agent may have cancelled the start before the gate could refuse it.
+        host.run(f"systemctl start --no-block {self.system.unit}")
+        return False
 
     def grow(self) -> None:
-        running = participants()
-        for host in (it for it in MEMBERS if it not in running):
+        running, present = participants(), [it for it in MEMBERS if it.is_on()]
+        for host in (it for it in present if it not in running):
             self.system.prepare_rejoin(host)
             if self.system.fails_over:
-                ADMIN.show(
-                    f"{QUORATE} proposal create unisolate-member member:{host.name} --executor {host.name} --reason repaired --approve --wait"
-                )
+                action = f"unisolate-member member:{host.name} --executor {host.name}"
+                ADMIN.show(f"{QUORATE} proposal create {action} --reason repaired --approve --confirm --wait")
             else:
                 await_advice("rejoin", host)
         if not self.system.fails_over:
-            ADMIN.show(DECLARE)
+            Path("next-steps").write_text(ADMIN.show(DECLARE))
+        self.client.verify(present)
+
+    def join(self) -> None:
+        """A new host at a lost one's address joins with the printed command, which also installs the agent."""
+        for host in (it for it in MEMBERS if not it.is_on()):
+            Path(host.name).rename(f"{host.name}.lost")
+            host.boot(self.system.packages)
+            self.install_member(host)
+            command = re.findall(r"quorate declare-dead db --join .*", Path("next-steps").read_text())[-1]
+            command = command.replace("HOST:PORT", f"{host.name}:{self.system.port}")
+            with ThreadPoolExecutor() as pool:
+                joined = pool.submit(host.show, f"{command} --confirm=db --wait=3m 2>&1 | tee joining")
+                request = eventually("a request", partial(host.run, r"grep -om 1 'quorate-request:\S*' joining"))
+                ADMIN.show(f"{DECLARE} --approve {request}")
+                joined.result()
+            check_confinement(host, "quorate-agent", self.system.settings)
         await_health()
+        lacking = named_by_doctor(r"^\w+ (rights|gate) ")
+        check(not lacking, str(lacking))
         self.client.verify(MEMBERS)
 
     def disarm(self) -> None:
@@ -252,8 +292,7 @@ class Adoption:
             before = unit_property(host, unit, "MainPID")
             host.show(f"quorate system disarm {AGENT}")
             check(before == unit_property(host, unit, "MainPID") != "0", f"disarming restarted {host.name}")
-            check("quorate" not in host.run(f"systemctl cat {unit}"), f"{unit} on {host.name} still depends on Quorate")
-            check_confinement(host, "quorate-agent", self.system.data)
+            self.check_only_watched(host)
         self.client.verify(MEMBERS)
         for host in MEMBERS:
             host.run("systemctl disable --now quorate-agent; umount --lazy /usr/bin/quorate")

@@ -24,6 +24,7 @@ def properties(it: Service) -> dict[str, tuple[str, object]]:
     known: dict[str, tuple[str, object]] = {
         "LoadState": ("s", "loaded"),
         "ActiveState": ("s", it.state),
+        "SubState": ("s", "start" if pid_of(it.control) and it.phase == "ExecStart" else it.state),
         "Result": ("s", it.result),
         "Job": ("(uo)", (it.job, f"{PATH}/job/{it.job}")),
         "MainPID": ("u", pid_of(it.main)),

@@ -56,8 +56,9 @@ async def act(verb: str, name: str, options: argparse.Namespace) -> str:
 
 async def systemctl(arguments: list[str]) -> str:
     parser = argparse.ArgumentParser()
-    for flag in ("--now", "--no-block", "--quiet", "--value"):
+    for flag in ("--now", "--no-block", "--value"):
         parser.add_argument(flag, action="store_true")
+    parser.add_argument("--quiet", "-q", action="store_true")
     parser.add_argument("--property", "-p")
     parser.add_argument("--signal", "-s", default="TERM")
     options, (verb, *words) = parser.parse_known_args(arguments)

@@ -38,7 +38,7 @@ class Service:
         self.name, self.unit, self.mark = name, Unit.load(name), next(NUMBERS)
         self.state, self.result = "inactive", "success"
         self.job = self.restarts = self.started_us = 0
-        self.verb = ""
+        self.verb = self.phase = ""
         self.main: Process | None = None
         self.control: Process | None = None
         self.is_ready = False
@@ -116,7 +116,7 @@ class Service:
 
     async def execute(self, key: str) -> None:
         for command in self.unit.commands(key):
-            self.control = self.launch(key, command)
+            self.phase, self.control = key, self.launch(key, command)
             await until(lambda: self.control and self.has_ended(self.control))
             if self.control.code and "-" not in command.prefix:
                 raise Ended("exec-condition" if key == "ExecCondition" else "exit-code")

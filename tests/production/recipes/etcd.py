@@ -15,6 +15,7 @@ class System(Recipe):
     unit = "etcd.service"
     installer = "etcd"
     packages = "etcd-newest"
+    gets_new_host = True
     port = 2379
     init = (
         f"--adapter etcd --unit {unit} --data-dir /srv/etcd/data --user quorate --password-file {PASSWORD} "
@@ -108,7 +109,8 @@ experimental-compact-hash-check-enabled: true{security}
         with edited(host, PASSWORD, "quorate-secret", "outdated"):
             yield f"{host.name}.*password"
         with edited(host, "/etc/quorate/agent/etcd.toml", self.data[0], "/var/lib/etcd"):
-            yield f"failed .*{host.name}.*/var/lib/etcd"
+            yield f"limit .*{host.name}.*/var/lib/etcd"
+            yield "arm:its data is gone"
 
     def prepare_rejoin(self, host: Host) -> None:
         host.show(f"mkdir /srv/old; mv {self.data[0]}/* {self.data[1]}/* /srv/old")

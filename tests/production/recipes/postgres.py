@@ -119,6 +119,15 @@ class System(Recipe):
             yield "failed limit .*pg_hba.conf"
         host.run(f"systemctl reload {self.unit}")
 
+        # `status` advises this script for a standby that has lost its data.
+        host.run(f"systemctl stop {self.unit}; rm -r {DATA}/* {WAL}/*")
+        host.show("sh /etc/quorate/agent/setup-member.sh standby", "postgres")
+        host.run(f"""
+            grep -q verify-full {DATA}/postgresql.auto.conf
+            mv {DATA}/pg_wal/* {WAL}; rmdir {DATA}/pg_wal; ln -s {WAL} {DATA}/pg_wal
+            systemctl start {self.unit}
+        """)
+
     def own_procedure(self) -> None:
         """Stops the primary, promotes the first member, and copies that one to get a synchronous standby."""
         first, primary = self.members[0], self.leader()
