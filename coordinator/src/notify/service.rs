@@ -22,9 +22,9 @@ const VERDICT_BYTES_MAX: usize = 560;
 /// The age of an outage at which it is paged after only [`CONFIRMED_AFTER`]. That leaves 6 s of the 20 s
 /// within which a page is due for a late reading, the next look and the delivery.
 pub(super) const PAGED_AFTER: Span = Span::from_secs(14);
-/// The same age for a quorum that was lost with several hosts.
-const LOST_HOSTS_PAGED_AFTER: Span = Span::from_secs(10);
 const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
+/// The time after which a quorum that was lost with several hosts is paged, whatever the outage's age.
+const LOST_HOSTS_AFTER: Duration = Duration::from_secs(3);
 
 /// The meaning of a verdict for a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -212,12 +212,12 @@ impl Streak {
         // A host counts as silent only after a wait, and no election ends the loss of a quorum.
         let has_lost_hosts = matches!(verdict.cause, Some(Cause::QuorumLost | Cause::Unreachable))
             && verdict.concerns.values().filter(|it| **it == Concern::Silent).count() > 1;
-        let age = if has_lost_hosts { LOST_HOSTS_PAGED_AFTER } else { PAGED_AFTER };
+        let lasted = now.0.saturating_duration_since(self.began.0);
+        let is_old = now.1.since(since) >= PAGED_AFTER && lasted >= CONFIRMED_AFTER;
         // A coordinator that has just started dates an outage by its saved readings.
         self.served.is_some()
             && matches!(self.condition, Condition::Down | Condition::Silent)
-            && now.1.since(since) >= age
-            && now.0.saturating_duration_since(self.began.0) >= CONFIRMED_AFTER
+            && (is_old || has_lost_hosts && lasted >= LOST_HOSTS_AFTER)
     }
 }
 
@@ -318,7 +318,7 @@ mod tests {
         let at = |second| LogTime::MIN.saturating_add(Span::from_secs(second));
         let cluster: ClusterId = "kv".parse().unwrap();
         let mut verdict = ClusterReport::new(cluster.clone(), Vec::new(), at(0)).verdict();
-        for (silent, noticed, paged) in [(0, 42, 44), (1, 37, 42), (2, 37, 40), (2, 39, 41)] {
+        for (silent, noticed, paged) in [(0, 42, 44), (1, 37, 42), (2, 37, 40), (2, 35, 38)] {
             verdict.concerns = (0..silent).map(|n| (format!("n{n}"), Concern::Silent)).collect();
             verdict.since = Some(at(30));
             let mut streaks = Streaks::default();
