@@ -8,6 +8,7 @@ use std::{fs, io};
 
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::health::MemberCondition;
+use quorate_proto::pb::v1::HostCheckResult;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
 use tokio::time::timeout;
@@ -27,6 +28,11 @@ pub async fn ask_to_read_stopped(data_dir: &Path) -> Result<(), AskFailed> {
     ask(data_dir, Question::ReadStopped, READ_STOPPED_MAX + CONVERSATION).await
 }
 
+/// Has that agent check the limits for which `doctor` fails.
+pub async fn ask_limits(data_dir: &Path) -> Result<(), AskFailed> {
+    ask(data_dir, Question::Limits, READ_STOPPED_MAX).await
+}
+
 async fn ask(data_dir: &Path, question: Question, limit: Duration) -> Result<(), AskFailed> {
     let exchange = async {
         let directory = fs::File::open(data_dir)?;
@@ -38,6 +44,13 @@ async fn ask(data_dir: &Path, question: Question, limit: Duration) -> Result<(),
     };
     let answer = timeout(limit, exchange).await.map_err(io::Error::from)??;
     if let Answer::Failed { why } = answer { Err(AskFailed::Refused { why }) } else { Ok(()) }
+}
+
+pub(super) async fn check_limits(adapters: &Adapters) -> Result<(), String> {
+    let Some(reader) = adapters.reader() else { return Ok(()) };
+    let checks = reader.limits(CONVERSATION).await;
+    let failed = checks.iter().find(|it| it.result() == HostCheckResult::Failed);
+    failed.map_or(Ok(()), |it| Err(format!("{}; {}", it.fact, it.fix)))
 }
 
 pub(super) fn participation(adapters: &Adapters, member: &MemberId) -> Answer {

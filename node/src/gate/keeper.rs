@@ -23,7 +23,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
-use super::arming::participation;
+use super::arming::{check_limits, participation};
 use super::disk::{open_for_gate, read_for_gate, read_stopped};
 use super::hold_requests::{HoldRequests, Holding};
 use super::judge::Who;
@@ -327,9 +327,13 @@ async fn converse(
 ) -> Result<(), GatekeeperHalt> {
     match tokio::time::timeout(CONVERSATION, talk(stream, &place, &flush)).await {
         Ok(Ok(None)) | Err(_) => Ok(()),
-        Ok(Ok(Some(mut write))) => {
-            let read = Box::pin(read_stopped(&place.adapters, &place.context.who.cluster)).await;
-            let answer = read.map_or_else(|why| Answer::Failed { why }, |()| Answer::Ordinary);
+        Ok(Ok(Some((question, mut write)))) => {
+            let checked = if question == Question::Limits {
+                check_limits(&place.adapters).await
+            } else {
+                Box::pin(read_stopped(&place.adapters, &place.context.who.cluster)).await
+            };
+            let answer = checked.map_or_else(|why| Answer::Failed { why }, |()| Answer::Ordinary);
             let _gone = send(&mut write, &answer).await;
             Ok(())
         }
@@ -361,12 +365,12 @@ async fn send(write: &mut OwnedWriteHalf, answer: &Answer) -> io::Result<()> {
     write.write_all(&line).await
 }
 
-/// Answers the questions. Returns the connection if it awaits the answer to [`Question::ReadStopped`].
+/// Answers the questions. One whose answer may outlast a conversation is returned with its connection.
 async fn talk(
     stream: UnixStream,
     place: &Place,
     flush: &mpsc::Sender<Flush>,
-) -> Result<Option<OwnedWriteHalf>, Disconnect> {
+) -> Result<Option<(Question, OwnedWriteHalf)>, Disconnect> {
     let context = &place.context;
     let peer = stream.peer_cred()?.uid();
     if peer != 0 && peer != rustix::process::geteuid().as_raw() {
@@ -394,7 +398,9 @@ async fn talk(
                 open_for_gate(&place.adapters).await;
                 Answer::Ordinary
             }
-            Ok(Question::ReadStopped) => return Ok(Some(write)),
+            Ok(slow @ (Question::ReadStopped | Question::Limits)) => {
+                return Ok(Some((slow, write)));
+            }
             Ok(Question::Participates) => participation(&place.adapters, &context.who.member),
             Ok(Question::Hold { .. }) if !place.adapters.agent().is_armed() => {
                 Answer::Failed { why: NOT_ARMED.to_owned() }

@@ -32,7 +32,7 @@ pub(crate) mod used;
 mod wire;
 
 #[doc(hidden)]
-pub use self::arming::{ask_participation, ask_to_read_stopped};
+pub use self::arming::{ask_limits, ask_participation, ask_to_read_stopped};
 #[doc(hidden)]
 pub use self::ask::agent_process;
 pub use self::ask::{Answered, AskFailed, ask_confirmations, ask_hold, ask_release, ask_standing};

@@ -51,8 +51,10 @@ pub(super) enum Question {
     Disk,
     /// Run the reader that may write. The gate has released its lock.
     OpenDisk,
-    /// Read the stopped member's disk as for a declaration. Only this answer may outlast a conversation.
+    /// Read the stopped member's disk as for a declaration. The answer may outlast a conversation.
     ReadStopped,
+    /// Check the system's limits as for `doctor`. The answer may outlast a conversation.
+    Limits,
     /// Does the member participate?
     Participates,
     /// Keep the member stopped.

@@ -6,6 +6,13 @@ before = "test ! -e $PWD/unprepared || /no/such/program"
 arguments = ["--single-member"]
 END
 sed -i "s|; wc -l|; test ! -e $PWD/broken \&\& wc -l|" store.toml
+cat >> store.toml << END
+[limit.damage]
+when = "test -e $PWD/damaged"
+detail = "it cannot start again"
+cure = "repair it"
+blocks = true
+END
 found
 put 1 one
 eventually reported 2 3
@@ -21,7 +28,9 @@ start_member 3
 eventually healthy 3
 test ! -e "$(data 3).reads"
 
-touch broken
+touch damaged
+refused 'cannot start again; repair it.*was not stopped' quorate system arm --config "$(config 3)"
+mv damaged broken
 refused 'could not use the disk of n3.*stopped_position ended with.*runs again' quorate system arm --config "$(config 3)"
 mv broken unprepared
 refused 'rehearsal failed.*before ended with.*/no/such/program.*runs again' quorate system arm --config "$(config 3)"

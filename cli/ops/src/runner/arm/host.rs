@@ -9,7 +9,7 @@ use std::time::Duration;
 use quorate_attest::watch::HostMode;
 use quorate_node::config::Config;
 use quorate_node::config::managed::{GatedMember, is_wiped};
-use quorate_node::gate::{AskFailed, Gate, ask_participation, ask_to_read_stopped};
+use quorate_node::gate::{AskFailed, Gate, ask_limits, ask_participation, ask_to_read_stopped};
 use quorate_node::host::arming;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -123,6 +123,11 @@ impl Host<'_> {
             // The installer has restarted the agent, which must know its member again.
             self.check_running(member).await?;
             self.programs.note_rights()?;
+            // A member may be serving from memory, with files on which it could not start again.
+            ask_limits(data_dir).await.map_err(|failed| {
+                refused(format!("cannot arm {name}: {}", cause(failed)))
+                    .help("correct that and repeat this command, or add --no-restart")
+            })?;
             if restart == Restart::IfSpared {
                 coordinators.check_spare().await?;
             }
