@@ -64,6 +64,8 @@ pub fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
     let charter = charter.map_err(|error| damaged(&chain(&error)))?.statement;
     let folders = grant.roles.iter().map(|part| Folder::check(directory, part, &charter));
     let folders = folders.collect::<Result<Vec<_>, _>>()?;
+    // Two runs may have waited for the same grant. The second then finds complete folders.
+    let _lock = fs::File::open(directory).inspect(|folder| drop(folder.lock()));
     let mut accepted = Accepted { charter: charter.id(), roles: Vec::new(), warnings: Vec::new() };
     for folder in folders {
         let config = folder.path.join(folder.main);

@@ -57,6 +57,7 @@ begin new2 "${JOIN2[@]}" --confirm
 # The other host's command stops, and keeps its keys when it is repeated.
 on_machine new3 "${JOIN3[@]}" --no-wait > new3.log
 LINE2=$(eventually grep '^quorate-request:' new2.log)
+refused 'another run of this command' on_machine new2 "${JOIN2[@]}" --no-wait
 LINE3=$(grep '^quorate-request:' new3.log)
 on_machine new3 "${JOIN3[@]}" --no-wait | grep -xF "$LINE3"
 

@@ -425,6 +425,7 @@ impl Guide<'_> {
     pub(super) async fn submit_posted(&mut self, plan: &Plan) -> Result<Turn, Failure> {
         let mut is_due = self.is_unopened(plan).await? && !self.is_replaced(plan).await?;
         let (is_new, waits) = (!self.memory.survivors.is_empty(), self.reporter.waits());
+        self.memory.growth.follows_author = is_new && !self.opens(plan);
         if is_due && !self.opens(plan) && waits && self.is_settling() {
             return self.reporter.pause().await;
         }

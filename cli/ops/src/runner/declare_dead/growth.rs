@@ -55,6 +55,8 @@ pub(super) struct Progress {
     /// The coordinator that passes the letters.
     pub(super) mailbox: Option<u64>,
     pub(super) has_posted: bool,
+    /// Whether another operator wrote the recovery plan, and gets the same steps for new hosts.
+    pub(super) follows_author: bool,
     /// Whether the amendment comes through the mailbox.
     pub(super) is_online: bool,
     /// The members whose new hosts are in the charter, but run no agent yet.
@@ -564,6 +566,10 @@ impl Guide<'_> {
         let approve = self.by_caller_as(line, &why.join("\n"));
         next.extend(uses_files.then(|| approve.with_placeholders(placeholders).with_files(files)));
         next.extend(online.into_iter().map(|step| step.optional(true)));
+        // A script that takes the steps of every report must take these only once.
+        if self.args.growth.is_scripted && self.memory.growth.follows_author {
+            next.clear();
+        }
         let summary = format!(
             "Cluster {} serves. Still declared dead: {}.{budget}",
             self.cluster,

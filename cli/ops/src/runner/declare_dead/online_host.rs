@@ -1,5 +1,6 @@
 //! The one command on a new host that reaches a coordinator: it asks, fetches, installs and starts.
 
+use std::fs::{File, TryLockError};
 use std::path::Path;
 
 use quorate_attest::id::Digest;
@@ -38,6 +39,11 @@ impl NewHost<'_> {
             if self.args.growth.no_install { None } else { launch::installer(directory)? };
         let path = directory.join("join.request");
         new_host::request(self.agent, self.args, directory, &path)?;
+        let lock = File::open(&path).map_err(|why| Failure::file(&path, why))?;
+        if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
+            return Err(Failure::file(directory, "another run of this command is using it")
+                .help("go on in that run's terminal, or end it and repeat this command"));
+        }
         let ticket = fetch::ticket(directory)?;
         let line = RequestLine::new(files::read_note(&path)?, Digest::of(&ticket));
         let line = line.map_err(|why| Failure::file(&path, why))?;
