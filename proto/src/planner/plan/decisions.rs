@@ -1,5 +1,7 @@
 //! The steps that bring a proposal or a decision to its end.
 
+use quorate_attest::declaration::CONTENTS;
+
 use crate::pb::v1::{Decision, Proposal, ProposalState, ValidatorRole};
 use crate::planner::member::Member;
 use crate::planner::reason::Reason;
@@ -29,7 +31,13 @@ pub(super) fn votes(proposal: &Proposal, member: Option<&Member>) -> Vec<Planned
         Reason::NeedsVotes { act: act.clone(), count }
     };
     let mut steps = Vec::new();
-    for voter in tally.missing.into_iter().filter(|it| it.role() == ValidatorRole::Operator) {
+    // The rejoin of an empty host has no veto window that further votes could end.
+    let is_enough = is_approved
+        && proposal.veto_until.is_none()
+        && proposal.params.iter().any(|it| it.key == CONTENTS);
+    for voter in
+        tally.missing.into_iter().filter(|it| it.role() == ValidatorRole::Operator && !is_enough)
+    {
         let about = member.map(|member| member.id.clone());
         let vote = Operation::Vote { proposal: proposal.id.clone(), operator: voter.name, about };
         steps.push(vote.because(reason.clone()));

@@ -53,6 +53,7 @@ host_command() {
 read -ra JOIN2 < <(host_command 2)
 read -ra JOIN3 < <(host_command 3)
 mkdir new2 new3
+refused 'not an address of this host' on_machine new2 "${JOIN2[@]/#n2=127.0.0.1/n2=192.0.2.1}" --no-wait
 begin new2 "${JOIN2[@]}" --confirm
 # The other host's command stops, and keeps its keys when it is repeated.
 on_machine new3 "${JOIN3[@]}" --no-wait > new3.log
@@ -80,8 +81,23 @@ refused 'not those of --pin' on_machine new3 "${OTHER[@]}" --confirm
 exits 6 on_machine new3 "${JOIN3[@]}"
 has 'command = .*"etcd".*ben has signed its configuration'
 test ! -e new3/quorate-n3/agent/agent.toml
+kill_daemon ana
+kill_daemon ben
 begin new3 "${JOIN3[@]}" --confirm
-finish new2 new3 ana ben
+finish new2 new3
+
+# That host was a mistake. A newer request comes before its rejoin, although its agent runs.
+eventually has_two_followers
+eventually holds 'all(.clusters[0].members[]; .agentState == "AGENT_STATE_LIVE")' status
+mkdir new4
+LINE3=$(on_machine new4 "${JOIN3[@]}" --no-wait | grep '^quorate-request:')
+begin ana "${GROW[@]}" --approve "$LINE3"
+begin ben "${GROW[@]}" --approve "$LINE3"
+shows ben 'Another agent of n3 still runs'
+for file in new3/quorate-n3/*.pid; do end_process "$file" KILL; done
+rm -r new3
+begin new4 "${JOIN3[@]}" --confirm
+finish new4 ana ben
 grep 'has no dead member' ana.log
 
 write 5 grown

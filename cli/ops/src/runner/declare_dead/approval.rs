@@ -11,9 +11,11 @@ use quorate_attest::id::Digest;
 use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_proto::client::grant_topic;
+use quorate_proto::pb::v1::ProposalState;
+use quorate_proto::planner::Agenda;
 
-use super::Guide;
 use super::reporter::Turn;
+use super::{Guide, names};
 use crate::clock;
 use crate::declare_dead::changes_only_hosts;
 use crate::failure::Failure;
@@ -60,11 +62,35 @@ impl Guide<'_> {
         Some((format!("{id}={}", endpoint.address), signed_grant::pin(charter)))
     }
 
+    /// Takes the next step for the hosts of `--approve`. They come before any rejoin, because they may
+    /// replace a host whose agent still runs.
+    pub(super) async fn approve_named(
+        &mut self,
+        charter: &Charter,
+        agenda: &Agenda,
+    ) -> Result<Option<Turn>, Failure> {
+        if self.args.growth.approve.is_empty() || self.memory.growth.has_approved || !agenda.serves
+        {
+            return Ok(None);
+        }
+        if let Some(running) =
+            agenda.proposals.iter().find(|it| it.state() == ProposalState::Decided)
+        {
+            self.memory.awaited.insert(running.target.clone(), running.id.clone());
+            return Box::pin(self.follow(running.target.clone())).await.map(Some);
+        }
+        let dead = names(&agenda.dead);
+        let turn = Box::pin(self.approve_hosts(charter, &Vec::from_iter(&dead), agenda)).await?;
+        self.memory.growth.has_approved = turn.is_none();
+        Ok(turn)
+    }
+
     /// Takes the next step for the new hosts of `absent` that were named here or by another operator.
     pub(super) async fn approve_hosts(
         &mut self,
         charter: &Charter,
         absent: &[&String],
+        agenda: &Agenda,
     ) -> Result<Option<Turn>, Failure> {
         let Some(mailbox) = self.find_mailbox(charter).await else {
             if self.args.growth.approve.is_empty() {
@@ -92,13 +118,31 @@ impl Guide<'_> {
         lines.retain(|line| absent.iter().any(|member| member.as_str() == line.member()));
         let (listed, new): (Vec<_>, Vec<_>) =
             lines.into_iter().partition(|line| line.request.is_listed_in(charter));
+        let (joined, lost) = (names(&agenda.joined), names(&agenda.lost));
+        let is_silent =
+            |line: &RequestLine| joined.iter().chain(&lost).any(|it| it == line.member());
+        // The coordinators would take that agent's signs of life for those of its successor.
+        if let Some(line) =
+            new.iter().find(|line| !is_silent(line) && self.has_named(&line.request))
+        {
+            let summary = format!(
+                "Another agent of {} still runs. To replace it, stop it and any coordinator on its \
+                 host; to keep it, leave the new request out of --approve.",
+                line.member()
+            );
+            return self
+                .reporter
+                .hand_over(("advice", summary), Vec::new(), Exit::Precondition)
+                .await
+                .map(Some);
+        }
+        let new = Vec::from_iter(new.into_iter().filter(is_silent));
         if !new.is_empty()
             && let Some(turn) = Box::pin(self.amend_for(mailbox, charter, new, absent)).await?
         {
             return Ok(Some(turn));
         }
         // A host that has joined and was lost later needs a successor, and not its grant.
-        let joined = &self.memory.growth.joined;
         let listed = Vec::from_iter(
             listed.into_iter().filter(|line| joined.iter().any(|it| it == line.member())),
         );
@@ -157,7 +201,7 @@ impl Guide<'_> {
 
     fn unfit(&self, line: &RequestLine) -> Failure {
         Failure::usage(format!(
-            "cannot approve the request {} ({}): each dead member of {} whose agent is silent takes one \
+            "cannot approve the request {} ({}): each dead member of {} takes one \
              request, with keys that have not joined before",
             line.request.fingerprint(),
             line.request.roles().join(", "),

@@ -111,6 +111,9 @@ impl Guide<'_> {
         if agenda.serves && !self.has_waited() {
             self.memory.rejoins = agenda.dead.iter().map(|it| format!("member:{it}")).collect();
         }
+        if let Some(turn) = Box::pin(self.approve_named(&charter, agenda)).await? {
+            return Ok(turn);
+        }
         Box::pin(self.withdraw_spare(agenda, &charter)).await?;
         for proposal in &agenda.proposals {
             self.memory.awaited.insert(proposal.target.clone(), proposal.id.clone());
@@ -343,17 +346,21 @@ impl Guide<'_> {
     }
 
     /// Follows the awaited proposal for `target` to its outcome. A failure ends the run.
-    async fn follow(&mut self, target: String) -> Result<Turn, Failure> {
+    pub(super) async fn follow(&mut self, target: String) -> Result<Turn, Failure> {
         let Some(id) = self.memory.awaited.get(&target).cloned() else { return Ok(Turn::Again) };
         self.memory.has_followed = true;
         let exit = self.console.follow(self.session, &id, self.args.limit).await?;
         if exit != Exit::Ok {
             let show = shell::quorate("proposal show").argument(short(&id));
-            let summary = format!(
-                "The proposal for {target} has not taken effect; `{show}` gives the cause. Keep every \
-                 data directory as it is."
+            let mut summary = format!(
+                "The proposal for {target} has not taken effect; `{show}` gives the cause."
             );
-            let next = self.by_caller("This goes on from here, with another survivor if need be:");
+            let next = if target.starts_with("cluster:") {
+                summary += " Keep every data directory as it is.";
+                self.by_caller("This goes on from here, with another survivor if need be:")
+            } else {
+                self.by_caller("Once that is corrected, this proposes the rejoin again:")
+            };
             return self.reporter.end(("failed", summary), vec![next], exit);
         }
         self.memory.awaited.remove(&target);

@@ -59,8 +59,8 @@ pub(super) struct Progress {
     pub(super) follows_author: bool,
     /// Whether the amendment comes through the mailbox.
     pub(super) is_online: bool,
-    /// The members whose new hosts are in the charter, but run no agent yet.
-    pub(super) joined: Vec<String>,
+    /// Whether nothing is left to do for the hosts of `--approve` but their rejoins.
+    pub(super) has_approved: bool,
     /// The topics of the grants that this run has posted.
     pub(super) granted: BTreeSet<String>,
     /// Whether this run waits, and has proposed a rejoin without a veto window.
@@ -116,8 +116,7 @@ impl Guide<'_> {
             if let Some(turn) = Box::pin(self.amend(charter, &absent)).await? {
                 return Ok(Some(turn));
             }
-            self.memory.growth.joined.clone_from(&joined);
-            if let Some(turn) = Box::pin(self.approve_hosts(charter, &absent)).await? {
+            if let Some(turn) = Box::pin(self.approve_hosts(charter, &absent, agenda)).await? {
                 return Ok(Some(turn));
             }
             // The rejoins are proposed together, so that their veto windows overlap.

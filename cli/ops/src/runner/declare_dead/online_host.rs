@@ -1,6 +1,8 @@
 //! The one command on a new host that reaches a coordinator: it asks, fetches, installs and starts.
 
 use std::fs::{File, TryLockError};
+use std::io::ErrorKind;
+use std::net::TcpListener;
 use std::path::Path;
 
 use quorate_attest::id::Digest;
@@ -38,6 +40,7 @@ impl NewHost<'_> {
         let installer =
             if self.args.growth.no_install { None } else { launch::installer(directory)? };
         let path = directory.join("join.request");
+        self.check_addresses()?;
         new_host::request(self.agent, self.args, directory, &path)?;
         let lock = File::open(&path).map_err(|why| Failure::file(&path, why))?;
         if matches!(lock.try_lock(), Err(TryLockError::WouldBlock)) {
@@ -84,6 +87,21 @@ impl NewHost<'_> {
             directory.display()
         );
         reporter.end(("started", summary), Vec::new(), Exit::Ok).map(|_| Exit::Ok)
+    }
+
+    /// Refuses a mistyped address before operators sign it into the charter.
+    fn check_addresses(&self) -> Result<(), Failure> {
+        for address in self.args.coordinator.iter().chain(&self.agent.1) {
+            let bound = TcpListener::bind((address.listen().ip(), 0));
+            if bound.is_err_and(|error| error.kind() == ErrorKind::AddrNotAvailable) {
+                return Err(Failure::usage(format!(
+                    "{} is not an address of this host, so its daemons could not listen there",
+                    address.host
+                ))
+                .help("give an address that `ip address` shows; behind NAT, give a DNS name"));
+            }
+        }
+        Ok(())
     }
 
     fn installed(&self, reporter: &mut Reporter<'_>) -> CommandResult {
