@@ -351,7 +351,12 @@ impl Guide<'_> {
         self.memory.has_followed = true;
         let exit = self.console.follow(self.session, &id, self.args.limit).await?;
         if exit != Exit::Ok {
-            let show = shell::quorate("proposal show").argument(short(&id));
+            let show =
+                match fetch(self.session, &id).await.map_or(0, |(_, it)| it.decision_number) {
+                    0 => shell::quorate("proposal show").argument(short(&id)),
+                    number => shell::quorate("decision show")
+                        .argument(format!("{}/{number}", self.cluster)),
+                };
             let mut summary = format!(
                 "The proposal for {target} has not taken effect; `{show}` gives the cause."
             );

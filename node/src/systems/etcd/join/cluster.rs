@@ -56,7 +56,7 @@ impl Cluster {
         let tried = living.map(|member| async move {
             let (name, urls) = (&member.name, member.peer_urls.join(","));
             let fact =
-                format!("etcd lists {name} at {urls}, which accepts no connection from here");
+                format!("etcd lists {name} at {urls}, which accepts no connection from here (check the firewalls)");
             (!accept(&member.peer_urls).await).then(|| format!("{fact}; {}", cure(member)))
         });
         join_all(tried).await.into_iter().flatten().collect()

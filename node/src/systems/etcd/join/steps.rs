@@ -132,7 +132,7 @@ impl Joiner {
         }
         Err(format!(
             "etcd or its gate exited at each of {STARTS} starts: see the member's log for the cause, \
-             and check the peer URLs in `etcdctl member list`"
+             and the leader's for a refused peer certificate; check the peer URLs in `etcdctl member list`"
         ))
     }
 
