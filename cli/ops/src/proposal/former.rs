@@ -1,8 +1,10 @@
 //! Extends a proposal's attestation about a member to that member's former hosts.
 
+use quorate_attest::charter::Charter;
 use quorate_attest::declaration::{Declaration, How, STAYS_OFF};
 use quorate_attest::proposal::{FORMER_PARAM, Param, Proposal};
 use quorate_attest::wording::unattested_hosts;
+use quorate_node::action::{Action, plan_of};
 
 use crate::failure::Failure;
 use crate::proposal::Draft;
@@ -30,13 +32,17 @@ pub fn staying_off(proposal: &Proposal) -> Vec<String> {
 }
 
 /// Returns `proposal` with the attestation that each host which it attests to be off also stays off.
-pub(crate) fn with_hosts_staying_off(proposal: &Proposal) -> Proposal {
+pub(crate) fn with_hosts_staying_off(proposal: &Proposal, charter: &Charter) -> Proposal {
     let mut stronger = proposal.clone();
     for param in &mut stronger.param {
         let is_attested = param.extra.as_ref().is_some_and(|it| it.as_str().starts_with("attest:"));
         if is_attested && ["dead", "fenced", FORMER_PARAM].contains(&param.key.as_str()) {
             param.extra = format!("attest:{STAYS_OFF}").parse().ok();
         }
+    }
+    // The plan's digest covers the parameters.
+    if let Some(cluster) = charter.cluster(&proposal.cluster) {
+        stronger.plan = plan_of(&cluster.adapter, &Action::of(&stronger)).digest;
     }
     stronger
 }
@@ -56,4 +62,21 @@ pub fn attest_hosts(draft: &mut Draft, refusal: &Failure) -> bool {
     let added: Vec<Param> = hosts.into_iter().filter_map(attested).collect();
     draft.params.extend_from_slice(&added);
     !added.is_empty()
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_attest::remediation::Kind;
+    use quorate_world::World;
+
+    use super::*;
+
+    #[test]
+    fn a_strengthened_text_equals_one_that_said_stays_off_from_the_start() {
+        let mut world = World::new();
+        let [weak, strong] = ["dead n2 attest:powered-off", "dead n2 attest:stays-off"]
+            .map(|dead| world.proposal(Kind::DeclareDead, "cluster:demo", &["n1"], &[dead]));
+        let made = with_hosts_staying_off(&weak, world.history.charter());
+        assert_eq!(made, Proposal { nonce: weak.nonce, ..strong });
+    }
 }

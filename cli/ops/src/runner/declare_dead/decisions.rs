@@ -213,7 +213,7 @@ impl Guide<'_> {
         let review = |text: &Text, preflights: &[Preflight]| {
             let agreed = self.review(charter, text, preflights, saved)?;
             Ok((agreed != Attested::by_approving(text))
-                .then(|| former::with_hosts_staying_off(text)))
+                .then(|| former::with_hosts_staying_off(text, charter)))
         };
         let target = self.open(intent, one_vote(key, None), Some(&review), agenda).await?;
         Ok(self.note_opened(target))
