@@ -57,6 +57,16 @@ fn a_run_that_is_overtaken_at_its_prompt_opens_no_second_proposal() {
     manual::run_script(&["disaster/declare_dead/overlap"], "", "10m");
 }
 
+#[test]
+#[ignore = "a minute; needs etcd, etcdctl and script"]
+fn stays_off_can_be_typed_at_the_one_prompt() {
+    manual::run_script(
+        &["disaster/recover/shared/hosts", "disaster/declare_dead/typed"],
+        "",
+        "10m",
+    );
+}
+
 /// Runs a script in which each operator has a machine of their own.
 fn on_own_machines(script: &str) {
     let script = format!("disaster/declare_dead/{script}");
