@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use super::operator::{APPROVE, DONE, NEW_HOSTS, Operators};
 use super::receiver::{PAGE, RESOLVED};
 use super::report::{Figures, Run};
-use super::site::{LOST, Layout, MEMBERS, Machine, Site};
+use super::site::{CLUSTER, LOST, Layout, MEMBERS, Machine, Site};
 use super::terminal::Step;
 use super::writes::{self, Writers};
 use super::{Loss, Options, Scenario, colocated, fake_fence, restored};
@@ -289,7 +289,14 @@ pub(super) async fn declare(
     } else {
         let (time, page) = site.receiver.wait_for(PAGE).await?;
         site.note(&format!("PAGE: {}", page.summary))?;
-        (Some(time), Box::pin(operators.read_page(&page.summary, &page.command)).await?)
+        let first = if plan.scenario == Scenario::Colocated {
+            // A lone coordinator may be cut off, so its page names only `status`. This operator knows
+            // that the hosts are lost, and types the manual's command.
+            Step::on_call(&format!("quorate declare-dead {CLUSTER}"))
+        } else {
+            Box::pin(operators.read_page(&page.summary, &page.command)).await?
+        };
+        (Some(time), first)
     };
     if plan.drops_packets {
         // The operators attest that the hosts are off. One that is only cut off still runs.

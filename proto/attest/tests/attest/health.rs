@@ -168,7 +168,7 @@ fn a_minority_says_what_it_cannot_reach() {
         (Some(Cause::Unreachable), Some(STATUS))
     );
     assert!(verdict.summary.contains("cannot reach n2 and n3") && verdict.missing.is_empty());
-    assert!(verdict.summary.contains("only if those hosts are lost, `quorate declare-dead "));
+    assert!(!verdict.summary.contains("declare-dead"));
     for known in ["fs fs fs", "fi fs fx", "w+ fa fa"] {
         assert_eq!(declaring(known, 60).verdict_of_minority(), None, "{known}");
     }

@@ -187,11 +187,6 @@ impl ClusterReport {
             "this coordinator cannot reach {}, so either it is cut off or the cluster is down",
             names(&silent)
         )];
-        // A reader who knows what has happened to those hosts can skip the first step.
-        let recovery = FirstStep::DeclareDead.command(&self.cluster);
-        if verdict.command.as_ref() == Some(&recovery) {
-            parts.push(format!("only if those hosts are lost, `{recovery}` recovers it"));
-        }
         parts.extend(counted.describe(heard.into_iter()));
         let cause = (ServiceState::Unknown, Cause::Unreachable);
         let unknown = counted.conclude(cause, verdict.since, parts.join("; "), FirstStep::Status);
