@@ -12,7 +12,7 @@ quorate proposal create declare-dead --survivor n1 --dead n2=attest:stays-off --
 has 'preflight by n1 failed: stays-off: .*device has reported n2 as on; switch that host off'
 
 says 'waits 64 s, because nothing shows that these hosts stay off: n2, n3' "${DECLARE[@]}" --powered-off n2,n3
-has 'warning: .*device has reported n2 as on: if that host is only cut off'
+has 'warning [^ ]*device has reported n2 as on: if that host is only cut off'
 has 'until the old permissions to start have expired.*Cluster kv serves'
 write 1 after
 grep -rq declare-dead prod/agent-n1/data/evidence

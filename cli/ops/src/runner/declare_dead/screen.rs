@@ -41,13 +41,26 @@ fn duration(charter: &Charter, proposal: &Proposal, is_planned: bool) -> String 
     let veto = charter.policy(cluster, Class::Irreversible).map_or(0, |it| it.veto.get());
     let decision = if is_attested { charter.decision_wait(cluster).get() } else { veto };
     let (decision, gates) = (decision.div_ceil(1_000), charter.survivor_wait_seconds(cluster));
-    let seconds = match (charter.waits_for_gates(proposal), charter.may_skip_wait(proposal)) {
+    let after = |decision: u64| match (
+        charter.waits_for_gates(proposal),
+        charter.may_skip_wait(proposal),
+    ) {
         (true, false) => decision + gates,
         // No survivor skips its wait before the heads of the former charter are outdated.
         (true, true) if is_planned => decision.max(gates),
         (true, true) | (false, _) => decision,
     };
-    format!("the survivor starts about {seconds} s after the last signature that is needed")
+    let seconds = after(decision);
+    let unanimous = match after(0) {
+        least if least == seconds => String::new(),
+        // The rest of the grace remains.
+        _ if is_attested => ", or possibly sooner if every operator approves".to_owned(),
+        0 => ", or at once if every operator approves".to_owned(),
+        least => format!(", or {least} s if every operator approves"),
+    };
+    format!(
+        "the survivor starts about {seconds} s after the last signature that is needed{unanimous}"
+    )
 }
 
 /// Lists what the preflights have found besides the loss and the checks that passed.
