@@ -8,8 +8,10 @@ use std::time::{Duration, Instant};
 use quorate_proto::pb::v1::HostCheck;
 use quorate_proto::{blocking, file};
 
-use super::{EtcdAdapter, wal};
+use super::roster::ASK;
+use super::{EtcdAdapter, peer_url, wal};
 use crate::action::LIMIT;
+use crate::host::join::join_all;
 use crate::host::procfs;
 
 /// The time for reading the log's older files. With `max-wals=0` there is no end to them.
@@ -48,6 +50,7 @@ impl EtcdAdapter {
                  and remove wal-dir",
             ));
         }
+        checks.extend(Box::pin(self.closed_peer_ports()).await);
         let (store, log) = (self.store.path.clone(), self.wal_dir().await);
         // A member that defragments gives no status.
         let answers = self.own.status(deadline).await.is_ok();
@@ -59,6 +62,24 @@ impl EtcdAdapter {
             vec![HostCheck::unknown(LIMIT, why.to_string(), "read the agent's log")]
         }));
         checks
+    }
+
+    /// Finds the other members that have a leader, but whose peer port this host cannot reach. They
+    /// only warn, because etcd may run in another network than its agent.
+    async fn closed_peer_ports(&self) -> Vec<HostCheck> {
+        let mut tried = Vec::new();
+        for member in self.last_listed().into_iter().filter(|it| it.name != self.member) {
+            let Some(client) = self.client_of(&member) else { continue };
+            tried.push(async move {
+                let (leader, closed) =
+                    tokio::join!(client.has_leader(ASK), peer_url::closed(&member));
+                let (fact, fix) = closed.filter(|_| leader == Ok(true))?;
+                let fact =
+                    format!("{fact}; it takes part, but a snapshot for it or a rejoin may fail");
+                Some(HostCheck::warning(LIMIT, fact, fix))
+            });
+        }
+        join_all(tried).await.into_iter().flatten().collect()
     }
 }
 

@@ -56,20 +56,33 @@ impl EtcdSettings {
     /// Returns the files of the certificates and authorities, for clients and for peers.
     pub(super) fn certificates(&self) -> Vec<PathBuf> {
         let mut files = Vec::new();
-        for (side, prefix) in [("client", ""), ("peer", "peer-")] {
-            let table = format!("{side}-transport-security");
-            let get = |name: &str| {
-                let value = match &self.file {
-                    Some(file) => file.at(&[&table, name]).pop().map(str::to_owned),
-                    None => self.get(&format!("{prefix}{name}")),
-                };
-                value.map(|path| self.launch.path(Path::new(&path)))
-            };
-            files.extend(
-                ["cert-file", "client-cert-file", "trusted-ca-file"].into_iter().filter_map(get),
-            );
+        for side in ["client", "peer"] {
+            let names = ["cert-file", "client-cert-file", "trusted-ca-file"];
+            let paths = names.into_iter().filter_map(|name| self.security(side, name));
+            files.extend(paths.map(|path| self.launch.path(Path::new(&path))));
         }
         files
+    }
+
+    /// Returns the certificate that the other members compare with this one's peer URL. They compare
+    /// none under auto-TLS, may expect the domain of an SRV discovery, and see a proxy's certificate
+    /// if etcd listens without TLS.
+    pub(super) fn verified_peer_certificate(&self) -> Option<PathBuf> {
+        let is_verified = self.security("peer", "auto-tls").is_none_or(|value| is_false(&value))
+            && self.get("discovery-srv").is_none()
+            && !self.get("listen-peer-urls")?.contains("http://");
+        let path = self.security("peer", "cert-file").filter(|_| is_verified)?;
+        Some(self.launch.path(Path::new(&path)))
+    }
+
+    /// Returns a TLS setting of the side `client` or `peer`.
+    fn security(&self, side: &str, name: &str) -> Option<String> {
+        let table = format!("{side}-transport-security");
+        match &self.file {
+            Some(file) => file.at(&[&table, name]).pop().map(str::to_owned),
+            None if side == "peer" => self.get(&format!("peer-{name}")),
+            None => self.get(name),
+        }
     }
 }
 
@@ -146,7 +159,9 @@ impl Launch {
         let value = |(at, word): (usize, &String)| match flag(word)? {
             (found, _) if found != name => None,
             (_, Some(value)) => Some(value.to_owned()),
-            (_, None) if name == FORCE_NEW_CLUSTER => Some("true".to_owned()),
+            (_, None) if [FORCE_NEW_CLUSTER, "peer-auto-tls"].contains(&name) => {
+                Some("true".to_owned())
+            }
             (_, None) => words.get(at + 1).cloned(),
         };
         words.iter().enumerate().filter_map(value).collect()

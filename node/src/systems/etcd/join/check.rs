@@ -7,7 +7,7 @@ use quorate_proto::shell;
 
 use super::super::client::{CallFailed, Contact};
 use super::super::member::other_learner;
-use super::super::peer_url::cure;
+use super::super::peer_url::{cure, misnamed};
 use super::super::roster::{ASK, is_at};
 use super::super::trouble::Alarm;
 use super::Joiner;
@@ -61,6 +61,8 @@ impl Joiner {
         let mut stale = Vec::new();
         if let Some(site) = &site {
             conditions.extend(old_log(site));
+            let wrong = site.certificate.as_ref().and_then(|file| misnamed(file, &site.peer_urls));
+            conditions.extend(wrong.map(|why| unless("peer-certificate", "", Some(why))));
             let answers = !matches!(
                 own,
                 Err(CallFailed::Silent { contact: Contact::None | Contact::Untried, .. })

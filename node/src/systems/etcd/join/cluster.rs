@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use super::super::EtcdAdapter;
 use super::super::client::CallFailed;
-use super::super::peer_url::{accept, cure};
+use super::super::peer_url::closed;
 use super::super::roster::Roster;
 use super::Joiner;
 use crate::action::{Measure, Witness};
@@ -53,13 +53,8 @@ impl Cluster {
     pub(super) async fn unreachable(&self) -> Vec<String> {
         let living =
             self.members().iter().filter(|it| self.living.iter().any(|one| one.id == it.id));
-        let tried = living.map(|member| async move {
-            let (name, urls) = (&member.name, member.peer_urls.join(","));
-            let fact =
-                format!("etcd lists {name} at {urls}, which accepts no connection from here (check the firewalls)");
-            (!accept(&member.peer_urls).await).then(|| format!("{fact}; {}", cure(member)))
-        });
-        join_all(tried).await.into_iter().flatten().collect()
+        let found = join_all(living.map(closed)).await;
+        found.into_iter().flatten().map(|(fact, fix)| format!("{fact}; {fix}")).collect()
     }
 
     /// Returns the member list to change. It has no contacts if two clusters answered.

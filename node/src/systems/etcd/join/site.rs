@@ -20,6 +20,8 @@ use crate::toolkit::service::{MANAGERS, Service};
 pub(super) struct Site<'a> {
     pub(super) service: &'a Service,
     pub(super) peer_urls: Vec<String>,
+    /// The certificate that must be valid for one of `peer_urls`.
+    pub(super) certificate: Option<PathBuf>,
     /// `[gate] directory`.
     pub(super) directory: PathBuf,
     pub(super) storage: Storage,
@@ -72,7 +74,8 @@ impl Joiner {
             ));
         }
         joining(&launch, &format!("{member}={urls}")).map_err(|error| error.to_string())?;
-        Ok(Site { service, peer_urls, directory, storage })
+        let certificate = settings.verified_peer_certificate();
+        Ok(Site { service, peer_urls, certificate, directory, storage })
     }
 }
 
