@@ -184,3 +184,9 @@ fn a_late_report_of_a_coordinators_rollback_reaches_the_operators() {
 fn doctor_finds_etcds_limits_and_a_separate_log_is_copied() {
     run("etcd_limits", "");
 }
+
+#[test]
+#[ignore = "two minutes; needs etcd, etcdctl and openssl"]
+fn a_wrong_peer_certificate_refuses_a_rejoin_and_doctor_finds_a_closed_peer_port() {
+    run("etcd_peers", "");
+}
