@@ -28,11 +28,12 @@ rm -r prod/agent-n3/member
 # A member that is down has its own finding.
 warned_by ''
 issue n3 127.0.0.9
-eventually refused 'peer-certificate.*n3.pem is not valid for 127.0.0.1; give etcd' propose rejoin member:n3
+eventually propose rejoin member:n3
+for who in ben chen; do confirmed quorate vote approve "$ID" --context "$who"; done
+eventually says 'peer-certificate: [^ ]*n3.pem is not valid for 127.0.0.1; give etcd' quorate proposal show "$ID"
 decisions 0
 issue n3 127.0.0.1
-eventually propose rejoin member:n3
-says effective decide
+says ' effective' outcome
 
 # A recorded URL at which nothing listens stands in for a firewall.
 IFS=', ' read -r id _ _ peer _ < <(etcd_at 1 member list | grep ', n3,')
