@@ -228,8 +228,10 @@ impl Programs for HostPrograms<'_> {
             let outcome = tokio::task::spawn_blocking(rehearse).await;
             let outcome = outcome.map_err(|why| failed(why.to_string()))?;
             if matches!(outcome, Outcome::Failed(_)) {
-                return Err(failed(outcome.to_string())
-                    .help("correct that and repeat this command, or add --no-rehearsal"));
+                return Err(failed(outcome.to_string()).help(
+                    "remove the cause that this message or the member's log shows, and repeat this \
+                     command. --no-rehearsal helps only a member that needs a network to start",
+                ));
             }
             printer.say(outcome.to_string());
             Ok(())

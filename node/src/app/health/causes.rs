@@ -168,6 +168,14 @@ pub(super) fn start_failed(log: &str) -> Option<Trouble> {
     Some(trouble)
 }
 
+/// Unlike [`start_failed`], it needs no start after its cure.
+pub(super) fn restart_loop(log: &str) -> Option<Trouble> {
+    let mut trouble = start_failed(log)?;
+    trouble.detail = "its manager keeps starting it, and each start ends before it answers".into();
+    trouble.is_fatal = false;
+    Some(trouble)
+}
+
 pub(super) fn no_peers() -> Option<Trouble> {
     let cure = "check that the other members run, and that no firewall blocks their peer ports";
     Trouble::new(cause::NO_PEERS, "it runs, but is not part of a quorum", cure)

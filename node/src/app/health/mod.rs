@@ -6,6 +6,7 @@
 mod causes;
 mod classify;
 mod peers;
+mod restarts;
 mod track;
 mod work;
 
@@ -191,8 +192,14 @@ impl HealthWatch {
         let mut health = Health::new(signs.condition(), self.clock.now());
         let failed_start = self.failed_start(track.follow_answers(&signs), health.condition);
         self.has_failed_start.store(failed_start.is_some(), Ordering::Relaxed);
+        let is_loop = track.follow_restarts(&signs, agent.is_executing());
         health.trouble = if process == ProcessState::AtGate || is_shut_out {
             disk.or_else(causes::gate_closed)
+        } else if is_loop && health.condition == MemberCondition::Alive && !self.awaits_cold_start()
+        {
+            // Each new process reads its files, which looks like work.
+            health.condition = MemberCondition::CannotStart;
+            disk.or(certificate).or_else(|| causes::restart_loop(&self.log()))
         } else if matches!(
             health.condition,
             MemberCondition::Alive | MemberCondition::Participating
@@ -221,26 +228,37 @@ impl HealthWatch {
 
     /// Returns the trouble of a crashed member that has not answered since its last start.
     fn failed_start(&self, was_seen: bool, condition: MemberCondition) -> Option<Trouble> {
-        // Where a full stop needs a cold start, ordinary starts fail until then, and nothing needs a cure.
-        let awaits_cold_start = self.adapters.needs(StartKind::Cold)
-            && !self.configured.iter().any(|(member, _)| self.adapters.agent().answers(member));
-        if condition != MemberCondition::Crashed || awaits_cold_start {
+        if condition != MemberCondition::Crashed || self.awaits_cold_start() {
             return None;
         }
-        let (was_started, log) = match self.adapters.service()?.manager {
+        let was_started = match self.adapters.service()?.manager {
             Manager::Process(supervisor) => {
                 // A start may begin and end between two looks.
                 let answered = self.adapters.agent().last_run().last_answer();
-                let log = supervisor.config().log_file.as_ref().map(|it| it.display().to_string());
                 let was_started =
                     was_seen || answered.is_some_and(|at| supervisor.was_started_after(at));
                 // A start that began during this look has not failed.
-                (was_started && supervisor.find().is_none(), log)
+                was_started && supervisor.find().is_none()
             }
-            Manager::Unit(unit) => (was_seen, Some(format!("`journalctl -u {}`", unit.name))),
-            Manager::Commands(_) => (was_seen, None),
+            Manager::Unit(_) | Manager::Commands(_) => was_seen,
         };
-        causes::start_failed(log.as_deref().unwrap_or("its log")).filter(|_| was_started)
+        causes::start_failed(&self.log()).filter(|_| was_started)
+    }
+
+    /// Where a full stop needs a cold start, ordinary starts fail until then, and nothing needs a cure.
+    fn awaits_cold_start(&self) -> bool {
+        self.adapters.needs(StartKind::Cold)
+            && !self.configured.iter().any(|(member, _)| self.adapters.agent().answers(member))
+    }
+
+    /// Names the member's log, for messages.
+    fn log(&self) -> String {
+        let named = self.adapters.service().and_then(|service| match service.manager {
+            Manager::Process(it) => Some(it.config().log_file.as_ref()?.display().to_string()),
+            Manager::Unit(unit) => Some(format!("`journalctl -u {}`", unit.name)),
+            Manager::Commands(_) => None,
+        });
+        named.unwrap_or_else(|| "its log".to_owned())
     }
 
     /// Returns what can be said of a living member for which no cause was found.
@@ -263,6 +281,7 @@ impl HealthWatch {
         let reading = probed.reading;
         let asked = patience::timeout(MANAGER_MAX, Box::pin(self.ask_manager(probed))).await;
         let (process, main) = asked.unwrap_or_default();
+        track.restarts.follow(main);
         let passes_probe = reading == Reading::Up;
         if !passes_probe {
             // This comes second, so that no end is seen without its reason.

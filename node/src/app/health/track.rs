@@ -7,6 +7,7 @@ use quorate_attest::reading::health::{Health, Peer};
 use tokio::time::Instant;
 
 use super::classify::{ProcessState, Signs};
+use super::restarts::Restarts;
 use super::work::Work;
 
 /// A server that waits for space may notice it only after this time.
@@ -17,6 +18,7 @@ const TRIAL_AFTER: Duration = Duration::from_secs(60);
 pub(super) struct Track {
     pub(super) at_gate_since: Option<Instant>,
     pub(super) work: Work,
+    pub(super) restarts: Restarts,
     last_life: Instant,
     /// The time at which the member was first seen ended during the present fault.
     ended: Option<Instant>,
@@ -32,6 +34,7 @@ impl Track {
         Self {
             at_gate_since: None,
             work: Work::default(),
+            restarts: Restarts::default(),
             last_life: Instant::now(),
             ended: None,
             was_executing: false,
@@ -85,6 +88,16 @@ impl Track {
         self.has_unanswered_start
     }
 
+    /// Returns whether the member's manager keeps starting it, and no start answers.
+    pub(super) fn follow_restarts(&mut self, signs: &Signs, is_executing: bool) -> bool {
+        let answers = signs.passes_probe || signs.answers || signs.participates;
+        let is_at_rest = matches!(signs.process, ProcessState::Ended | ProcessState::AtGate);
+        if answers || is_at_rest || signs.is_stopped || is_executing {
+            self.restarts = Restarts::default();
+        }
+        self.restarts.is_loop()
+    }
+
     pub(super) const fn has_tried(&self) -> bool {
         self.has_tried
     }
@@ -118,6 +131,25 @@ mod tests {
             track.follow_starts(ProcessState::Ended, is_executing, true);
             assert_eq!(track.is_trial_due(), is_due);
             tokio::time::sleep(TRIAL_AFTER).await;
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn only_unanswered_starts_by_the_manager_are_a_loop() {
+        let busy = Signs { is_busy: true, ..Signs::default() };
+        for (between, is_executing, is_loop) in [
+            (busy, false, true),
+            (busy, true, false),
+            (Signs { passes_probe: true, ..busy }, false, false),
+            (Signs { process: ProcessState::Ended, ..busy }, false, false),
+        ] {
+            let mut track = Track::new();
+            for pid in 1..=3 {
+                track.follow_restarts(&between, is_executing);
+                track.restarts.follow(Some(pid));
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+            assert_eq!(track.follow_restarts(&busy, false), is_loop, "{between:?}");
         }
     }
 
