@@ -204,3 +204,32 @@ fn a_zookeeper_position_counts_only_finished_records_and_snapshots() {
         );
     }
 }
+
+#[test]
+fn zookeepers_digests_show_that_the_last_log_of_an_epoch_is_missing() {
+    const OPEN_SESSION: i32 = -10;
+    const CREATE: i32 = 1;
+    let file = SystemFile::load("zookeeper").unwrap();
+    let limit = file.limits.iter().find(|it| it.when.text().contains("digest | grep")).unwrap();
+    let data = tempfile::tempdir().unwrap();
+    let folder = data.path().join("version-2");
+    std::fs::create_dir(&folder).unwrap();
+    for (zxid, kind, digest, has_gap) in [
+        (0x1_0000_0001_u64, CREATE, 7_u64, false),
+        (0x3_0000_0001, OPEN_SESSION, 8, true),
+        (0x1_0000_0002, CREATE, 8, false),
+        (0x4_0000_0001, CREATE, 9, false),
+    ] {
+        let mut log = vec![0_u8; 24];
+        log.extend(48_u32.to_be_bytes());
+        log.extend([0; 12]);
+        log.extend(zxid.to_be_bytes());
+        log.extend([0; 8]);
+        log.extend([kind, 0, 2].into_iter().flat_map(i32::to_be_bytes));
+        log.extend(digest.to_be_bytes());
+        log.push(b'B');
+        std::fs::write(folder.join(format!("log.{zxid:x}")), log).unwrap();
+        let output = run(&limit.when, "sed() { :; }", Values::new("dc1", "n1"), data.path());
+        assert_eq!(output.status.success(), has_gap, "{zxid:x}: {output:?}");
+    }
+}
