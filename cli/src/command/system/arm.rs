@@ -53,7 +53,7 @@ pub(crate) struct ArmArgs {
 pub(crate) struct DisarmArgs {
     /// Disarm a host whose data is wiped, or whose coordinators are gone; you attest that it holds no data that a recovery left behind
     #[arg(long, requires = "config")]
-    force: bool,
+    anyway: bool,
     #[command(flatten)]
     subject: Subject,
 }
@@ -103,7 +103,7 @@ pub(super) fn arm(args: &ArmArgs, env: &Env) -> CommandResult {
 }
 
 pub(super) fn disarm(args: &DisarmArgs, env: &Env) -> CommandResult {
-    change(&args.subject, Change::Disarm { is_forced: args.force }, env)
+    change(&args.subject, Change::Disarm { is_forced: args.anyway }, env)
 }
 
 fn change(subject: &Subject, asked: Change<'_>, env: &Env) -> CommandResult {

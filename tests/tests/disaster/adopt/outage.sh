@@ -32,7 +32,7 @@ for n in 2 3; do
 done
 eventually holds 'all(.recovery[].next[]; .operation != "arm")' status
 refused 'only its gate keeps it stopped' disarm 2
-refused 'only its gate keeps it stopped' disarm 2 --force
+refused 'only its gate keeps it stopped' disarm 2 --anyway
 # A killed disarming leaves this file. Arming then only takes it back.
 touch prod/agent-n2/arming
 says 'n2 is armed' arm 2 --installer /bin/false

@@ -53,12 +53,12 @@ printf '%s\n' '#!/bin/sh' 'cp prod/agent-n1/data/gate.held prod/agent-n3/data; e
 refused 'so its gate stays' arm 3 --installer ./installer
 test -e prod/agent-n3/arming
 
-# Without coordinators, only --force disarms, and a held member needs to be wiped first.
+# Without coordinators, only --anyway disarms, and a held member needs to be wiped first.
 arm 2 --no-restart
 stop prod/coordinator-{1,2,3}
-refused 'gone for good.*--force' disarm 2
-says 'n2 is only watched' disarm 2 --force
-refused 'only its gate keeps it stopped' disarm 1 --force
+refused 'gone for good.*--anyway' disarm 2
+says 'n2 is only watched' disarm 2 --anyway
+refused 'only its gate keeps it stopped' disarm 1 --anyway
 rm -r members/n1/*
-says 'n1 is only watched' disarm 1 --force
+says 'n1 is only watched' disarm 1 --anyway
 echo passed

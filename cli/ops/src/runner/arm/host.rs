@@ -192,7 +192,7 @@ impl Host<'_> {
                 "{member} is declared dead, isolated or held, and only its gate keeps it stopped"
             ))
             .help("bring it back as `quorate status` says; or disable its service, empty its data \
-                 directory and add --force")
+                 directory and add --anyway")
             };
         let coordinators = match self.coordinators().await {
             Ok(coordinators) => coordinators,
@@ -202,7 +202,7 @@ impl Host<'_> {
                 return Err(failure.help(format!(
                     "start the coordinators, which alone know whether {member} may run. If they are \
                      gone for good, make sure that no recovery has left {member} behind, and add \
-                     --force"
+                     --anyway"
                 )));
             }
         };
