@@ -54,7 +54,7 @@ pub trait RecoverySteps: Send + Sync {
     fn abort(&self) -> Result<(), String>;
 }
 
-/// What a suspended coordinator has found since its start.
+/// The findings of a suspended coordinator since its start.
 #[derive(Default)]
 pub(crate) struct Progress {
     agents: AgentReports,

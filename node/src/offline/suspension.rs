@@ -16,7 +16,7 @@ use tokio::sync::watch;
 
 use crate::log::trust::View;
 
-/// What the agent reports to its suspended coordinator.
+/// The agent's report to its suspended coordinator.
 #[derive(Clone)]
 pub(crate) struct SuspensionFollower {
     pub(crate) key: VerifierKey,

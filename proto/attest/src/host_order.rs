@@ -6,7 +6,7 @@ use crate::signed::{LinesRefused, Signatures, Signed};
 use crate::text::{Statement, TextError, TextReader, TextWriter};
 use crate::word::words;
 
-/// What the host is to do.
+/// The action that an order demands of a host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum HostAction {
     /// Suspend itself, and write its collection.
@@ -24,7 +24,7 @@ pub struct HostOrder {
     pub origin: Origin,
     /// The id of the host's coordinator.
     pub coordinator: u64,
-    /// What the host is to do.
+    /// The ordered action.
     pub action: HostAction,
     /// The nonce that the coordinator drew at its last break. It becomes that of the suspension.
     pub nonce: Nonce,

@@ -1,4 +1,4 @@
-//! What an operator will need to give a cluster new hosts after a loss.
+//! Checks that an operator can give a cluster new hosts after a loss.
 
 use std::path::Path;
 
