@@ -117,7 +117,7 @@ impl Charter {
         self.rule = self.rule.iter().filter(|line| !is_stale(line)).cloned().collect();
     }
 
-    fn value(&self, scope: &Scope, rule: &str) -> Option<&str> {
+    pub(super) fn value(&self, scope: &Scope, rule: &str) -> Option<&str> {
         let line = self.rule.iter().find(|line| line.rule.as_str() == rule && line.scope == *scope);
         line.map(|line| line.value.as_str())
     }

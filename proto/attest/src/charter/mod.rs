@@ -12,6 +12,7 @@ mod enforcers;
 mod hosts;
 mod limits;
 mod line;
+mod parties;
 mod reach;
 mod reset_time;
 mod roster;
@@ -36,6 +37,8 @@ pub use line::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, ClassLine, ClassPolicy, ClusterLine, Gate,
     Limited, MemberLine, OperatorLine, PlaybookLine, RuleLine,
 };
+#[doc(hidden)]
+pub use parties::Party;
 pub use reach::{CharterWarning, Missing};
 pub use roster::{BAN_CAP_FAULTS, QuorumKind};
 pub use settlement::Settlement;
