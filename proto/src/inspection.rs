@@ -202,6 +202,11 @@ pub fn certificates(in_use: Option<&TlsMaterial>, files: [&Path; 3]) -> Vec<Host
     let rotate =
         "replace the authority with `quorate tls create-authority` and `quorate tls trust`";
     checks.push(validity("authority", issuer.as_ref(), rotate));
+    if in_use.is_some_and(TlsMaterial::is_unpinned) {
+        let fact =
+            "the charter pins another authority for this name, or the certificate has expired";
+        checks.push(HostCheck::failed("pinned-authority", fact, renew));
+    }
     checks
 }
 

@@ -3,24 +3,34 @@
 //! webpki compares only DNS names, so a coordinator's certificate carries
 //! `<id>.coordinator.quorate.internal`. Its only purpose is to fail the handshake with the wrong
 //! coordinator. A caller's identity comes from its URI name ([`crate::identity`]).
+//!
+//! Where a charter pins an authority for each party, a certificate counts only if its owner's
+//! authority issued it: see [`TlsMaterial::follow_charter`].
 
 pub(crate) mod info;
+mod pins;
 mod renewal;
 mod trust;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_attest::charter::Charter;
 use rustls::crypto::CryptoProvider;
 use rustls::pki_types::pem::{self, PemObject};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName};
+use rustls::server::danger::ClientCertVerifier;
 use rustls::sign::CertifiedKey;
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use thiserror::Error;
 
 pub use self::info::CertificateInfo;
+#[doc(hidden)]
+pub use self::pins::authority_digest;
 pub use self::renewal::{CertificateRefused, Renewal};
+#[doc(hidden)]
+pub use self::trust::PeerCheck;
 use self::trust::Verifier;
 use crate::file;
 use crate::identity::{Identity, IdentityError};
@@ -67,8 +77,11 @@ pub struct TlsMaterial {
     chain: Vec<CertificateDer<'static>>,
     key: PrivateKeyDer<'static>,
     roots: Arc<RootCertStore>,
+    /// The certificates from which `roots` was made.
+    authorities: Arc<[CertificateDer<'static>]>,
     identity: Identity,
     renewed: renewal::RenewedCredentials,
+    pins: renewal::SharedPins,
 }
 
 impl Clone for TlsMaterial {
@@ -77,8 +90,10 @@ impl Clone for TlsMaterial {
             chain: self.chain.clone(),
             key: self.key.clone_key(),
             roots: Arc::clone(&self.roots),
+            authorities: Arc::clone(&self.authorities),
             identity: self.identity.clone(),
             renewed: Arc::clone(&self.renewed),
+            pins: Arc::clone(&self.pins),
         }
     }
 }
@@ -108,7 +123,42 @@ impl TlsMaterial {
         for certificate in authority {
             roots.add(certificate.clone())?;
         }
-        Ok(Self { chain, key, roots: Arc::new(roots), identity, renewed: Arc::default() })
+        let (roots, authorities) = (Arc::new(roots), Arc::from(authority));
+        let (renewed, pins) = Default::default();
+        Ok(Self { chain, key, roots, authorities, identity, renewed, pins })
+    }
+
+    /// Accepts only the authorities that `charter` pins, each for the names of its own party.
+    ///
+    /// Call it with the pinned charter and with each verified later one. It applies to all later
+    /// handshakes of this material and its clones. A charter without pins leaves the choice to
+    /// `ca.pem`, and one that is older than an earlier call's is ignored.
+    pub fn follow_charter(&self, charter: &Charter) {
+        self.follow_charters(charter, None);
+    }
+
+    /// Like [`Self::follow_charter`], and also accepts the authorities of a signed successor.
+    #[doc(hidden)]
+    pub fn follow_charters(&self, charter: &Charter, presented: Option<&Charter>) {
+        renewal::update(&self.pins, |pins| pins.after(charter, presented));
+    }
+
+    /// Returns the check that a listener applies to its clients' certificates.
+    ///
+    /// # Errors
+    /// The certificate, key and authority do not match.
+    #[doc(hidden)]
+    pub fn client_verifier(&self) -> Result<Arc<dyn ClientCertVerifier>, TlsError> {
+        Ok(Arc::new(Verifier { resolver: self.resolver()?, is_mandatory: true }))
+    }
+
+    /// Returns the check of a client whose connection outlasts an amendment.
+    ///
+    /// # Errors
+    /// The certificate, key and authority do not match.
+    #[doc(hidden)]
+    pub fn peer_check(&self) -> Result<PeerCheck, TlsError> {
+        Ok(PeerCheck::new(self.resolver()?))
     }
 
     /// Returns the certificate's identity.

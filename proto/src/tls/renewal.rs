@@ -5,30 +5,69 @@
 #![expect(clippy::disallowed_types, reason = "rustls asks for the certificate synchronously")]
 
 use std::path::Path;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock};
 use std::time::SystemTime;
 
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::client::{ResolvesClientCert, WebPkiServerVerifier};
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{ClientHello, ResolvesServerCert, WebPkiClientVerifier};
 use rustls::sign::CertifiedKey;
 use rustls::{RootCertStore, SignatureScheme};
 use thiserror::Error;
 
+use super::pins::{self, Pins};
 use super::{TlsError, TlsMaterial, coordinator_server_name, provider};
 
 /// The credentials that have replaced the first ones, if any. Clones of a [`TlsMaterial`] share them.
 pub(super) type RenewedCredentials = Arc<RwLock<Option<Arc<Credentials>>>>;
 
+/// The pins of the newest charter. Clones of a [`TlsMaterial`] share them.
+pub(super) type SharedPins = Arc<RwLock<Arc<Pins>>>;
+
+/// Replaces the pins if they change, which makes every open connection check its peer again.
+pub(super) fn update(pins: &SharedPins, next: impl FnOnce(&Pins) -> Pins) {
+    let mut pins = pins.write().unwrap_or_else(PoisonError::into_inner);
+    let next = next(&pins);
+    if **pins != next {
+        *pins = Arc::new(next);
+    }
+}
+
 /// A certificate with its key, and webpki's verifiers for the trusted authorities.
 #[derive(Debug)]
 pub(super) struct Credentials {
     key: Arc<CertifiedKey>,
-    roots: Arc<RootCertStore>,
+    /// The same, with the issuing authority's certificate at the end of the chain.
+    with_authority: OnceLock<Arc<CertifiedKey>>,
+    authorities: Arc<[CertificateDer<'static>]>,
+    pub(super) roots: Arc<RootCertStore>,
     pub(super) clients: Arc<dyn ClientCertVerifier>,
     pub(super) servers: Arc<WebPkiServerVerifier>,
+}
+
+impl Credentials {
+    /// Returns the chain for a peer that knows only the digest of the authority's key.
+    fn key_with_authority(&self) -> Option<Arc<CertifiedKey>> {
+        if let Some(known) = self.with_authority.get() {
+            return Some(Arc::clone(known));
+        }
+        let (own, intermediates) = self.key.cert.split_first()?;
+        let has_issued = |authority: &&CertificateDer<'static>| {
+            let roots = RootCertStore { roots: Vec::from_iter(pins::anchor(authority)) };
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots.into(), provider());
+            let verifier = verifier.build();
+            verifier
+                .is_ok_and(|it| it.verify_client_cert(own, intermediates, UnixTime::now()).is_ok())
+        };
+        let authority = self.authorities.iter().find(has_issued)?;
+        let mut key = CertifiedKey::clone(&self.key);
+        if !key.cert.contains(authority) {
+            key.cert.push(authority.clone());
+        }
+        Some(Arc::clone(self.with_authority.get_or_init(|| Arc::new(key))))
+    }
 }
 
 /// The reason why peers would refuse a certificate.
@@ -119,8 +158,14 @@ impl TlsMaterial {
         })
     }
 
+    /// Returns whether the charter that this material follows rules out its own certificate.
+    pub(crate) fn is_unpinned(&self) -> bool {
+        let (Ok(mut check), chain) = (self.peer_check(), self.chain_in_use()) else { return false };
+        check.check(&chain).is_err()
+    }
+
     /// Returns the certificate chain that the next handshake presents.
-    pub(crate) fn chain_in_use(&self) -> Vec<rustls::pki_types::CertificateDer<'static>> {
+    pub(crate) fn chain_in_use(&self) -> Vec<CertificateDer<'static>> {
         let renewed = self.renewed.read().unwrap_or_else(PoisonError::into_inner);
         renewed.as_ref().map_or(&self.chain, |newest| &newest.key.cert).clone()
     }
@@ -130,6 +175,8 @@ impl TlsMaterial {
         let roots = || Arc::clone(&self.roots);
         Ok(Credentials {
             key: Arc::new(key),
+            with_authority: OnceLock::new(),
+            authorities: Arc::clone(&self.authorities),
             roots: roots(),
             clients: WebPkiClientVerifier::builder_with_provider(roots(), provider()).build()?,
             servers: WebPkiServerVerifier::builder_with_provider(roots(), provider()).build()?,
@@ -138,7 +185,8 @@ impl TlsMaterial {
 
     pub(super) fn resolver(&self) -> Result<Arc<Resolver>, TlsError> {
         let first = Arc::new(self.credentials()?);
-        Ok(Arc::new(Resolver { first, renewed: Arc::clone(&self.renewed) }))
+        let (renewed, pins) = (Arc::clone(&self.renewed), Arc::clone(&self.pins));
+        Ok(Arc::new(Resolver { first, renewed, pins }))
     }
 }
 
@@ -147,9 +195,20 @@ impl TlsMaterial {
 pub(super) struct Resolver {
     first: Arc<Credentials>,
     renewed: RenewedCredentials,
+    pins: SharedPins,
 }
 
 impl Resolver {
+    pub(super) fn pins(&self) -> Arc<Pins> {
+        Arc::clone(&self.pins.read().unwrap_or_else(PoisonError::into_inner))
+    }
+
+    fn key(&self) -> Arc<CertifiedKey> {
+        let newest = self.newest();
+        let extended = self.pins().apply().then(|| newest.key_with_authority());
+        extended.flatten().unwrap_or_else(|| Arc::clone(&newest.key))
+    }
+
     pub(super) fn newest(&self) -> Arc<Credentials> {
         let renewed = self.renewed.read().unwrap_or_else(PoisonError::into_inner);
         Arc::clone(renewed.as_ref().unwrap_or(&self.first))
@@ -158,13 +217,13 @@ impl Resolver {
 
 impl ResolvesServerCert for Resolver {
     fn resolve(&self, _: ClientHello<'_>) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.newest().key))
+        Some(self.key())
     }
 }
 
 impl ResolvesClientCert for Resolver {
     fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
-        Some(Arc::clone(&self.newest().key))
+        Some(self.key())
     }
 
     fn has_certs(&self) -> bool {
