@@ -93,11 +93,14 @@ passed "charter        $charter_id"
 # --- 2. signatures: one line per known key ------------------------------------------------------------
 # count_signers ROLES LINES FILE: how many keys of the charter with one of these roles signed FILE?
 # A line of a known key that is false refuses everything; a line of an unknown key is ignored.
+# It also leaves the signers' lines of the charter in `signed`.
 signers=0
+signed=()
 count_signers() {
   local roles=$1 message=$3 line words vkey name id key signature
   local -n lines=$2
   signers=0
+  signed=()
   for line in "${charter_text[@]}"; do
     read -ra words <<< "$line"
     [[ " $roles " == *" ${words[0]} "* ]] || continue
@@ -124,16 +127,59 @@ count_signers() {
       signed_by "${key:2}" "$work/message" "$signature" || refuse "the signature of $name is false"
       printf '%-9s  %s\n' '' "$name"
       signers=$((signers + 1))
+      signed+=("$line")
       break # a key counts once, however many lines it wrote
     done
   done
 }
 
+# Parties and keys that may only vote exist from rules version 4.
+has_rule() { grep -qxF 'rule * version 4' "$work/charter" && grep -qxF "rule * $1" "$work/charter"; }
+
+# Prints those of these lines of the charter that are of operators with full rights.
+full_operators() {
+  local line name
+  for line in "$@"; do
+    name=${line%%+*}
+    [ "${line%% *}" != operator ] || has_rule "rights-${name##*/} vote" || printf '%s\n' "$line"
+  done
+}
+
+# Reads lines of operators and agents, and prints each of their parties once. An agent has a vote
+# only as an observer of the cluster $1.
+parties_of() {
+  local words
+  while read -ra words; do
+    if [ "${words[0]}" = operator ]; then
+      printf '%s\n' "${words[1]}"
+    elif [ "${words[1]} ${words[3]}" = "${1:-} observer" ]; then
+      party_of_member "${words[1]}" "${words[2]}"
+    fi
+  done | sort -u
+}
+
+party_of_member() {
+  local line
+  for line in "${charter_text[@]}"; do
+    [ "${line% *}" != "member $1 $2" ] || printf '%s\n' "${line##* }"
+  done
+}
+
 count_signers operator charter_lines "$work/charter"
-operators=$(printf '%s\n' "${charter_text[@]}" | grep -c '^operator ')
-[ $((2 * signers)) -gt "$operators" ] && [ "$signers" -ge 2 ] ||
-  refuse "only $signers of $operators operators signed the charter"
-passed "operators      $signers of $operators signed the charter"
+if has_rule 'parties on'; then
+  parties=$(full_operators "${charter_text[@]}" | parties_of | wc -l)
+  faults=$(((parties - 1) / 3))
+  quorum=$(((parties + faults) / 2 + 1))
+  signers=$(full_operators "${signed[@]+"${signed[@]}"}" | parties_of | wc -l)
+  [ "$signers" -ge "$quorum" ] || refuse "only $signers of $parties parties signed the charter, it takes $quorum"
+  passed "parties        $signers of $parties signed the charter"
+else
+  operators=$(full_operators "${charter_text[@]}" | wc -l)
+  signers=$(full_operators "${signed[@]+"${signed[@]}"}" | wc -l)
+  [ $((2 * signers)) -gt "$operators" ] && [ "$signers" -ge 2 ] ||
+    refuse "only $signers of $operators operators signed the charter"
+  passed "operators      $signers of $operators signed the charter"
+fi
 
 count_signers coordinator head_lines "$work/checkpoint"
 threshold=$(value_of threshold "${charter_text[@]}")
@@ -203,6 +249,32 @@ done
 count_signers 'operator agent' vote_lines "$work/vote"
 [ "$signers" -eq ${#vote_lines[@]} ] || refuse 'a vote is by a key that is not in the charter, or there twice'
 passed "votes          $signers validators signed one text: approve $proposal_id"
+
+# Prints the target's party if the proposal is a local action that only that party's agents execute.
+owner_of_local_action() {
+  local target owner line agent
+  case $(value_of kind "${proposal[@]}") in
+    restart | restart-dependency | reset-peers | clean-disk | set-limits | repair-network | replay | drill) ;;
+    *) return 0 ;;
+  esac
+  target=$(value_of target "${proposal[@]}")
+  owner=$(party_of_member "$cluster" "${target#member:}")
+  for line in "${proposal[@]}"; do
+    [ "${line%% *}" = executor ] || continue
+    agent=$(grep -F " ${line#* }+" "$work/charter" | cut -d ' ' -f 3)
+    [ "$(party_of_member "$cluster" "$agent")" = "$owner" ] || return 0
+  done
+  printf %s "$owner"
+}
+
+if has_rule 'parties on'; then
+  cluster=$(value_of cluster "${decision[@]}")
+  printf '%s\n' "${signed[@]}" | parties_of "$cluster" > "$work/parties"
+  approving=$(wc -l < "$work/parties")
+  ! grep -qxF -- "$(owner_of_local_action)" "$work/parties" || quorum=$((faults + 1))
+  [ "$approving" -ge "$quorum" ] || refuse "only $approving of $parties parties approved, it takes $quorum"
+  passed "parties        $approving of $parties approved, needed $quorum"
+fi
 counter=${origin##*/}
 passed "decision       token ${counter%%-*}.$(value_of number "${decision[@]}")," \
   "$(value_of kind "${proposal[@]}") $(value_of target "${proposal[@]}")" \

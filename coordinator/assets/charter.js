@@ -39,6 +39,9 @@ export const approvalsNeeded = (policy, voices) =>
   larger(policy.min, (voices * policy.numerator) / policy.denominator + 1n);
 
 export class Charter {
+  /** The party of each key, by name. Empty without parties. */
+  parties = new Map();
+
   /** Parses a signed charter. `Chain` verifies its signatures. */
   static async parse(note) {
     const charter = new Charter();
@@ -63,8 +66,12 @@ export class Charter {
       const [cluster, member, mode] = fields.agent[at];
       return { key, cluster, member, isObserver: mode === "observer" };
     });
+    charter.hasParties = charter.isV4 && charter.rule("*", "parties") === "on";
+    const onlyVotes = (key) => charter.isV4 && charter.rule("*", `rights-${key.name.split("/").at(-1)}`) === "vote";
+    charter.fullOperators = charter.operators.filter((key) => !onlyVotes(key));
     charter.#checkSettings();
     charter.#checkKeys();
+    if (charter.hasParties) charter.#assignParties();
     return charter;
   }
 
@@ -100,10 +107,42 @@ export class Charter {
     return { numerator, denominator, min, operators, veto, start };
   }
 
+  /** Returns the distinct parties that own one of these key names. */
+  partiesOf(names) {
+    return new Set([...names].map((name) => this.parties.get(name)));
+  }
+
+  /** f, the number of dishonest parties that are tolerated. It is 0 without parties. */
+  get partyFaults() {
+    return (larger(BigInt(new Set(this.parties.values()).size), 1n) - 1n) / 3n;
+  }
+
+  get partyQuorum() {
+    return (BigInt(new Set(this.parties.values()).size) + this.partyFaults) / 2n + 1n;
+  }
+
+  /** Counts the operators with full rights among a set of key names, or with parties their parties. */
+  countOperators(names) {
+    const signers = this.fullOperators.map((key) => key.name).filter((name) => names.has(name));
+    return BigInt(this.hasParties ? this.partiesOf(signers).size : signers.length);
+  }
+
+  #assignParties() {
+    const { fields, parties } = this;
+    for (const [at, key] of this.operators.entries()) parties.set(key.name, fields.operator[at][0]);
+    for (const { key, cluster, member } of this.agents) parties.set(key.name, this.members(cluster).get(member));
+    for (const { name } of this.coordinators) parties.set(name, this.rule("*", `party-${name.split("/").at(-1)}`));
+    const led = this.partiesOf(this.fullOperators.map((key) => key.name));
+    const owners = [...parties.values(), ...fields.member.map((words) => words[2])];
+    demand(!led.has("-") && owners.every((party) => led.has(party)), "a key or member has no party with an operator");
+    demand(led.size >= 2, "the charter has only one party");
+  }
+
   #checkSettings() {
     const { fields } = this;
     const n = BigInt(this.coordinators.length);
-    demand([3n, 4n, 5n, 7n].includes(n) || (n < 3n && this.incarnation > 1n), `a charter has ${n} coordinators`);
+    const isRemainder = (n === 6n && this.hasParties) || (n < 3n && this.incarnation > 1n);
+    demand([3n, 4n, 5n, 7n].includes(n) || isRemainder, `a charter has ${n} coordinators`);
     demand(fields.faults <= (n - 1n) / 3n && this.threshold === (n + fields.faults) / 2n + 1n, "the threshold is wrong");
     demand((this.epoch === 1n) === (this.previous === "none"), "only the first charter has no predecessor");
     for (const [key, width] of Object.entries({ cluster: 1, member: 2, agent: 2, class: 2, budget: 2, rule: 2, playbook: 1 })) {
@@ -180,9 +219,10 @@ async function checkOperators(note, charters) {
   const signers = await checkSigners(note, charters.flatMap((charter) => charter.operators));
   for (const charter of charters) {
     const policy = charter.policy("*", "charter");
-    const have = BigInt(charter.operators.filter((key) => signers.includes(key)).length);
-    const need = larger(approvalsNeeded(policy, BigInt(charter.operators.length)), policy.operators);
-    demand(have >= need, `${have} operators of epoch ${charter.epoch} signed, but ${need} are needed`);
+    const have = charter.countOperators(new Set(charter.operators.filter((key) => signers.includes(key)).map((key) => key.name)));
+    const ofPersons = larger(approvalsNeeded(policy, BigInt(charter.fullOperators.length)), policy.operators);
+    const [need, unit] = charter.hasParties ? [charter.partyQuorum, "parties"] : [ofPersons, "operators"];
+    demand(have >= need, `${have} ${unit} of epoch ${charter.epoch} signed, but ${need} are needed`);
   }
 }
 

@@ -209,7 +209,49 @@ function checkAttempt(proposal, charter) {
 /** Too few approvals. With the members that the log has declared dead, they might suffice. */
 export class TooFewApprovals extends Invalid {}
 
-/** R4 and section 6. Returns the number of operators who approved. */
+/** Returns the operators that the proposal's class, or its adoption of data, asks for. */
+function operatorsAskedFor(proposal, charter) {
+  const adopts = proposal.kind === "restart" && proposal.single("planned")?.value === "yes" && proposal.word("accept-loss") === "any";
+  const toAdopt = charter.isV4 && adopts ? charter.policy(proposal.cluster, "irreversible").operators : 0n;
+  return larger(charter.policy(proposal.cluster, proposal.className).operators, toAdopt);
+}
+
+/** Returns the party that owns the targeted key or member, if there is one. */
+function partyOfTarget({ target, cluster }, charter) {
+  if (!charter.hasParties || matches("decision:[1-9][0-9]*", target)) return undefined;
+  const ofKey = target.startsWith("key:") ? charter.parties.get(target.slice("key:".length)) : undefined;
+  const at = target.lastIndexOf(":");
+  const mayBeMember = at >= 0 && target.slice(0, at) !== "cluster";
+  return ofKey ?? (mayBeMember ? charter.members(cluster).get(target.slice(at + 1)) : undefined);
+}
+
+/** R4 with parties: each has one vote. `struck` are the keys that equivocated. */
+function checkParties(proposal, charter, agents, approvers, { members, voters: struck }) {
+  const out = new Set([...members, ...proposal.ended.filter(({ key }) => key === "dead").map(({ value }) => value)]);
+  const observers = [...agents.values()].filter(({ member, isObserver }) => isObserver && proposal.hasProbe && !out.has(member));
+  /** Maps each party with a vote among `keys` to whether it approves. */
+  const votesOf = (keys) => {
+    const votes = new Map();
+    for (const { name } of keys) {
+      const party = charter.parties.get(name);
+      if (struck.includes(name)) votes.set(party, false);
+      else if (approvers.has(name) && !votes.has(party)) votes.set(party, true);
+    }
+    return votes;
+  };
+  const count = (votes) => BigInt([...votes.values()].filter(Boolean).length);
+  const ofOperators = votesOf(charter.fullOperators);
+  const votes = new Map([...votesOf([...charter.operators, ...observers.map(({ key }) => key)]), ...ofOperators]);
+  const least = operatorsAskedFor(proposal, charter) > 0n ? charter.partyQuorum : 0n;
+  demand(count(ofOperators) >= least, `operators of ${count(ofOperators)} parties approved, but ${least} are needed`);
+  const owner = partyOfTarget(proposal, charter);
+  const isOwn = proposal.className === "local" && proposal.executor.every((name) => charter.parties.get(name) === owner);
+  const need = isOwn && least === 0n && votes.get(owner) ? charter.partyFaults + 1n : charter.partyQuorum;
+  demand(count(votes) >= need, `${count(votes)} parties approved, but ${need} are needed`);
+  return count(ofOperators);
+}
+
+/** R4 and section 6, without parties. Returns the number of operators who approved. */
 function checkTally(proposal, charter, agents, approvers, tombstoned) {
   const { className } = proposal;
   const policy = charter.policy(proposal.cluster, className);
@@ -234,18 +276,27 @@ function checkTally(proposal, charter, agents, approvers, tombstoned) {
     need = approvalsNeeded(majority, n);
   }
   const approving = (names) => names.filter((name) => approvers.has(name)).length;
-  const operators = BigInt(approving(charter.operators.map((key) => key.name)));
-  const have = operators + BigInt([...voices.values()].filter((names) => approving(names) * 2 > names.length).length);
-  const adopts = proposal.kind === "restart" && proposal.single("planned")?.value === "yes" && proposal.word("accept-loss") === "any";
-  const toAdopt = charter.isV4 && adopts ? charter.policy(proposal.cluster, "irreversible").operators : 0n;
-  const least = larger(policy.operators, toAdopt);
+  const operators = charter.countOperators(approvers);
+  const domainsFor = [...voices.values()].filter((names) => approving(names) * 2 > names.length).length;
+  const have = BigInt(approving(charter.operators.map((key) => key.name)) + domainsFor);
+  const least = operatorsAskedFor(proposal, charter);
   demand(operators >= least, `${operators} operators approved, but ${least} are needed`);
   const isReversible = ["local", "cluster"].includes(className);
-  const all = BigInt(charter.operators.length);
+  const all = BigInt(charter.fullOperators.length);
   const alone = UNDO_KINDS.includes(proposal.kind) ? approvalsNeeded(majority, all) : larger(all, majority.min);
   const winAlone = charter.isV3 && isReversible && operators >= alone;
   if (have < need && !winAlone) throw new TooFewApprovals(`${have} approvals count, but ${need} are needed`);
   return operators;
+}
+
+/** Returns whether the operators who have not approved are enough for a veto. */
+function canBeVetoed(proposal, charter, approvers) {
+  const names = charter.fullOperators.map((key) => key.name);
+  if (!charter.hasParties) return names.some((name) => !approvers.has(name) && proposal.target !== `key:${name}`);
+  const left = charter.partiesOf(names);
+  for (const party of charter.partiesOf(names.filter((name) => approvers.has(name)))) left.delete(party);
+  left.delete(partyOfTarget(proposal, charter));
+  return BigInt(left.size) > charter.partyFaults;
 }
 
 /** R6: the veto window, the start window, and the delay of a declaration. */
@@ -253,7 +304,7 @@ function checkTimes(decision, charter, approvers) {
   const { approved, time, "not-before": notBefore, expires, proposal, cluster } = decision;
   const policy = charter.policy(cluster, proposal.className);
   demand(approved <= time && time <= notBefore && notBefore < expires, "the times are out of order");
-  const allAgree = charter.operators.every(({ name }) => approvers.has(name) || proposal.target === `key:${name}`);
+  const allAgree = !canBeVetoed(proposal, charter, approvers);
   const isEmptyRejoin = proposal.kind === "readmit" && proposal.word("contents") === "empty";
   const givesNothingUp = charter.isV4 && isEmptyRejoin && proposal.word("accept-loss") === "0";
   demand(allAgree || givesNothingUp || time >= approved + policy.veto, "the veto window was still open");
@@ -299,10 +350,14 @@ export async function verifyDecision(entry, charter, excluded = () => ({ members
     const approvers = new Set(signers.map((key) => key.name));
     const { members, voters } = excluded(proposal);
     const counted = new Set([...approvers].filter((name) => !voters.includes(name)));
-    const operators = checkTally(proposal, charter, agents, counted, members);
+    const operators = charter.hasParties
+      ? checkParties(proposal, charter, agents, approvers, { members, voters })
+      : checkTally(proposal, charter, agents, counted, members);
     checkTimes(decision, charter, approvers);
     const isAttested = proposal.ended.some(({ extra }) => extra.startsWith("attest:"));
-    demand(!isAttested || operators >= 2n, "an attestation needs two operators");
+    const attestsHosts = charter.hasParties && proposal.all("former").some(({ extra }) => matches("attest:.+", extra));
+    const [attesters, who] = charter.hasParties ? [charter.partyQuorum, "a quorum of parties"] : [2n, "two operators"];
+    demand(!(isAttested || attestsHosts) || operators >= attesters, `an attestation needs ${who}`);
     return { ...decision, approvers };
   });
 }

@@ -152,8 +152,8 @@ export class Walk {
     const agent = charter.agents.find(({ key }) => key.name === field(header, "agent"));
     // A void, evidence or a start permit may carry signatures from an earlier epoch.
     const signers = new Map([
-      ["act", charter.operators],
-      ["pause", charter.operators],
+      ["act", charter.fullOperators],
+      ["pause", charter.fullOperators],
       ["override", this.#keys.filter((key) => key.name.startsWith(`${charter.network}/operator/`))],
       ["outcome", agent === undefined ? [] : [agent.key]],
       ["void", this.#keys],

@@ -38,6 +38,8 @@ pub mod key_file;
 pub mod names;
 pub mod pace;
 pub mod page;
+#[doc(hidden)]
+pub mod pauses;
 pub mod pb;
 #[doc(hidden)]
 pub mod planner;

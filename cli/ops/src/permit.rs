@@ -80,17 +80,29 @@ pub async fn apply_shared(
     let notes = letters.iter().rev().filter_map(|it| Signed::<Override>::parse(&it.body).ok());
     let notes = Vec::from_iter(notes.filter(|note| {
         is_permit(&note.statement)
-            && note.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line)).is_ok()
+            && note
+                .verify_strict(Signatures::Verify, |it| charter.full_operator_of_line(it))
+                .is_ok()
     }));
     let newest = notes.first().map(|note| note.statement.clone()).ok_or_else(|| {
         Failure::usage(format!("no coordinator that answers holds a permit for {}", config.member))
-            .help(
-                "two operators run `quorate permit sign` with --share; or name their notes' files",
-            )
+            .help(format!(
+                "{} run `quorate permit sign` with --share; or name their notes' files",
+                signers_needed(&charter)
+            ))
     })?;
     let lines = notes.into_iter().filter(|note| note.statement == newest).flat_map(|it| it.lines);
     let lines = BTreeMap::from_iter(lines.map(|line| (line.name.clone(), line)));
     offer(config, Signed::new(newest, lines.into_values().collect()))
+}
+
+/// Names those who must sign a permit.
+fn signers_needed(charter: &Charter) -> String {
+    if charter.has_parties() {
+        format!("operators of {} parties", charter.party_quorum())
+    } else {
+        "two operators".to_owned()
+    }
 }
 
 /// Returns the log that this host's agent has verified.
@@ -103,9 +115,10 @@ fn own_history(config: &Config) -> Result<History, Failure> {
 fn offer(config: &Config, permit: Signed<Override>) -> Result<BTreeSet<KeyName>, Failure> {
     let history = own_history(config)?;
     let operators = permit_signers(&permit, history.charter()).map_err(|why| {
-        Failure::unverified(format!("the permit is refused: {why}")).help(
-            "two operators of the charter each run the `quorate permit sign` that the gate printed",
-        )
+        Failure::unverified(format!("the permit is refused: {why}")).help(format!(
+            "{} of the charter each run the `quorate permit sign` that the gate printed",
+            signers_needed(history.charter())
+        ))
     })?;
     let (files, nonce) = (PermitFiles::new(&config.data_dir), permit.statement.nonce);
     let failed = |why| Failure::file(&config.data_dir, why);

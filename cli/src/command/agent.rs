@@ -4,18 +4,23 @@ mod enrol;
 mod hold;
 mod start;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Digest};
+use quorate_attest::key::VerifierKey;
 use quorate_attest::operator_statement::{Act, ActKind};
+use quorate_attest::shell;
+use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_ops::clock;
 use quorate_ops::failure::Failure;
-use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::files::{self, AGENT_CONFIG};
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, nonce, sentence};
+use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{
     ListAgentsRequest, ListAgentsResponse, SubmitActRequest, SubmitActResponse,
 };
@@ -24,9 +29,12 @@ use crate::args::Mutation;
 use crate::env::{Env, block_on};
 use crate::exit::{CommandResult, Exit};
 use crate::service;
+use crate::view::short;
 
 /// The validity period of a signed act.
 const ACT_VALIDITY: Duration = Duration::from_secs(600);
+/// The same with parties, where the act may travel between organisations.
+const COSIGN_WITHIN: Duration = Duration::from_secs(24 * 3_600);
 
 /// Subcommands of `agent`.
 #[derive(Debug, Subcommand)]
@@ -153,7 +161,7 @@ async fn list(args: &ListArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-/// An act that needs only one operator.
+/// An operator's act.
 pub(super) struct ActOf {
     /// The cluster, or `None` for the only one.
     pub(super) cluster: Option<String>,
@@ -202,12 +210,42 @@ pub(super) async fn send_act(
             .map_err(|error| Failure::usage(format!("{}: {error}", of.subject)))?,
         evidence: of.evidence,
         reason: sentence(flag, &of.reason, &charter)?,
-        expires: clock::in_span(ACT_VALIDITY)?,
+        expires: clock::in_span(if charter.has_parties() { COSIGN_WITHIN } else { ACT_VALIDITY })?,
         nonce: nonce()?,
     };
     act.check().map_err(|error| Failure::usage(error.to_string()))?;
+    send_signed_act(session, &charter, &signer.try_sign(act)?, mutation).await
+}
+
+/// Submits an act. If it needs further parties, writes it to a file for them and fails.
+pub(super) async fn send_signed_act(
+    session: &Session,
+    charter: &Charter,
+    act: &Signed<Act>,
+    mutation: &Mutation,
+) -> Result<SubmitActResponse, Failure> {
+    let keys = act.lines.iter().filter_map(|line| charter.operator_of_line(line));
+    let signers = keys.map(VerifierKey::name);
+    let have = charter.count_operators(signers.clone());
+    let need = act.statement.operators_needed(charter, signers);
+    // The coordinators explain why a key counts for nothing.
+    if (1..need).contains(&have) {
+        let kind = act.statement.act;
+        let own = if kind == ActKind::Enrol { ", and not the agent's own" } else { "" };
+        let message = format!("{have} of {need} parties have signed this `{kind}`{own}");
+        let failure = Failure::known(ErrorCode::RoleNotAllowed, message);
+        if mutation.dry_run {
+            return Err(failure.help("without --dry-run, this writes a file for the other parties"));
+        }
+        let file = format!("act-{}.note", short(&Digest::of(&act.to_bytes()).to_string()));
+        if !Path::new(&file).exists() {
+            files::create(Path::new(&file), &act.to_bytes())?;
+        }
+        let cosign = shell::quorate("automation cosign").argument(&file);
+        return Err(failure.help(format!("send {file} to another party, which runs `{cosign}`")));
+    }
     let request = SubmitActRequest {
-        note: signer.try_sign(act)?.to_bytes(),
+        note: act.to_bytes(),
         validate_only: mutation.dry_run,
         request_id: mutation.request_id(),
     };

@@ -6,14 +6,16 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::LogTime;
-use quorate_attest::operator_statement::{Automation, Pause, Scope};
+use quorate_attest::operator_statement::{Act, Automation, Pause, Scope};
 use quorate_attest::signed::Signed;
 use quorate_ops::clock;
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, nonce, sentence};
+use quorate_proto::pauses;
 use quorate_proto::pb::v1::SubmitPauseRequest;
 
+use super::agent::send_signed_act;
 use crate::args::Mutation;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -39,6 +41,28 @@ Examples:
   quorate automation resume --reason 'chen is away' --print > ana.note
   quorate automation resume --note ana.note --context ben")]
     Resume(ResumeArgs),
+    /// Add your party's signature to another party's acknowledgement, reset, close or enrolment
+    #[command(after_help = "\
+Examples:
+  quorate automation cosign act-9f3c41d07a2b.note
+  quorate automation cosign act-9f3c41d07a2b.note --dry-run
+
+With parties, `decision ack`, `budget reset` and `incident close` write such a file. The command
+submits it once enough parties have signed; --dry-run only shows it.")]
+    Cosign(CosignArgs),
+}
+
+/// Arguments of `automation cosign`.
+#[derive(Debug, Args)]
+pub(crate) struct CosignArgs {
+    /// The file that another party's command wrote
+    #[arg(value_name = "FILE")]
+    note: PathBuf,
+    /// The key to sign with [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
+    key: Option<PathBuf>,
+    #[command(flatten)]
+    mutation: Mutation,
 }
 
 /// Arguments of `automation pause`.
@@ -75,7 +99,7 @@ pub(crate) struct ResumeArgs {
     common: Common,
 }
 
-/// Options of both subcommands.
+/// Options of `pause` and `resume`.
 #[derive(Debug, Args)]
 struct Common {
     /// Only this cluster
@@ -112,6 +136,15 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
                 return Ok(Exit::Ok);
             }
             submit(&session, &signed, &args.common.mutation, env).await
+        }
+        Verb::Cosign(args) => {
+            let act =
+                Signer::of(args.key.as_deref(), &session.context)?.add_to::<Act>(&args.note)?;
+            let Act { act: kind, subject, cluster, reason, .. } = &act.statement;
+            env.printer.say(format!("{kind} {subject} in {cluster}: {}", reason.to_text()));
+            let charter = session.charter().await?;
+            env.printer.print(&send_signed_act(&session, &charter, &act, &args.mutation).await?)?;
+            Ok(Exit::Ok)
         }
     }
 }
@@ -152,5 +185,13 @@ async fn submit(
     };
     let response = session.client.submit_pause(request).await?;
     env.printer.print(&response)?;
+    // The pause is on record, so a failure of this look-up must not fail the command.
+    if !response.pauses.is_empty()
+        && let Ok(charter) = session.charter().await
+    {
+        pauses::shortfalls(&response.pauses, &charter)
+            .iter()
+            .for_each(|it| env.printer.explain(it));
+    }
     Ok(Exit::Ok)
 }

@@ -354,6 +354,9 @@ fn warn(charter: &Charter, env: &Env) {
     for warning in quorate_ops::deployment::warning_lines(&charter.warnings()) {
         env.printer.say(format!("warning: {warning}"));
     }
+    for warning in charter.party_warnings() {
+        env.printer.explain(format!("warning: {warning}"));
+    }
     for excess in charter.excesses() {
         env.printer.explain(format!("warning: {excess}"));
     }

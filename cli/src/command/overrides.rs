@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use quorate_attest::id::RuleName;
+use quorate_attest::key::VerifierKey;
 use quorate_attest::operator_statement::{OVERRIDE_MAX, Override};
 use quorate_ops::clock;
 use quorate_ops::failure::Failure;
@@ -124,14 +125,33 @@ async fn sign(args: SignArgs, env: &Env) -> CommandResult {
         );
     }
     let Override { rule, scope, reason, .. } = &signed.statement;
-    let needed = Override::operators_needed(rule).unwrap_or(0) as usize;
+    let charter = session.charter().await?;
+    let needed = Override::operators_needed(rule).map_or(0, |it| charter.operators_needed(it));
+    let signers = signed.lines.iter().filter_map(|line| charter.operator_of_line(line));
+    let have = charter.count_operators(signers.map(VerifierKey::name));
+    if charter.has_parties() && have < needed {
+        let progress = format!("{have} of {needed} parties have signed the override of {rule}");
+        if !args.print {
+            let help = format!("repeat this command with `--print > {}`", next_note(have));
+            return Err(Failure::known(ErrorCode::RoleNotAllowed, progress).help(help));
+        }
+        env.printer.raw(&signed.to_bytes())?;
+        let mut next =
+            shell::quorate("override sign").option("--note", next_note(have)).to_string();
+        if have + 1 < needed {
+            next += &format!(" --print > {}", next_note(have + 1));
+        }
+        env.printer.say(format!("{progress}. Next, an operator of another party runs:"));
+        env.printer.say(format!("  {next}"));
+        return Ok(Exit::Ok);
+    }
     if args.print {
         env.printer.raw(&signed.to_bytes())?;
         env.printer.say("Next, another operator signs and submits the printed note:");
         env.printer.say(format!("  {}", shell::quorate("override sign").option("--note", NOTE)));
         return Ok(Exit::Ok);
     }
-    if signed.lines.len() < needed {
+    if signed.lines.len() < needed as usize {
         let scope = scope.to_string();
         let first = shell::quorate("override sign")
             .option("--rule", rule)
@@ -158,6 +178,11 @@ async fn sign(args: SignArgs, env: &Env) -> CommandResult {
         drop(name_successor(&scope.to_string(), &session, env).await);
     }
     Ok(Exit::Ok)
+}
+
+/// Names the file with the signatures of `parties`. A command cannot print into the file that it reads.
+fn next_note(parties: u32) -> String {
+    if parties > 1 { format!("override-{parties}.note") } else { NOTE.to_owned() }
 }
 
 /// Prints the proposal that the override has opened, if any, and the votes that it needs.

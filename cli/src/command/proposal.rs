@@ -13,6 +13,7 @@ use clap::{Args, Subcommand};
 use quorate_attest::id::{ClusterId, IncidentId, MemberId, Sentence};
 use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Veto;
 use quorate_ops::failure::Failure;
@@ -20,8 +21,10 @@ use quorate_ops::proposal::declare::DeclareOptions;
 use quorate_ops::proposal::{abstentions, resolve, successor};
 use quorate_ops::runner::intent::{Intent, Rejoin, Rung};
 use quorate_ops::runner::propose::propose;
+use quorate_ops::runner::tally::is_undecided;
 use quorate_ops::session::Session;
 use quorate_ops::signing::{self, Signer};
+use quorate_proto::client::request_id;
 use quorate_proto::pb::v1::{
     GetProposalRequest, Proposal, ProposalState, VetoProposalRequest, VetoProposalResponse, View,
 };
@@ -30,6 +33,7 @@ use crate::args::{Mutation, Submission};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::time::parse_span;
+use crate::view::short;
 
 pub(super) use wait::{wait_for, wait_for_outcome};
 
@@ -304,7 +308,21 @@ async fn end(args: &EndArgs, env: &Env) -> CommandResult {
         validate_only: args.mutation.dry_run,
         request_id: args.mutation.request_id(),
     };
-    let response = send_veto(&session, request, env).await?;
+    let mut response = send_veto(&session, request, env).await?;
+    // With parties, the veto binds once enough of them have signed the same text.
+    let is_open = |it: &VetoProposalResponse| it.proposal.as_ref().is_some_and(is_undecided);
+    if is_open(&response) && !args.mutation.dry_run && session.charter().await?.has_parties() {
+        let note = signer.try_sign(veto.statement.joint())?.to_bytes();
+        let joint = VetoProposalRequest { note, validate_only: false, request_id: request_id() };
+        response = session.client.veto_proposal(joint).await?;
+        if is_open(&response) {
+            let veto = shell::quorate("proposal veto").argument(short(&proposal.id().to_string()));
+            env.printer.explain(format!(
+                "the veto is recorded, but does not bind yet; other parties add theirs with `{}`",
+                veto.option("--reason", "WHY")
+            ));
+        }
+    }
     env.printer.print(&response)?;
     Ok(Exit::Ok)
 }

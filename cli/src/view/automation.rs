@@ -1,9 +1,10 @@
 //! Views of actions, budgets, pauses, overrides and operators' acts.
 
+use quorate_proto::pauses::{OWN_MEMBERS_ONLY, binds};
 use quorate_proto::pb::v1::{
-    Action, ListActionsResponse, ListBudgetsResponse, ListOverridesResponse, ListPausesResponse,
-    Override, Pause, ReissueActionResponse, SubmitActResponse, SubmitOverrideResponse,
-    SubmitPauseResponse,
+    Action, ClusterStatus, ListActionsResponse, ListBudgetsResponse, ListOverridesResponse,
+    ListPausesResponse, Override, Pause, ReissueActionResponse, SubmitActResponse,
+    SubmitOverrideResponse, SubmitPauseResponse,
 };
 
 use super::{at, lasts, read_line, short, span_ms};
@@ -87,12 +88,16 @@ impl View for ListBudgetsResponse {
     }
 }
 
-fn pause_rows(paper: &Paper, pauses: &[Pause]) -> Vec<Vec<String>> {
+fn pause_rows(paper: &Paper, pauses: &[Pause], clusters: &[ClusterStatus]) -> Vec<Vec<String>> {
     pauses
         .iter()
         .map(|pause| {
             vec![
-                paper.tone(Tone::Bad, "PAUSED"),
+                if binds(pause, clusters) {
+                    paper.tone(Tone::Bad, "PAUSED")
+                } else {
+                    OWN_MEMBERS_ONLY.to_owned()
+                },
                 pause.cluster.clone(),
                 lasts(&pause.operators),
                 at(paper, pause.until.as_ref()),
@@ -102,15 +107,16 @@ fn pause_rows(paper: &Paper, pauses: &[Pause]) -> Vec<Vec<String>> {
         .collect()
 }
 
-pub(super) fn draw_pauses(paper: &mut Paper, pauses: &[Pause]) {
-    let rows = pause_rows(paper, pauses);
+/// Draws the pauses. `clusters`, if they are known, show which of them do not bind yet.
+pub(super) fn draw_pauses(paper: &mut Paper, pauses: &[Pause], clusters: &[ClusterStatus]) {
+    let rows = pause_rows(paper, pauses, clusters);
     paper.table(&["", "cluster", "by", "until", "reason"], rows);
 }
 
 impl View for ListPausesResponse {
     fn draw(&self, paper: &mut Paper) {
         read_line(paper, self.read.as_ref());
-        draw_pauses(paper, &self.pauses);
+        draw_pauses(paper, &self.pauses, &[]);
     }
 
     fn items(&self) -> Option<Vec<serde_json::Value>> {
@@ -124,7 +130,7 @@ impl View for SubmitPauseResponse {
             let running = paper.tone(Tone::Good, "● automation runs");
             paper.line(running);
         } else {
-            draw_pauses(paper, &self.pauses);
+            draw_pauses(paper, &self.pauses, &[]);
         }
         for action in &self.running {
             paper.line("already started, and continuing:");

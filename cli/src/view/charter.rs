@@ -1,5 +1,9 @@
 //! Views of charters.
 
+use quorate_attest::charter::{self, Party};
+use quorate_attest::id::KeyName;
+use quorate_attest::key::VerifierKey;
+use quorate_attest::signed::Signed;
 use quorate_proto::pb::v1::{AmendCharterResponse, Charter, GetCharterResponse};
 
 use super::{last, read_line, short, tally_lines};
@@ -42,6 +46,49 @@ fn draw(paper: &mut Paper, charter: &Charter) {
         })
         .collect();
     paper.table(&["cluster", "adapter", "gate", "members", "agents"], rows);
+    if let Ok(signed) = Signed::<charter::Charter>::parse(&charter.note) {
+        draw_parties(paper, &signed.statement);
+    }
+}
+
+fn names<'a>(keys: impl Iterator<Item = &'a KeyName>) -> String {
+    keys.map(|name| last(name.as_str())).collect::<Vec<_>>().join(" ")
+}
+
+/// Draws what each party owns, how many parties decide, and the keys that may only vote.
+fn draw_parties(paper: &mut Paper, charter: &charter::Charter) {
+    let operators = || charter.operator.iter().map(|line| line.key.name());
+    let limited = names(operators().filter(|name| charter.only_votes(name)));
+    if !limited.is_empty() {
+        paper.facts(&[("only vote", limited)]);
+    }
+    if !charter.has_parties() {
+        return;
+    }
+    let row = |party: &Party| {
+        let owns = |name: &&KeyName| charter.party_of(name).as_ref() == Some(party);
+        let members = charter.member.iter().filter(|line| line.domain.as_ref() == Some(party));
+        let members: Vec<_> = members.map(|it| format!("{}/{}", it.cluster, it.member)).collect();
+        let coordinators = charter.coordinator.iter().map(VerifierKey::name);
+        vec![
+            party.to_string(),
+            names(operators().filter(owns)),
+            members.join(" "),
+            names(coordinators.filter(owns)),
+        ]
+    };
+    let parties = charter.parties();
+    paper.table(
+        &["party", "operators", "members", "coordinators"],
+        parties.iter().map(row).collect(),
+    );
+    paper.line(format_args!(
+        "{} of {} parties decide; a veto or pause needs {}; {} may be dishonest",
+        charter.party_quorum(),
+        parties.len(),
+        charter.objectors_needed(),
+        charter.party_faults()
+    ));
 }
 
 impl View for GetCharterResponse {

@@ -20,7 +20,7 @@ fn draw_attention(paper: &mut Paper, status: &GetStatusResponse) {
         paper.line(text);
     }
     if !status.pauses.is_empty() {
-        automation::draw_pauses(paper, &status.pauses);
+        automation::draw_pauses(paper, &status.pauses, &status.clusters);
     }
 }
 

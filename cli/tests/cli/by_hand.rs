@@ -135,3 +135,19 @@ fn every_step_of_the_document_can_be_pasted() {
     let root = root.lines().nth(2).expect("the root");
     assert!(text.lines().any(|line| line == root), "the path does not end in {root}:\n{text}");
 }
+
+#[test]
+fn with_parties_it_counts_each_party_once() {
+    let frozen = root().join("proto/attest/tests/frozen/parties");
+    for (name, code, said) in [
+        ("three-parties", 0, "3 of 4 approved, needed 3"),
+        ("two-parties", 3, "only 2 of 4 parties approved"),
+        ("with-owner", 0, "2 of 4 approved, needed 2"),
+        ("without-owner", 3, "only 2 of 4 parties approved"),
+    ] {
+        let output =
+            check(&frozen.join(format!("{name}.tlog-proof")), &frozen.join("charter.leaf"));
+        let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
+        assert!(output.status.code() == Some(code) && text.contains(said), "{name}: {text}");
+    }
+}

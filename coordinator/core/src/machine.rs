@@ -82,6 +82,7 @@ impl Machine {
             }
         };
         step.state.forget_preflights();
+        step.state.forget_vetoes();
         Applied { outcome, effects: step.effects }
     }
 

@@ -253,6 +253,7 @@ impl Script {
                 }
             }
             ["veto", alias, by] => world.veto(alias, by),
+            ["veto", alias, by, "jointly"] => world.joint_veto(alias, by),
             ["observe", by, sequence, facts @ ..] => {
                 let cluster = world.charter().agent(&common::key_name("agent", by));
                 let cluster = cluster.map_or("c".to_owned(), |line| line.cluster.to_string());

@@ -44,17 +44,19 @@ pub(crate) fn check_call(
     check_caller(handle, &caller.key_name(), None)
 }
 
-/// Refuses a caller that is no operator of the charter in force.
+/// Refuses a caller that is no operator of the charter in force, or that may only vote.
 pub(crate) fn check_operator(
     handle: &Handle,
     caller: Option<&KeyName>,
 ) -> Result<(), Box<Problem>> {
     let in_force = handle.in_force().ok_or_else(no_charter)?;
-    if caller.is_some_and(|caller| in_force.charter.operator(caller).is_some()) {
+    if caller.is_some_and(|caller| in_force.charter.has_full_rights(caller)) {
         return Ok(());
     }
+    let only_votes = caller.is_some_and(|caller| in_force.charter.only_votes(caller));
+    let is = if only_votes { "may only vote under" } else { "is not an operator of" };
     let caller = caller.map_or("nobody", KeyName::as_str);
-    let what = format!("{caller} is not an operator of charter epoch {}", in_force.charter.epoch);
+    let what = format!("{caller} {is} charter epoch {}", in_force.charter.epoch);
     let problem = Problem::new(ErrorCode::RoleNotAllowed, what);
     Err(Box::new(problem.with("role", caller).with("admits", "operators")))
 }

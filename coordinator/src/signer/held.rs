@@ -5,14 +5,14 @@
 //! bounded memory.
 
 use std::{
-    collections::{BTreeMap, btree_map::Entry},
+    collections::{BTreeMap, BTreeSet, btree_map::Entry},
     sync::Arc,
 };
 
 use quorate_attest::{
     agent_statement::Observe,
     charter::Charter,
-    history::{History, effect_of_veto},
+    history::{History, effect_of_vetoes},
     id::{KeyName, MemberId, ProposalId},
     leaf::Decision,
     log_time::{LogTime, Span},
@@ -136,19 +136,20 @@ impl ReceivedStatements {
     }
 
     /// Returns whether a held veto or withdrawal counts against this decision, by the charter of
-    /// its epoch.
+    /// its epoch. With parties it takes the vetoes of f + 1 of them, whatever their reasons.
     ///
     /// None counts against an abandon: it takes no slot, so no void could resolve a refusal, and
     /// certification would stop. The state machine accepts its withdrawal until it is decided.
     pub fn vetoes_against(&self, history: &History, decision: &Decision) -> bool {
         let proposal = &decision.proposal;
         let (charter, id) = (charter_of(history, decision), proposal.id());
-        proposal.kind.takes_slot()
-            && self
-                .vetoes
-                .keys()
-                .filter(|(vetoed, _)| *vetoed == id)
-                .any(|(_, signer)| effect_of_veto(charter, proposal, signer).is_some())
+        let held = self.vetoes.keys().filter(|(vetoed, _)| *vetoed == id);
+        let signers: BTreeSet<KeyName> = held.map(|(_, signer)| signer.clone()).collect();
+        if signers.is_empty() || !proposal.kind.takes_slot() {
+            return false;
+        }
+        let approvers = decision.votes.lines.iter().filter_map(|line| line.name.parse().ok());
+        effect_of_vetoes(charter, proposal, &signers, &approvers.collect()).is_some()
     }
 
     /// Returns every held veto, newest first.

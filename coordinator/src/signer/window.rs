@@ -7,8 +7,8 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_attest::{
     charter::Charter,
-    history::{History, excludes},
-    id::ProposalId,
+    history::{History, can_be_vetoed},
+    id::{KeyName, ProposalId},
     leaf::Decision,
     log_time::Span,
 };
@@ -41,18 +41,14 @@ impl Windows {
     }
 }
 
-/// Returns a decision's veto span, or `None` if it has none or all who could veto have approved.
+/// Returns a decision's veto span, or `None` if it has none or too few are left to veto.
 fn veto_of(charter: &Charter, decision: &Decision) -> Option<Span> {
     let proposal = &decision.proposal;
     let policy = charter.policy_of(proposal)?;
-    let approved = |name: &str| decision.votes.lines.iter().any(|line| line.name == name);
-    let everybody = charter
-        .operator
-        .iter()
-        .map(|line| line.key.name())
-        .all(|name| approved(name.as_str()) || excludes(charter, proposal, name));
+    let approved = |name: &KeyName| decision.votes.lines.iter().any(|it| it.name == name.as_str());
     let is_fresh = decision.continues.is_none();
-    (is_fresh && policy.veto > Span::ZERO && !everybody).then_some(policy.veto)
+    (is_fresh && policy.veto > Span::ZERO && can_be_vetoed(charter, proposal, approved))
+        .then_some(policy.veto)
 }
 
 impl Task {

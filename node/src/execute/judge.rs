@@ -199,15 +199,15 @@ impl Executor {
         // Only an operator's signature justifies stopping a member that works (*authority*).
         let votes = &order.decision().votes.lines;
         let has_voted = |name: &KeyName| votes.iter().any(|vote| vote.name == name.as_str());
+        let approving = || charter.full_operators().filter(|name| has_voted(name));
         if order.action.is_planned_restart()
-            && !charter.operator.iter().any(|line| has_voted(line.key.name()))
+            && !charter.is_ordered_by_operators(proposal, approving())
         {
             return never("no operator has approved this planned restart".into());
         }
-        let operators = charter.operator.iter().filter(|line| has_voted(line.key.name())).count();
         // The log enforces this only from rules version 4.
         if let Some(need) = charter.operators_to_adopt(proposal)
-            && u32::try_from(operators).is_ok_and(|have| have < need)
+            && charter.count_operators(approving()) < need
             && !mutant::is("adoption-unchecked-at-start")
         {
             return never(format!(
@@ -215,8 +215,9 @@ impl Executor {
                  and propose it again"
             ));
         }
-        if fencing::is_attested(&order.action) && operators < 2 {
-            return never("an attested isolation needs the approvals of two operators".into());
+        if fencing::is_attested(&order.action) && !charter.has_enough_operators(approving(), 2) {
+            let who = if charter.has_parties() { "a quorum of parties" } else { "two operators" };
+            return never(format!("an attested isolation needs the approvals of {who}"));
         }
         let here = plan_of(&line.adapter, &order.action);
         if let Err(differs) = plan::check(&here, proposal.plan, proposal.rollback()) {

@@ -27,12 +27,15 @@ impl HostPermit {
     }
 
     /// Returns the number of operators who must sign: at least two, and enough to include a signer
-    /// of any incarnation, whose guard refuses.
+    /// of any incarnation, whose guard refuses. With parties, it is their quorum.
     pub fn operators_needed(charter: &Charter) -> usize {
+        if charter.has_parties() {
+            return charter.operators_needed(2) as usize;
+        }
         let nobody = BTreeSet::<KeyName>::new();
         let tally = Electorate::of_charter(charter).map(|it| it.tally(&nobody, &nobody, &nobody));
         let signers = tally.map_or(1, |tally| tally.need.max(tally.operators_need)) as usize;
-        (charter.operator.len() + 1).saturating_sub(signers).max(2)
+        (charter.full_operators().count() + 1).saturating_sub(signers).max(2)
     }
 }
 

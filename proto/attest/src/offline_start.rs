@@ -48,6 +48,14 @@ pub enum OfflineStartRefused {
         /// The number of operators who signed.
         found: usize,
     },
+    /// Operators of too few parties signed.
+    #[error("{found} of {need} parties have signed it")]
+    TooFewParties {
+        /// The number of parties that signed.
+        found: u32,
+        /// The parties' quorum.
+        need: u32,
+    },
 }
 
 /// `quorate-peer-statement/v1`: an agent's statement that it knows no tombstone for another member
@@ -252,14 +260,22 @@ impl Statement for StartRequest {
 /// Verifies the signatures under a permit, and returns the operators who signed.
 ///
 /// # Errors
-/// A signature is invalid or not an operator's, or fewer than [`PERMIT_OPERATORS`] signed.
+/// A signature is invalid or not an operator's, or fewer than [`PERMIT_OPERATORS`] signed. With
+/// parties, a quorum of them must sign.
 pub fn permit_signers(
     signed: &Signed<Override>,
     charter: &Charter,
 ) -> Result<BTreeSet<KeyName>, OfflineStartRefused> {
-    let keys = signed.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line))?;
-    if keys.len() < PERMIT_OPERATORS as usize && !mutant::is("one-operator-permits") {
-        return Err(OfflineStartRefused::TooFewOperators { found: keys.len() });
+    let keys =
+        signed.verify_strict(Signatures::Verify, |line| charter.full_operator_of_line(line))?;
+    let names: BTreeSet<KeyName> = keys.into_iter().map(|key| key.name().clone()).collect();
+    let (found, need) =
+        (charter.count_operators(&names), charter.operators_needed(PERMIT_OPERATORS));
+    if found >= need || mutant::is("one-operator-permits") {
+        Ok(names)
+    } else if charter.has_parties() {
+        Err(OfflineStartRefused::TooFewParties { found, need })
+    } else {
+        Err(OfflineStartRefused::TooFewOperators { found: names.len() })
     }
-    Ok(keys.into_iter().map(|key| key.name().clone()).collect())
 }

@@ -2,7 +2,8 @@
 //!
 //! A *voice* is one vote in a tally. Each operator is a voice, and so is each failure domain, which
 //! approves when more than half of its observers do. Voters are sets of key names, so no vote
-//! counts twice (*authority*). A tally is lost only when the remaining votes cannot win it.
+//! counts twice (*authority*). A tally is lost only when the remaining votes cannot win it. Where the
+//! charter has parties, each party is one voice instead, whichever of its keys votes (*consent*).
 
 use std::collections::BTreeSet;
 
@@ -64,6 +65,7 @@ impl Electorate {
         if start.is_some() || proposal.is_planned_restart() || proposal.kind == Kind::Readmit {
             electorate.policy = charter.policy_of(proposal)?;
         }
+        electorate.mark_owner(charter, proposal);
         Some(electorate)
     }
 }

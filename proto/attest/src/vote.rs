@@ -90,6 +90,16 @@ pub struct Veto {
     pub reason: Sentence,
 }
 
+impl Veto {
+    /// Returns the text that all parties sign to veto the same proposal. A void leaf holds one veto note,
+    /// so vetoes with different reasons cannot be counted together.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn joint(&self) -> Self {
+        Self { reason: Sentence::none(), ..self.clone() }
+    }
+}
+
 impl Statement for Veto {
     const FIRST_LINE: &'static str = "quorate-veto/v1";
     const BYTES_MAX: usize = crate::text::WITH_REASON_BYTES_MAX;

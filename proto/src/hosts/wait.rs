@@ -193,10 +193,10 @@ impl Wait {
                 return Err(PermitRefused::OtherWait);
             }
             let keys =
-                signed.verify_strict(Signatures::Verify, |it| charter.operator_of_line(it))?;
+                signed.verify_strict(Signatures::Verify, |it| charter.full_operator_of_line(it))?;
             state.permitted_by.extend(keys.into_iter().map(|key| key.name().clone()));
-            let signers = state.permitted_by.iter().filter(|it| charter.operator(it).is_some());
-            let is_enough = signers.count() >= HostPermit::operators_needed(&charter);
+            let signers = charter.count_operators(&state.permitted_by) as usize;
+            let is_enough = signers >= HostPermit::operators_needed(&charter);
             if is_enough || mutant::is("one-operator-ends-host-wait") {
                 state.confirmed.extend(state.hosts.iter().copied());
             }

@@ -137,6 +137,12 @@ pub(crate) fn operators_to_declare(charter: &Charter, cluster: &ClusterId) -> Op
         let mut dead = members.clone();
         dead.remove(&survivor.member);
         let electorate = Electorate::of(charter, cluster, Kind::DeclareDead, None, &dead)?;
+        if electorate.has_parties() {
+            // The survivor's agent votes for one party, unless operators are required.
+            let by_agent = electorate.policy.operators == 0 && electorate.has(survivor.key.name());
+            most = most.max(electorate.need as usize - usize::from(by_agent));
+            continue;
+        }
         let wins = |count: &usize| {
             let operators = electorate.operators.iter().take(*count);
             let voters = operators.chain([survivor.key.name()]).cloned().collect();
@@ -154,10 +160,11 @@ fn declaration(charter: &Charter, cluster: &ClusterId) -> Option<Risk> {
         return Some(risk(RiskKind::Unreachable, message, format!("set {cluster}/gate=closed")));
     }
     // Validation has shown that all operators are enough.
-    let operators = charter.operator.len();
+    let operators = charter.count_operators(charter.full_operators()) as usize;
     operators_to_declare(charter, cluster).is_none_or(|needed| needed == operators).then(|| {
+        let unit = charter.signer_unit();
         let message =
-            format!("recovering {cluster} from one survivor needs all {operators} operators");
+            format!("recovering {cluster} from one survivor needs all {operators} {unit}");
         risk(RiskKind::Fragile, message, lower)
     })
 }

@@ -46,7 +46,8 @@ pub(super) fn tolerance(
     charter: &Charter,
     findings: &mut Findings,
 ) -> Vec<Tolerance> {
-    let (total, operators) = (charter.coordinator.len(), charter.operator.len());
+    let (total, operators) =
+        (charter.coordinator.len(), charter.count_operators(charter.full_operators()) as usize);
     let needed = (total / 2 + 1).max(charter.threshold as usize);
     let working = survey.session.as_ref().map(|_| coordinators::cosigners(survey, charter));
     let mut all = vec![entry("coordinators", (total, needed, working), "decide and certify")];
@@ -60,7 +61,7 @@ pub(super) fn tolerance(
     let amend = Electorate::of_charter(charter).map(|it| it.need.max(it.policy.operators) as usize);
     let amend = amend.unwrap_or(operators);
     let purpose = "amend the charter or run `quorate recover`";
-    all.push(entry("operators", (operators, amend, Some(operators)), purpose));
+    all.push(entry(charter.signer_unit(), (operators, amend, Some(operators)), purpose));
     let mut operators_needed = amend;
     for line in &charter.cluster {
         let name = line.name.as_str();
@@ -74,7 +75,11 @@ pub(super) fn tolerance(
         if let Some(needed) = declare.filter(|_| declares(survey, charter, line)) {
             operators_needed = operators_needed.max(needed);
             let counts = (operators, needed, Some(operators));
-            all.push(in_cluster(entry("operators", counts, "recover it from one survivor")));
+            all.push(in_cluster(entry(
+                charter.signer_unit(),
+                counts,
+                "recover it from one survivor",
+            )));
         }
     }
     if total > 0 && total == needed {

@@ -1,5 +1,7 @@
 //! The votes that a proposal has, and those that it still needs.
 
+use std::collections::BTreeSet;
+
 use quorate_attest::shell;
 use quorate_proto::pb::v1::{Proposal, ProposalState, Tally, ValidatorRole};
 
@@ -15,8 +17,12 @@ pub fn is_undecided(proposal: &Proposal) -> bool {
 pub fn operators_needed(proposal: &Proposal) -> usize {
     let needed = |tally: &Tally| {
         let observers = tally.missing.iter().filter(|it| it.role() != ValidatorRole::Operator);
-        let votes =
-            (tally.need.saturating_sub(tally.have) as usize).saturating_sub(observers.count());
+        // The observers of one domain or party share one vote.
+        let voices: BTreeSet<&str> = observers
+            .map(|it| if matches!(it.domain.as_str(), "" | "-") { &it.name } else { &it.domain })
+            .map(String::as_str)
+            .collect();
+        let votes = (tally.need.saturating_sub(tally.have) as usize).saturating_sub(voices.len());
         votes.max(tally.operators_need.saturating_sub(tally.operators_have) as usize)
     };
     proposal.tally.as_ref().filter(|_| proposal.state() == ProposalState::Open).map_or(0, needed)

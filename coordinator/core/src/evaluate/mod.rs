@@ -108,8 +108,16 @@ fn declaration_before(state: &State, ledger: &Ledger, start: &OpenProposal) -> O
         return None;
     }
     let cluster = &start.proposal().cluster;
-    let mut all = state.open.iter().map(|(id, open)| (*id, open.proposal()));
+    let all = state.open.iter().filter(|(_, open)| may_hold_others_back(ledger, open));
+    let mut all = all.map(|(id, open)| (*id, open.proposal()));
     all.find(|(_, it)| it.cluster == *cluster && Declaration::declares(it)).map(|(id, _)| id)
+}
+
+/// Returns whether other proposals may have to wait for `open`. With parties, an honest one must have
+/// approved it, because any party can open a proposal (*consent*).
+fn may_hold_others_back(ledger: &Ledger, open: &OpenProposal) -> bool {
+    let charter = ledger.charter();
+    !charter.has_parties() || charter.includes_honest_party(open.votes().voters(Verdict::Approve))
 }
 
 /// Returns an operator's approved proposal for the slot of `cluster` whose blockers all satisfy `only`
@@ -129,6 +137,8 @@ pub(crate) fn operators_waiting(
         proposal.cluster == *cluster
             && proposal.kind.takes_slot()
             && ledger.charter().agent(&proposal.proposer).is_none()
+            // One party's maintenance must not displace what a quorum has approved (*consent*).
+            && ledger.charter().owner_of_local_action(proposal).is_none()
             && blockers(&context(state, ledger, &state.observations, open, now)).iter().all(&only)
     };
     state.open.approved().find(waits).map(OpenProposal::id)
@@ -141,7 +151,8 @@ fn pinned(state: &State, ledger: &Ledger, asking: &OpenProposal) -> BTreeSet<Wor
         return BTreeSet::new();
     }
     let cluster = &asking.proposal().cluster;
-    let others = state.open.iter().filter(|(id, _)| **id != asking.id());
+    let others = state.open.iter();
+    let others = others.filter(|(id, it)| **id != asking.id() && may_hold_others_back(ledger, it));
     let running = ledger.running(cluster).map(|running| running.proposal());
     others
         .map(|(_, open)| open.proposal())

@@ -5,7 +5,11 @@
 use std::collections::BTreeMap;
 
 use borsh::{BorshDeserialize, BorshSerialize};
+use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, ProposalId, Word};
+use quorate_attest::key::VerifierKey;
+use quorate_attest::leaf::{Void, VoidCause};
+use quorate_attest::mutant;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
@@ -19,6 +23,26 @@ pub(crate) type Question = (ClusterId, Kind, Word);
 /// Returns the proposal's cluster, kind and target.
 pub(crate) fn question(proposal: &Proposal) -> Question {
     (proposal.cluster.clone(), proposal.kind, proposal.target.clone())
+}
+
+/// Returns whether `void` bars automation from its proposal's kind and target.
+///
+/// A bar is a lasting veto, so whoever cannot veto must not raise one by opening a proposal and
+/// withdrawing it. With parties, neither must a baseless proposal that the others turn down (*consent*).
+pub(super) fn is_raised_by(charter: &Charter, void: &Void) -> bool {
+    match void.cause {
+        VoidCause::Withdrawn => {
+            !(charter.has_parties() || charter.only_votes(&void.proposal.proposer))
+                || mutant::is("every-withdrawal-bars")
+        }
+        VoidCause::Rejected | VoidCause::Vetoed => {
+            let lines = void.approve.iter().flat_map(|votes| &votes.lines);
+            let approvers = lines.filter_map(|line| charter.validator_of_line(&void.cluster, line));
+            !charter.has_parties()
+                || charter.includes_honest_party(approvers.map(VerifierKey::name))
+        }
+        VoidCause::Expired | VoidCause::Superseded | VoidCause::Epoch => false,
+    }
 }
 
 /// The barred questions, each with the proposal that was turned down.

@@ -27,7 +27,7 @@ use quorate_attest::shared::Shared;
 use quorate_attest::start::{self, StartKind};
 
 use super::budget::{Payer, Payment};
-use super::limits::{is_planned, limit_of, limits, view_change_key};
+use super::limits::{is_planned, limit_of, limits, own_key};
 use super::retry::AttemptEnd;
 use super::{Ledger, Running, payer};
 use crate::message::budget_key::BudgetKey;
@@ -96,7 +96,7 @@ impl Ledger {
         }
         let keys = limits.iter().map(|limit| &limit.key);
         refused.extend(cooldowns.holding(keys, shares.then_some(&payer), now));
-        if let Some(own) = view_change_key(self.charter(), proposal) {
+        if let Some(own) = own_key(self.charter(), proposal) {
             refused.retain(|refusal| {
                 matches!(refusal,
                     Rejection::BudgetExhausted { key, .. } | Rejection::Cooldown { key, .. }

@@ -15,6 +15,8 @@ use crate::message::budget_key::BudgetKey;
 
 /// The target under which a cluster's view changes are counted together (rules version 3).
 const VIEW_CHANGES: &str = "kind:force-view-change";
+/// The same for bans, if the charter has parties.
+const BANS: &str = "kind:ban-peer";
 
 /// A key, its rate and its cooldown.
 pub(crate) struct LimitLine {
@@ -42,22 +44,30 @@ pub(super) fn is_planned(charter: &Charter, proposal: &Proposal) -> bool {
         && charter.operator(&proposal.proposer).is_some()
 }
 
-/// Returns the only key that can hold `proposal` back, if it is a view change under version 3.
+/// Returns the only key that can hold `proposal` back, if it is a view change under version 3 or a ban
+/// among parties.
 ///
 /// A stall may follow any action, above all a ban. So view changes have a budget of their own, with the
 /// limit of their class. They still take a unit from each other key that has one.
-pub(super) fn view_change_key(charter: &Charter, proposal: &Proposal) -> Option<BudgetKey> {
-    let applies = proposal.kind == Kind::ForceViewChange
+pub(super) fn own_key(charter: &Charter, proposal: &Proposal) -> Option<BudgetKey> {
+    let is_view_change = proposal.kind == Kind::ForceViewChange
         && charter.is_v3()
-        && charter.budget(&proposal.cluster, Limited::Class(Class::Cluster)).is_some()
         && !mutant::is("ban-holds-view-change");
-    if !applies {
+    let target = if is_view_change {
+        VIEW_CHANGES
+    } else if is_counted_apart(charter, proposal) {
+        BANS
+    } else {
         return None;
-    }
-    Some(BudgetKey::Target {
-        cluster: proposal.cluster.clone(),
-        target: VIEW_CHANGES.parse().ok()?,
-    })
+    };
+    charter.budget(&proposal.cluster, Limited::Class(Class::Cluster))?;
+    Some(BudgetKey::Target { cluster: proposal.cluster.clone(), target: target.parse().ok()? })
+}
+
+/// Returns whether `proposal` is a ban among parties. A party can cause restarts and view changes at
+/// will, which must use up neither the budget nor the attempts that its ban needs (*consent*).
+pub(super) fn is_counted_apart(charter: &Charter, proposal: &Proposal) -> bool {
+    proposal.kind == Kind::BanPeer && charter.has_parties() && !mutant::is("restarts-hold-a-ban")
 }
 
 /// Returns the keys of an action: global, class and target.
@@ -86,7 +96,7 @@ fn keys(charter: &Charter, proposal: &Proposal) -> Vec<BudgetKey> {
         keys.push(own(class));
     }
     keys.push(BudgetKey::Target { cluster: cluster.clone(), target: proposal.target.clone() });
-    keys.extend(view_change_key(charter, proposal));
+    keys.extend(own_key(charter, proposal));
     keys
 }
 
@@ -112,7 +122,8 @@ pub(crate) fn limit_of(charter: &Charter, key: BudgetKey) -> Option<LimitLine> {
             charter.budget(cluster, Limited::Class(*class))
         }
         BudgetKey::Target { cluster, target }
-            if target.as_str() == VIEW_CHANGES && charter.is_v3() =>
+            if target.as_str() == VIEW_CHANGES && charter.is_v3()
+                || target.as_str() == BANS && charter.has_parties() =>
         {
             charter.budget(cluster, Limited::Class(Class::Cluster))
         }

@@ -30,7 +30,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::declaration::Readmission;
 use quorate_attest::history::{History, LeafRefused, Orders};
 use quorate_attest::id::{ClusterId, JournalInstance, KeyName};
-use quorate_attest::leaf::{CanonicalLeaf, Decision, Leaf, Outcome, Void, VoidCause};
+use quorate_attest::leaf::{CanonicalLeaf, Decision, Leaf, Outcome, Void};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::memory::Topic;
 use quorate_attest::mutant;
@@ -277,11 +277,8 @@ impl Ledger {
         if let Some((_, cause)) = void.cancelled().filter(|_| self.is_v2()) {
             self.record_cancel(void, cause);
         }
-        match void.cause {
-            VoidCause::Rejected | VoidCause::Vetoed | VoidCause::Withdrawn => {
-                self.bars.raise(&void.proposal);
-            }
-            VoidCause::Expired | VoidCause::Superseded | VoidCause::Epoch => {}
+        if bar::is_raised_by(self.history.charter(), void) {
+            self.bars.raise(&void.proposal);
         }
     }
 

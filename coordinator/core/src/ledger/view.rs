@@ -64,8 +64,11 @@ impl Ledger {
     #[must_use]
     pub fn breaker(&self, proposal: &Proposal, now: LogTime) -> Option<Rejection> {
         let cap = retry_cap(self.history.charter(), &proposal.cluster);
-        let cap =
+        let mut cap =
             cap.filter(|_| !self.is_start(proposal) && !self.clears_restarts(proposal, now))?;
+        if super::limits::is_counted_apart(self.charter(), proposal) {
+            cap.per_target = u64::MAX;
+        }
         let open = self
             .retries
             .check(&proposal.cluster, &proposal.target, proposal.kind, cap, now)

@@ -214,7 +214,7 @@ impl Rejection {
     pub fn remedy_for(&self, charter: &Charter, proposal: &OpenProposal) -> Option<String> {
         let id = proposal.id();
         if charter.is_v2() && matches!(self, Self::BudgetExhausted { .. }) {
-            return Some(override_command("budget", id, 1));
+            return Some(override_command("budget", id, charter.operators_needed(1)));
         }
         let is_too_late = !charter.is_v2() && proposal.has_votes();
         self.remedy().filter(|_| !(is_too_late && self.suggests_override()))

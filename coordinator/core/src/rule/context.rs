@@ -79,9 +79,26 @@ impl Context<'_> {
         self.charter().agent(&self.proposal.proposer).is_some()
     }
 
-    /// Returns whether an operator's approval counts for it.
+    /// Returns whether operators have ordered it: one of them, or enough parties' operators.
     pub(crate) fn has_operator(&self) -> bool {
-        self.charter().operator.iter().any(|line| self.is_approved_by(line.key.name()))
+        self.charter().is_ordered_by_operators(self.proposal, self.approving_operators())
+    }
+
+    /// Returns what an attestation lacks: the approvals of two operators, or of a quorum of parties.
+    pub(crate) fn missing_attesters(&self) -> Option<String> {
+        let charter = self.charter();
+        if charter.has_enough_operators(self.approving_operators(), 2) {
+            None
+        } else if charter.has_parties() {
+            Some(format!("the approvals of {} parties' operators", charter.party_quorum()))
+        } else {
+            Some("two operators' approvals".to_owned())
+        }
+    }
+
+    fn approving_operators(&self) -> impl Iterator<Item = &KeyName> {
+        let operators = self.charter().operator.iter().map(|line| line.key.name());
+        operators.filter(|name| self.is_approved_by(name))
     }
 
     /// Returns whether this key's approval counts for it.
@@ -194,6 +211,13 @@ impl<'a> HealthView<'a> {
             .count();
         let voices =
             reports.iter().filter(|(_, beside)| *beside == member || !ignored.contains(*beside));
-        health(voices.map(|(observe, _)| *observe), Observers { own, others }, member)
+        let voices = voices.map(|(observe, _)| *observe);
+        let found = health(voices.clone(), Observers { own, others }, member);
+        // Idle agents report only changes, so a dishonest party's may be the only fresh report.
+        let witnesses = voices.filter(|it| seen(it, member).is_some()).map(|it| &it.agent);
+        if found == Health::Unreachable && !charter.includes_honest_party(witnesses) {
+            return Health::Unknown;
+        }
+        found
     }
 }

@@ -13,10 +13,11 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
         let names: Vec<String> = missing.iter().map(ToString::to_string).collect();
         return Err(Denial::because("hosts", names.join(",")));
     }
-    let attests = charter.attests_hosts(proposal);
-    let operators = charter.operator.iter().filter(|it| context.is_approved_by(it.key.name()));
-    if attests && context.circumstances.opened.is_some() && operators.count() < 2 {
-        return Err(Denial::because("missing", "two operators' approvals"));
+    if charter.attests_hosts(proposal)
+        && context.circumstances.opened.is_some()
+        && let Some(missing) = context.missing_attesters()
+    {
+        return Err(Denial::because("missing", missing));
     }
     Ok(())
 }

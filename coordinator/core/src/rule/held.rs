@@ -13,12 +13,17 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     if ends_it || Declaration::declares(proposal) {
         return Ok(());
     }
-    for executor in &proposal.executor {
-        let Some(agent) = context.charter().agent(executor) else { continue };
-        let hold = context.observations.latest(executor).and_then(|it| stopped(it, &agent.member));
-        if let Some(hold) = hold.filter(|_| !context.charter().can_spare(proposal, executor)) {
-            return Err(Denial::because("who", &agent.member).and("held", hold));
+    let charter = context.charter();
+    let held = proposal.executor.iter().filter_map(|executor| {
+        let member = &charter.agent(executor)?.member;
+        Some((executor, member, stopped(context.observations.latest(executor)?, member)?))
+    });
+    let mut held = held.filter(|(agent, ..)| !charter.can_spare(proposal, agent));
+    let agents = held.clone().map(|(agent, ..)| agent);
+    match held.next() {
+        Some((_, member, hold)) if !charter.can_lack_executors(proposal, agents) => {
+            Err(Denial::because("who", member).and("held", hold))
         }
+        Some(_) | None => Ok(()),
     }
-    Ok(())
 }

@@ -12,6 +12,10 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
         return Ok(());
     }
     let (proposal, history) = (context.proposal, context.ledger.history());
+    // A party can force an abandon on its own member, which must not shield that member from a ban.
+    if proposal.kind == Kind::BanPeer && context.charter().has_parties() {
+        return Ok(());
+    }
     let refused = |after| Denial::because("target", &proposal.target).and("after", after);
     if let Some(found) = history.left_alone(&proposal.cluster, &proposal.target, &proposal.incident)
     {

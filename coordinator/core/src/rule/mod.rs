@@ -88,6 +88,7 @@ pub(crate) use storm::{is_stormy, storm_holds};
 pub(crate) use superseded::{ActionPurpose, already_so, is_for_the_broken, need};
 pub use survivor_known::roster_known;
 
+use quorate_attest::charter::Charter;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::operator_statement::Override;
 
@@ -217,7 +218,7 @@ fn named(context: &Context<'_>, name: &'static str, refused: Denial) -> RuleRefu
         proposal: Some(context.id),
         facts: refused.facts,
         next_allowed: refused.next_allowed.filter(|next| *next > context.now),
-        lifted_by: lift(name),
+        lifted_by: lift_under(context.charter(), name),
     }
 }
 
@@ -226,8 +227,16 @@ pub(crate) fn rule_name(name: &'static str) -> quorate_attest::id::RuleName {
     name.parse().expect("a rule's name is a label")
 }
 
-/// Returns how a rule can be lifted. Those that are named here cannot be.
-pub(crate) fn lift(name: &'static str) -> Lift {
+/// Returns how a rule can be lifted under `charter`.
+pub(crate) fn lift_under(charter: &Charter, name: &'static str) -> Lift {
+    match lift(name) {
+        Lift::Override(operators) => Lift::Override(charter.operators_needed(operators)),
+        other @ (Lift::Acknowledgement | Lift::Nothing) => other,
+    }
+}
+
+/// Returns how a rule can be lifted without parties. Those that are named here cannot be.
+fn lift(name: &'static str) -> Lift {
     match name {
         "veto-window" | "abandon-wait" | "settlement" | "watched" => Lift::Nothing,
         other => match Override::operators_needed(&rule_name(other)) {

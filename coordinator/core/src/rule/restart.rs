@@ -12,7 +12,12 @@ pub(super) fn planned(context: &Context<'_>) -> Result<(), Denial> {
     if !applies || context.has_operator() || mutant::is("planned-restart-without-operator") {
         return Ok(());
     }
-    Err(Denial::because("missing", "an operator's approval"))
+    let missing = if context.charter().has_parties() {
+        "the approval of the owner's operator, or of a quorum of parties' operators"
+    } else {
+        "an operator's approval"
+    };
+    Err(Denial::because("missing", missing))
 }
 
 /// `starting`: a member is not restarted while its own agent reports that it is still starting,

@@ -1,7 +1,8 @@
 //! `settlement`: automation waits while an agent reports that it has verified something that the
 //! restored log lacks (*no-forgetting*, rules version 3).
 //!
-//! Only a fresh report counts, so a silent agent blocks nothing. Operators' proposals are exempt.
+//! Only a fresh report counts, so a silent agent blocks nothing. Operators' proposals are exempt. With
+//! parties it takes the reports of f + 1 of them.
 
 use quorate_attest::memory::UNSETTLED_FACT;
 
@@ -13,9 +14,13 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     }
     let agents = context.charter().agents(&context.proposal.cluster);
     let reports = agents.filter_map(|line| context.observations.latest(line.key.name()));
-    let mut fresh = reports.filter(|it| context.now.since(it.observed) <= context.freshness());
-    match fresh.find(|it| it.fact.iter().any(|fact| fact.key.as_str() == UNSETTLED_FACT)) {
-        Some(report) => Err(Denial::because("agent", &report.agent)),
-        None => Ok(()),
+    let fresh = reports.filter(|it| context.now.since(it.observed) <= context.freshness());
+    let unsettled = fresh.filter(|it| it.fact.iter().any(|it| it.key.as_str() == UNSETTLED_FACT));
+    let agents: Vec<_> = unsettled.map(|report| &report.agent).collect();
+    match agents.first() {
+        Some(agent) if context.charter().includes_honest_party(agents.iter().copied()) => {
+            Err(Denial::because("agent", agent))
+        }
+        Some(_) | None => Ok(()),
     }
 }

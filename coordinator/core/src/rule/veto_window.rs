@@ -1,7 +1,7 @@
 //! `veto-window`: an irreversible decision waits for vetoes (*veto-final*). The window ends early
-//! once every operator who may veto has approved.
+//! once those who have not approved are too few to veto.
 
-use quorate_attest::history::excludes;
+use quorate_attest::history::can_be_vetoed;
 
 use crate::rule::{Context, Denial};
 
@@ -14,14 +14,9 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
         return Ok(());
     };
     let over = approved.saturating_add(policy.veto);
-    let everybody_agrees = context
-        .charter()
-        .operator
-        .iter()
-        .map(|line| line.key.name())
-        .filter(|name| !excludes(context.charter(), context.proposal, name))
-        .all(|name| context.is_approved_by(name));
-    if context.now >= over || everybody_agrees {
+    if context.now >= over
+        || !can_be_vetoed(context.charter(), context.proposal, |name| context.is_approved_by(name))
+    {
         return Ok(());
     }
     Err(Denial::because("approved", approved.utc()).and("veto", policy.veto.words()).until(over))

@@ -1,7 +1,8 @@
 //! `view-forward`: a view change must exceed every reported view.
 //!
 //! If no agent has ever reported a view, the proposal is bound to the cluster's height instead,
-//! which the executor checks before it acts.
+//! which the executor checks before it acts. With parties, a view counts once f + 1 of them report it
+//! or a later one.
 
 use quorate_attest::agent_statement::Observe;
 use quorate_attest::remediation::Kind;
@@ -15,14 +16,14 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     let number = |key| context.proposal.single(key)?.value.as_str().parse::<u64>().ok();
     let cluster = &context.proposal.cluster;
     let known = context.observations.signed().map(|signed| &signed.statement);
-    if known.filter(|observe| observe.cluster == *cluster).flat_map(views).next().is_none() {
+    if highest(context, known.filter(|observe| observe.cluster == *cluster)).is_none() {
         return match number("height") {
             Some(_) => Ok(()),
             None => Err(Denial::because("missing", "param height <number>")),
         };
     }
     let fresh = context.observations.fresh(cluster, context.freshness(), context.now);
-    let reported = fresh.flat_map(views).max();
+    let reported = highest(context, fresh);
     match (number("view"), reported) {
         (Some(asked), Some(reported)) if asked > reported => Ok(()),
         (Some(asked), Some(reported)) => {
@@ -31,6 +32,17 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
         (Some(asked), None) => Err(Denial::because("view", asked).and("reported", "nothing fresh")),
         (None, _) => Err(Denial::because("missing", "param view <number>")),
     }
+}
+
+/// Returns the highest view that an honest party has reached.
+fn highest<'a>(context: &Context<'_>, reports: impl Iterator<Item = &'a Observe>) -> Option<u64> {
+    let mut views: Vec<_> = reports.filter_map(|it| Some((views(it).max()?, &it.agent))).collect();
+    views.sort_unstable();
+    let mut agents = Vec::new();
+    views.into_iter().rev().find_map(|(view, agent)| {
+        agents.push(agent);
+        context.charter().includes_honest_party(agents.iter().copied()).then_some(view)
+    })
 }
 
 /// Returns the views that an observation reports.

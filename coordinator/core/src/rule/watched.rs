@@ -31,8 +31,12 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     };
     let executors = proposal.executor.iter().filter_map(|name| charter.agent(name));
     let stopped = Declaration::hows(proposal).filter(|(_, how)| matches!(how, How::Stop(_)));
-    let mut acting = executors.map(|line| line.member.clone()).chain(stopped.map(|it| it.0));
-    if let Some(member) = acting.find(is_unarmed).filter(|_| !mutant::is("ungated-survivor")) {
+    let mut acting =
+        executors.clone().map(|line| line.member.clone()).chain(stopped.map(|it| it.0));
+    let unarmed = executors.filter(|line| is_unarmed(&line.member)).map(|line| line.key.name());
+    if let Some(member) = acting.find(is_unarmed).filter(|_| !mutant::is("ungated-survivor"))
+        && !charter.can_lack_executors(proposal, unarmed)
+    {
         return Err(Denial::because("unarmed", member));
     }
 
@@ -42,9 +46,11 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     if let Some(member) = unattested.filter(|_| !mutant::is("ungated-host-unattested")) {
         return Err(Denial::because("unattested", member));
     }
-    let operators = charter.operator.iter().filter(|it| context.is_approved_by(it.key.name()));
-    if !ungated.is_empty() && is_open && operators.count() < 2 {
-        return Err(Denial::because("missing", "two operators' approvals"));
+    if !ungated.is_empty()
+        && is_open
+        && let Some(missing) = context.missing_attesters()
+    {
+        return Err(Denial::because("missing", missing));
     }
     Ok(())
 }

@@ -13,6 +13,7 @@ pub(crate) mod snapshot;
 pub(crate) mod start_time;
 pub(crate) mod v2;
 pub(crate) mod version;
+pub(crate) mod vetoes;
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -61,6 +61,7 @@ sections! {
     1 => outbox: Outbox,
     2 => drafts: Drafts,
     3 => recovered: crate::state::bar::Recovered,
+    4 => vetoes: crate::state::vetoes::Vetoes,
 }
 
 #[cfg(test)]

@@ -149,7 +149,7 @@ impl Step<'_> {
             return Err(rejection);
         }
         // A pause never stops a continuation.
-        let pauses = ledger.pauses(&claim.cluster, now);
+        let pauses = ledger.history().pauses_of(&head.proposal, now);
         let id = head.proposal.id();
         match pauses.first() {
             Some(pause) if head.continues.is_none() && !ledger.is_overridden(&id, "pause", now) => {
@@ -159,7 +159,7 @@ impl Step<'_> {
                     proposal: Some(id),
                     facts: vec![("reason".to_owned(), pause.reason.to_string())],
                     next_allowed: pause.until,
-                    lifted_by: rule::lift("pause"),
+                    lifted_by: rule::lift_under(charter, "pause"),
                 }))
             }
             Some(_) | None => Ok(()),

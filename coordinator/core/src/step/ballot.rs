@@ -1,22 +1,19 @@
-//! Applies votes and vetoes.
+//! Applies votes.
 //!
 //! A key counts once. A conflicting vote by the same key is equivocation: its evidence becomes a
 //! leaf and neither vote counts, in whichever order they arrived.
 
 use quorate_attest::evidence::{Evidence, EvidenceKind};
-use quorate_attest::history::effect_of_veto;
-use quorate_attest::id::{KeyName, ProposalId};
+use quorate_attest::id::ProposalId;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::leaf::{Leaf, VoidCause};
-use quorate_attest::mutant;
 use quorate_attest::note::{Note, SignatureLine};
 use quorate_attest::number::LeafIndex;
 use quorate_attest::quorum::Electorate;
-use quorate_attest::remediation::Kind;
 use quorate_attest::shared::Shared;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_attest::vote::{Veto, Vote};
+use quorate_attest::vote::Vote;
 
 use crate::evaluate::Count;
 use crate::message::effect::{Alarm, Effect};
@@ -200,58 +197,6 @@ impl Step<'_> {
         let changes = self.state.open.get(&id).is_some_and(|it| it.approved().is_some() != is_won);
         if changes {
             self.state.open.change(id, |open| open.set_approved(is_won.then_some(now)));
-        }
-    }
-
-    /// Ends a proposal by a veto, or by its proposer's withdrawal.
-    pub(crate) fn veto(&mut self, signed: &Signed<Veto>) -> Result<Outcome, Rejection> {
-        let veto = &signed.statement;
-        self.check_in_force(&veto.origin, veto.epoch)?;
-        let id = veto.proposal;
-        let cause = self.veto_cause(signed, id)?;
-        let approved = self.state.open.get(&id).is_some_and(|open| open.approved().is_some());
-        if approved && mutant::is("veto-ignored-after-approval") {
-            let ending = super::ending_of(cause);
-            return Ok(Outcome::Ended { proposal: id, ending, index: LeafIndex::MIN });
-        }
-        let (ending, index) = self.end(id, cause, "-", Some(signed.clone()))?;
-        Ok(Outcome::Ended { proposal: id, ending, index })
-    }
-
-    fn veto_cause(&self, signed: &Signed<Veto>, id: ProposalId) -> Result<VoidCause, Rejection> {
-        let open = self.state.open.get(&id).ok_or_else(|| self.closed(id))?;
-        let (charter, proposal) = (self.charter()?, open.proposal());
-        let mut cause = None;
-        for line in &signed.lines {
-            let name = self.vetoer(line, &proposal.proposer)?;
-            match effect_of_veto(charter, proposal, &name) {
-                Some(VoidCause::Withdrawn) => cause = Some(VoidCause::Withdrawn),
-                counts => cause = cause.or(counts),
-            }
-        }
-        let admits = if proposal.kind == Kind::Abandon {
-            "its proposer, who withdraws it; others vote to reject it"
-        } else {
-            "operators whose key the proposal does not name, and its proposer"
-        };
-        cause.ok_or_else(|| Rejection::RoleNotAllowed {
-            name: signed.lines.first().map_or_else(String::new, |line| line.name.clone()),
-            admits: admits.to_owned(),
-        })
-    }
-
-    fn vetoer(&self, line: &SignatureLine, proposer: &KeyName) -> Result<KeyName, Rejection> {
-        let charter = self.charter()?;
-        if let Some(key) = charter.operator_of_line(line) {
-            return Ok(key.name().clone());
-        }
-        match charter.agent_of_line(line) {
-            Some(key) if key.name() == proposer => Ok(key.name().clone()),
-            Some(key) => Err(Rejection::NotYours {
-                name: key.name().to_string(),
-                owner: proposer.to_string(),
-            }),
-            None => Err(self.unknown_validator(&line.name)),
         }
     }
 }

@@ -15,16 +15,16 @@ use quorate_attest::leaf::{Decision, Leaf, Void, VoidCause};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, LeafIndex};
-use quorate_attest::proposal::Proposal;
+use quorate_attest::proposal::{Proposal, Target};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::{Veto, Vote};
 
 use crate::evaluate;
-use crate::ledger::{Ledger, Running};
+use crate::ledger::{Ledger, Running, question};
 use crate::message::effect::{Alarm, Effect};
 use crate::message::outcome::Outcome;
-use crate::message::rejection::Rejection;
+use crate::message::rejection::{Lift, Rejection, RuleRefused};
 use crate::proposal::{OpenProposal, fit};
 use crate::rule;
 use crate::state::inputs::DecisionInputs;
@@ -141,11 +141,17 @@ impl Step<'_> {
         let cluster = proposal.cluster.clone();
         let returns = readmitted(ledger.charter(), proposal).filter(|_| ledger.charter().is_v3());
         let is_start = ledger.is_start(proposal);
+        let twins = self.twins_of(ledger.charter(), open);
         let index = self.append(&leaf)?;
         if self.ledger()?.running(&cluster).is_some() {
             self.state.decided_on.insert(cluster.clone(), grounds);
         }
         self.state.open.remove(&id);
+        for twin in twins {
+            let why = format!("decision {number} does the same");
+            let ended = self.end(twin, VoidCause::Superseded, &why, None);
+            debug_assert!(ended.is_ok(), "{ended:?}");
+        }
         if let Some(member) = returns.filter(|_| !mutant::is("declaration-outlives-readmission")) {
             // Their attestations say nothing of the member that returns now (*one-writer*).
             let why = format!("member:{member} was readmitted after this declaration was proposed");
@@ -158,6 +164,21 @@ impl Step<'_> {
         }
         self.after_decision(&cluster);
         Ok(index)
+    }
+
+    /// Lists the open proposals that a decision on `open` answers too. Each party may open its own for
+    /// the same failure or offence, and only one of them may be carried out.
+    fn twins_of(&self, charter: &Charter, open: &OpenProposal) -> Vec<ProposalId> {
+        if !charter.has_parties() || mutant::is("each-party-gets-its-decision") {
+            return Vec::new();
+        }
+        let asked = question(open.proposal());
+        let is_twin = |it: &Proposal| {
+            let has_evidence = it.kind == Kind::BanPeer && !it.evidence.is_empty();
+            question(it) == asked && (has_evidence || charter.agent(&it.proposer).is_some())
+        };
+        let others = self.state.open.iter().filter(|(id, _)| **id != open.id());
+        others.filter(|(_, it)| is_twin(it.proposal())).map(|(id, _)| *id).collect()
     }
 
     /// Ends the open proposals of `cluster` that `selects`, as superseded.
@@ -239,8 +260,38 @@ impl Step<'_> {
             let (now, expires) = (self.now(), LogTime::MAX);
             return Err(Rejection::OutsideWindow { now, not_before: over, expires });
         }
+        self.check_no_abandon(cluster, number)?;
         let (decision, index) = self.continue_running(cluster)?;
         Ok(Outcome::Continued { token: decision.token(), index })
+    }
+
+    /// With parties, refuses a re-issue while an abandon is open. The abandon names the decision's number,
+    /// so one party could otherwise outrun every abandon (*consent*).
+    fn check_no_abandon(
+        &self,
+        cluster: &ClusterId,
+        number: DecisionNumber,
+    ) -> Result<(), Rejection> {
+        if !self.charter()?.has_parties() || mutant::is("reissue-outruns-abandon") {
+            return Ok(());
+        }
+        let abandons = |it: &Proposal| {
+            it.cluster == *cluster
+                && it.kind == Kind::Abandon
+                && it.target() == Target::Decision(number)
+        };
+        let Some((id, _)) = self.state.open.iter().find(|(_, open)| abandons(open.proposal()))
+        else {
+            return Ok(());
+        };
+        Err(Rejection::from(RuleRefused {
+            rule: rule::rule_name("abandon-first"),
+            cluster: cluster.clone(),
+            proposal: Some(*id),
+            facts: vec![("approve_or_reject".to_owned(), id.to_string())],
+            next_allowed: None,
+            lifted_by: Lift::Nothing,
+        }))
     }
 
     fn raise_stuck(&mut self) {

@@ -16,6 +16,7 @@ mod preflight;
 mod refuse;
 mod report;
 mod upgrade;
+mod veto;
 
 use std::collections::BTreeMap;
 

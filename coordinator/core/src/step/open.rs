@@ -105,6 +105,11 @@ impl Step<'_> {
     fn opener(&self, proposal: &Proposal) -> Result<Opener, Rejection> {
         let charter = self.charter()?;
         let name = &proposal.proposer;
+        // It could spend the evidence on a ban of one millisecond.
+        let accused = charter.party_of_target(proposal).filter(|_| proposal.kind == Kind::BanPeer);
+        if accused.is_some() && accused == charter.party_of(name) {
+            return Err(not_admitted(name, "the keys of other parties than the target's"));
+        }
         if charter.operator(name).is_some() {
             return Ok(Opener::Operator);
         }
@@ -131,7 +136,8 @@ impl Step<'_> {
     /// Returns the automatic proposal of this cluster, kind and target that is open already.
     ///
     /// Under version 2 it must also name the evidence of a ban outside a playbook, so that invalid
-    /// evidence does not keep valid evidence from the observers.
+    /// evidence does not keep valid evidence from the observers. With parties it must be of the same
+    /// party, because another party could choose terms that never pass (*consent*).
     fn same_question(&self, proposal: &Proposal) -> Option<ProposalId> {
         let asked = question(proposal);
         let charter = self.charter().ok()?;
@@ -145,6 +151,8 @@ impl Step<'_> {
             .find(|(_, open)| {
                 charter.agent(&open.proposal().proposer).is_some()
                     && question(open.proposal()) == asked
+                    && (charter.is_same_party(&open.proposal().proposer, &proposal.proposer)
+                        || mutant::is("first-proposal-speaks-for-all"))
                     && evidence.iter().all(|digest| open.proposal().evidence.contains(digest))
             })
             .map(|(id, _)| *id)
@@ -269,6 +277,22 @@ impl Step<'_> {
                 limit: OPEN_PER_PROPOSER as u64,
                 next_allowed: next(&|open| open.proposal().proposer == proposal.proposer),
             });
+        }
+        // Each party has an equal share, so that none can fill the cluster's (*consent*).
+        let charter = self.charter()?;
+        let share = OPEN_PER_CLUSTER.checked_div(charter.parties().len());
+        if let Some(share) = share.filter(|_| !mutant::is("party-fills-open-proposals")) {
+            let is_own = |open: &OpenProposal| {
+                open.proposal().cluster == proposal.cluster
+                    && charter.is_same_party(&open.proposal().proposer, &proposal.proposer)
+            };
+            if self.state.open.values().filter(|open| is_own(open)).count() >= share {
+                return Err(Rejection::CallerLimited {
+                    proposer: proposal.proposer.clone(),
+                    limit: share as u64,
+                    next_allowed: next(&is_own),
+                });
+            }
         }
         if self.state.open_in(&proposal.cluster) >= OPEN_PER_CLUSTER {
             return Err(Rejection::Overloaded {

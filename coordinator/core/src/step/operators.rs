@@ -1,10 +1,12 @@
 //! Applies operator statements that become leaves unchanged: overrides, acts and pauses.
 
+use std::collections::BTreeSet;
+
 use quorate_attest::id::{Digest, KeyName, Origin};
+use quorate_attest::key::VerifierKey;
 use quorate_attest::leaf::{Leaf, Void, VoidCause};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
-use quorate_attest::note::SignatureLine;
 use quorate_attest::number::{Epoch, LeafIndex};
 use quorate_attest::offline_start::PERMIT_OPERATORS;
 use quorate_attest::operator_statement::{Act, Automation, OVERRIDE_MAX, Override, Pause, Subject};
@@ -28,7 +30,7 @@ struct Envelope<'s> {
     expires: LogTime,
     /// The latest expiry allowed, from now.
     lasts: Span,
-    /// Distinct operators needed.
+    /// Distinct operators, or parties, needed.
     need: u32,
 }
 
@@ -61,7 +63,7 @@ impl Step<'_> {
             epoch: statement.epoch,
             expires: statement.expires,
             lasts: OVERRIDE_MAX,
-            need,
+            need: self.charter()?.operators_needed(need),
         };
         self.check_envelope(&signed, &envelope)?;
         let (digest, expires) = (statement.digest(), statement.expires);
@@ -97,7 +99,7 @@ impl Step<'_> {
             epoch: statement.epoch.max(self.charter()?.epoch),
             expires: self.now(),
             lasts: Span::ZERO,
-            need: PERMIT_OPERATORS,
+            need: self.charter()?.operators_needed(PERMIT_OPERATORS),
         };
         self.check_envelope(&signed, &envelope)?;
         let (digest, expires) = (statement.digest(), statement.expires);
@@ -108,13 +110,14 @@ impl Step<'_> {
         if let Some(index) = self.recorded(&signed) {
             return Ok(Outcome::Recorded { index, novelty: Novelty::Repeated });
         }
-        let statement = &signed.statement;
+        let (statement, charter) = (&signed.statement, self.charter()?);
+        let signers = signed.lines.iter().filter_map(|line| charter.operator_of_line(line));
         let envelope = Envelope {
             origin: &statement.origin,
             epoch: statement.epoch,
             expires: statement.expires,
             lasts: OPEN_FOR_MAX,
-            need: 1,
+            need: statement.operators_needed(charter, signers.map(VerifierKey::name)),
         };
         self.check_envelope(&signed, &envelope)?;
         check_evidence(statement)?;
@@ -154,15 +157,28 @@ impl Step<'_> {
         let history = self.ledger()?.history();
         let holders: Vec<&KeyName> =
             history.pause_holders(&signed.statement.cluster, self.now()).collect();
-        let own = |line: &SignatureLine| holders.iter().any(|name| name.as_str() == line.name);
-        let [line] = signed.lines.as_slice() else { return Ok(()) };
-        if signed.statement.automation == Automation::Paused || holders.is_empty() || own(line) {
+        let (charter, signers) = (history.charter(), self.operators(signed)?);
+        let is_own = |holder: &&KeyName| {
+            let is_partner =
+                |it: &&KeyName| charter.has_parties() && charter.is_same_party(it, holder);
+            signers.contains(holder) || signers.iter().any(is_partner)
+        };
+        if signed.statement.automation == Automation::Paused
+            || holders.is_empty()
+            || holders.iter().any(is_own)
+            || charter.has_enough_operators(signers.iter().copied(), 2)
+        {
             return Ok(());
         }
+        let together = if charter.has_parties() {
+            format!("{} parties", charter.party_quorum())
+        } else {
+            "two operators".to_owned()
+        };
         let holders: Vec<&str> = holders.iter().map(|name| name.as_str()).collect();
         Err(Rejection::RoleNotAllowed {
-            name: line.name.clone(),
-            admits: format!("{}, who paused it; two operators together", holders.join(" ")),
+            name: signers.first().map_or_else(String::new, ToString::to_string),
+            admits: format!("{}, who paused it; {together} together", holders.join(" ")),
         })
     }
 
@@ -182,23 +198,34 @@ impl Step<'_> {
         if have < min || have > max {
             return Err(Rejection::ExpiryOutOfRange { have, min, max });
         }
-        let signers = self.operators(signed)?;
+        let charter = self.charter()?;
+        let (signers, unit) =
+            (charter.count_operators(self.operators(signed)?), charter.signer_unit());
         if signers < envelope.need {
+            let of = if charter.has_parties() {
+                format!(" of {}", envelope.need)
+            } else {
+                String::new()
+            };
             return Err(Rejection::RoleNotAllowed {
-                name: format!("{signers} operators"),
-                admits: format!("{} operators", envelope.need),
+                name: format!("{signers}{of} {unit}"),
+                admits: format!("{} {unit}", envelope.need),
             });
         }
         Ok(())
     }
 
-    /// Counts the distinct operators that signed, and rejects any other signer.
-    fn operators<S>(&self, signed: &Signed<S>) -> Result<u32, Rejection> {
+    /// Returns the operators that signed, and rejects any signer without their full rights.
+    fn operators<S>(&self, signed: &Signed<S>) -> Result<BTreeSet<&KeyName>, Rejection> {
         let charter = self.charter()?;
-        let mut names = std::collections::BTreeSet::<&KeyName>::new();
+        let mut names = BTreeSet::new();
         for line in &signed.lines {
             match charter.operator_of_line(line) {
-                Some(key) => drop(names.insert(key.name())),
+                Some(key) if charter.has_full_rights(key.name()) => drop(names.insert(key.name())),
+                Some(_) => {
+                    let admits = "operators with full rights; this key may only vote".to_owned();
+                    return Err(Rejection::RoleNotAllowed { name: line.name.clone(), admits });
+                }
                 None if charter.agent_of_line(line).is_some() => {
                     let (name, admits) = (line.name.clone(), "operators".to_owned());
                     return Err(Rejection::RoleNotAllowed { name, admits });
@@ -206,7 +233,7 @@ impl Step<'_> {
                 None => return Err(self.unknown_validator(&line.name)),
             }
         }
-        Ok(u32::try_from(names.len()).unwrap_or(u32::MAX))
+        Ok(names)
     }
 
     fn record(

@@ -25,9 +25,8 @@ const CHARTER: &[&str] = &[
 const MEMBERS: [(&str, &str); 7] =
     [("c", "a"), ("c", "b"), ("c", "c"), ("c", "d"), ("d", "x"), ("d", "y"), ("d", "z")];
 
-/// The text of a charter: the lines above, with `changes` replacing those of the same key.
-pub(crate) fn charter_text(epoch: u64, previous: &str, changes: &[String]) -> String {
-    let mut lines: Vec<String> = CHARTER.iter().map(ToString::to_string).collect();
+fn one_team() -> Vec<String> {
+    let mut lines = Vec::new();
     for id in ["1", "2", "3", "4"] {
         lines.push(format!("coordinator {}", coordinator(id).vkey()));
     }
@@ -38,7 +37,39 @@ pub(crate) fn charter_text(epoch: u64, previous: &str, changes: &[String]) -> St
         lines.push(format!("member {cluster} {member} -"));
         lines.push(format!("agent {cluster} {member} observer {}", signer(member).vkey()));
     }
-    for change in changes {
+    lines
+}
+
+/// Gives each of `members` a party `org-X` with the operator `op-X`, in a BFT cluster `c`.
+fn of_parties(members: &str) -> Vec<String> {
+    let members: Vec<&str> = members.split(' ').collect();
+    let fixed = ["rule * version 4", "rule * parties on", "rule c quorum bft"];
+    let mut lines: Vec<String> = fixed.map(String::from).into();
+    for (id, owner) in ["1", "2", "3", "4"].into_iter().zip(members.iter().cycle()) {
+        lines.push(format!("coordinator {}", coordinator(id).vkey()));
+        lines.push(format!("rule * party-{id} org-{owner}"));
+    }
+    for member in &members {
+        lines.push(format!("operator org-{member} {}", signer(&format!("op-{member}")).vkey()));
+        lines.push(format!("member c {member} org-{member}"));
+        lines.push(format!("agent c {member} observer {}", signer(member).vkey()));
+    }
+    lines.push(format!("member d x org-{}", members[0]));
+    lines
+}
+
+/// The text of a charter: the lines above, with `changes` replacing those of the same key.
+///
+/// The change `parties a b c d` replaces the keys and members, and `key PARTY ID` adds an operator.
+pub(crate) fn charter_text(epoch: u64, previous: &str, changes: &[String]) -> String {
+    let mut lines: Vec<String> = CHARTER.iter().map(ToString::to_string).collect();
+    let parties = changes.iter().rev().find_map(|change| change.strip_prefix("parties "));
+    lines.extend(parties.map_or_else(one_team, of_parties));
+    for change in changes.iter().filter(|change| !change.starts_with("parties ")) {
+        if let Some((party, id)) = change.strip_prefix("key ").and_then(|it| it.split_once(' ')) {
+            lines.push(format!("operator {party} {}", signer(id).vkey()));
+            continue;
+        }
         let same = |line: &str| key_of(line) == key_of(change);
         lines.retain(|line| !same(line));
         if !change.ends_with(" remove") {

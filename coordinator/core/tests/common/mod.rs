@@ -40,10 +40,14 @@ pub(crate) fn key_name(role: &str, id: &str) -> KeyName {
     format!("{NETWORK}/{role}/{id}").parse().expect("a key name")
 }
 
+/// Returns the role of a key. The operators of the party of member `a` are `op-a`, `op-a2` and so on.
+fn role_of(id: &str) -> &'static str {
+    if OPERATORS.contains(&id) || id.starts_with("op-") { "operator" } else { "agent" }
+}
+
 /// A validator or agent of the test charter.
 pub(crate) fn signer(id: &str) -> NoteSigner {
-    let role = if OPERATORS.contains(&id) { "operator" } else { "agent" };
-    let name = key_name(role, id);
+    let name = key_name(role_of(id), id);
     let secret = secret(name.as_str());
     NoteSigner::new(name, secret)
 }
@@ -143,7 +147,10 @@ impl World {
 
     pub(crate) fn first_charter(&self) -> Signed<Charter> {
         let text = charter_text(1, "none", &self.charter_changes);
-        sign_charter(&text, &["ana", "ben"])
+        let charter = Charter::parse(&text).unwrap_or_else(|error| panic!("{error}\n{text}"));
+        let all = charter.full_operators().filter_map(|name| name.as_str().rsplit('/').next());
+        let founders = if charter.has_parties() { all.collect() } else { vec!["ana", "ben"] };
+        sign_charter(&text, &founders)
     }
 
     pub(crate) fn charter(&self) -> &Charter {
@@ -257,7 +264,6 @@ impl World {
 
     pub(crate) fn draft(&self, draft: &Draft, nonce: u8) -> Proposal {
         let ledger = self.machine.state().ledger().expect("founded");
-        let role = if OPERATORS.contains(&draft.by.as_str()) { "operator" } else { "agent" };
         let proposal = Proposal {
             origin: origin(),
             epoch: self.epoch(),
@@ -266,7 +272,7 @@ impl World {
             incident: draft.incident.parse::<IncidentId>().expect("an incident"),
             kind: draft.kind,
             target: draft.target.parse().expect("a target"),
-            proposer: key_name(role, &draft.by),
+            proposer: key_name(role_of(&draft.by), &draft.by),
             executor: draft.executors.iter().map(|id| key_name("agent", id)).collect(),
             param: draft
                 .params

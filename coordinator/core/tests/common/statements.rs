@@ -35,6 +35,12 @@ impl World {
         Body::Veto(signer(by).signed(veto))
     }
 
+    /// A veto with the text that all parties sign.
+    pub(crate) fn joint_veto(&self, proposal: &str, by: &str) -> Body {
+        let Body::Veto(own) = self.veto(proposal, by) else { unreachable!("a veto") };
+        Body::Veto(signer(by).signed(own.statement.joint()))
+    }
+
     /// Facts such as `a:down`, seen `age` ms ago; negative: by a clock that is ahead.
     pub(crate) fn observe(
         &self,
@@ -182,7 +188,8 @@ impl World {
             expires: at(self.now + 60_000),
             nonce: Nonce::from_bytes([8; 16]),
         };
-        Body::Act(signer(by).signed(statement))
+        let lines = by.split('+').map(|id| signer(id).sign(&statement)).collect();
+        Body::Act(Signed::new(statement, lines))
     }
 
     pub(crate) fn pause(

@@ -45,7 +45,7 @@ impl Frame {
         let exercise = has_part("drill").then_some("DRILL").or(has_part("demo").then_some("DEMO"));
         let age = millis(status.read.as_ref().and_then(|read| read.age));
         let is_current = is_current(&status);
-        let ends: Option<Vec<_>> = status.pauses.iter().map(|pause| pause.until).collect();
+        let ends: Option<Vec<_>> = binding(&status).map(|pause| pause.until).collect();
         let until = ends.and_then(|ends| ends.into_iter().max()).filter(|_| is_current);
         Ok(Self {
             verdicts: VerdictCard::all(&status.clusters, &readings, now_ms),
@@ -81,17 +81,22 @@ impl Frame {
     }
 }
 
+/// Lists the pauses that stop a cluster.
+fn binding(status: &pb::GetStatusResponse) -> impl Iterator<Item = &pb::Pause> {
+    status.pauses.iter().filter(|pause| quorate_proto::pauses::binds(pause, &status.clusters))
+}
+
 fn mode(status: &pb::GetStatusResponse, is_current: bool) -> Chip {
     if !is_current {
         return Chip::new(Tone::Bad, "NO QUORUM");
     }
-    if status.pauses.is_empty() {
+    if binding(status).next().is_none() {
         return Chip::new(Tone::Quiet, "AUTOMATIC");
     }
     let pause = |pause: &pb::Pause| match pause.cluster.as_str() {
         "*" => format!("by {}", lasts(&pause.operators)),
         cluster => format!("in {cluster} by {}", lasts(&pause.operators)),
     };
-    let pauses: Vec<_> = status.pauses.iter().map(pause).collect();
+    let pauses: Vec<_> = binding(status).map(pause).collect();
     Chip::new(Tone::Warn, format!("PAUSED {}", pauses.join("; ")))
 }

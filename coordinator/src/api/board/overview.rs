@@ -2,6 +2,7 @@
 
 use askama::{Template, filters::HtmlSafe};
 use axum::extract::{Path, State};
+use quorate_proto::pauses;
 use quorate_proto::pb::v1::{
     self as pb, AgentState, CoordinatorRole, DraftState, MemberState, ProposalState,
 };
@@ -172,7 +173,11 @@ fn notices(frame: &Frame, has_draft_cards: bool) -> Vec<Notice> {
         facts: Facts::default().time("Since", alarm.since, frame.now_ms),
     });
     let pauses = frame.status.pauses.iter().map(|pause| Notice {
-        chip: Chip::new(Tone::Warn, "paused"),
+        chip: if pauses::binds(pause, &frame.status.clusters) {
+            Chip::new(Tone::Warn, "paused")
+        } else {
+            Chip::new(Tone::Quiet, pauses::OWN_MEMBERS_ONLY)
+        },
         message: format!(
             "{} paused {}: {}",
             lasts(&pause.operators),

@@ -179,7 +179,10 @@ fn tally(charter: &Charter, signed: &Signed<Charter>) -> Option<pb::Tally> {
         .collect();
     let none = std::collections::BTreeSet::new();
     let counted: Tally = electorate.tally(&signers, &none, &none);
-    let missing = electorate.operators.iter().filter(|name| !signers.contains(*name));
+    let parties = charter.parties_of(signers.intersection(&electorate.operators));
+    let missing = electorate.operators.iter().filter(|name| {
+        !signers.contains(*name) && charter.party_of(name).is_none_or(|it| !parties.contains(&it))
+    });
     Some(pb::Tally {
         approved: signers.iter().map(|name| show::voter(charter, name, "")).collect(),
         missing: missing.map(|name| show::voter(charter, name, "")).collect(),

@@ -70,7 +70,7 @@ impl Evidence for Context {
         let in_force = verify::in_force(&self.handle)?;
         let executors = self.ban_executors(&in_force.charter, &ban).await?;
         let proposal = ban.proposal(&in_force.charter, proposer, executors, self.now())?;
-        let open = self.open_ban(&ban)?;
+        let open = self.open_ban(&ban, &proposal.proposer)?;
         // Only evidence that a proposal names is stored. Under rules version 1, an agent's proposal
         // may be merged into an open one with other evidence.
         let is_named = open.is_some()
@@ -119,10 +119,15 @@ impl Context {
     /// Returns the open proposal that bans the same target for the same time on the same evidence.
     ///
     /// One that the target's own agent opened does not count, because observers never approve it.
-    fn open_ban(&self, ban: &Ban) -> Result<Option<Proposal>, Status> {
+    /// Neither does another party's until it is approved, because that party chose its other terms.
+    fn open_ban(&self, ban: &Ban, submitter: &KeyName) -> Result<Option<Proposal>, Status> {
         self.machine(|machine| {
             let charter = machine.state().ledger()?.charter();
-            let mut open = machine.state().open().values().map(|open| open.proposal());
+            let open = machine.state().open().values().filter(|open| {
+                open.approved().is_some()
+                    || charter.is_same_party(&open.proposal().proposer, submitter)
+            });
+            let mut open = open.map(|open| open.proposal());
             open.find(|it| {
                 let proposer = charter.agent(&it.proposer).map(|line| line.member.clone());
                 it.kind == Kind::BanPeer

@@ -62,6 +62,25 @@ pub(crate) fn tally(
     }
 }
 
+/// Lists the operators whose vetoes are not counted yet, because too few parties have vetoed.
+fn pending_vetoes(
+    machine: &Machine,
+    charter: &Charter,
+    open: &quorate_core::OpenProposal,
+) -> Vec<pb::Voter> {
+    let mut vetoes: Vec<_> = machine.state().pending_vetoes(open.id()).collect();
+    // The veto with a reason comes first.
+    vetoes.dedup_by_key(|(signer, _)| *signer);
+    let signers = vetoes.iter().map(|(signer, _)| *signer);
+    let have = quorate_attest::history::count_vetoes(charter, open.proposal(), signers);
+    let need = charter.objectors_needed();
+    let describe = |(signer, veto): (&KeyName, &quorate_attest::vote::Veto)| {
+        let reason = veto.reason.to_text();
+        voter(charter, signer, &format!("a veto by {have} of {need} parties: {reason}"))
+    };
+    vetoes.into_iter().map(describe).collect()
+}
+
 /// Converts a tally without names.
 pub(crate) fn basic_tally(tally: &Tally) -> pb::Tally {
     pb::Tally {
@@ -204,7 +223,9 @@ pub(crate) fn open_proposal(
     let charter = ledger.charter();
     if let Some(standing) = machine.standing(now, &open.id()) {
         let equivocators = ledger.history().equivocators(&open.id());
-        shown.tally = Some(tally(charter, &standing, &equivocators));
+        let mut counted = tally(charter, &standing, &equivocators);
+        counted.excluded.extend(pending_vetoes(machine, charter, open));
+        shown.tally = Some(counted);
         if open.approved().is_some() {
             shown.waiting_for = refusals(&standing.waiting_for, now);
             fit_commands(machine, &open.id(), &standing.waiting_for, &mut shown.waiting_for);

@@ -252,7 +252,7 @@ impl View {
         let overridden = history
             .overrides_for(&order.proposal, now)
             .any(|found| found.rule.as_str() == PAUSE_RULE);
-        match history.paused(&decision.cluster, now) {
+        match history.pauses_of(&decision.proposal, now).first() {
             // A pause never stops a continuation.
             Some(pause) if decision.continues.is_none() && !overridden => {
                 DecisionStatus::Paused { until: pause.until }

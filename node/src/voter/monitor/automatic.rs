@@ -10,6 +10,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::{Digest, IncidentId, KeyName, MemberId, Nonce, Word};
 use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::mutant;
 use quorate_attest::number::{DecisionNumber, Incarnation};
 use quorate_attest::proposal::{Param, Proposal, Target};
 use quorate_attest::remediation::Kind;
@@ -21,6 +22,7 @@ use crate::action::plan::{ROLLBACK_PARAM, plan};
 use crate::config::Automation;
 use crate::gate::disk::is_restart_futile;
 use crate::host::confirmations::Check;
+use crate::log::quorum::{OpenProposal, Stage};
 use crate::log::trust::View;
 use crate::playbook::{Due, Lookup, Playbook, Step};
 use crate::probe::Reading;
@@ -137,7 +139,8 @@ impl Monitor {
             || history.charter().is_watched(&self.cluster)
             || view.alarm().is_some()
             || !view.differences().is_empty()
-            || history.paused(&self.cluster, now).is_some();
+            // Whether the pauses of parties bind depends on the target, so the proposal waits instead.
+            || history.paused(&self.cluster, now).is_some() && !history.charter().has_parties();
         (!silent).then_some(history)
     }
 
@@ -262,6 +265,20 @@ impl Monitor {
         format!("{:.20}-{whose}-{next}", playbook.id.as_str()).parse().ok()
     }
 
+    /// Lists the open proposals that may keep this agent from opening its own. Another party's does only
+    /// once it is approved, because that party could keep one open that never passes (*consent*).
+    pub(super) fn precedents<'a>(
+        &'a self,
+        state: &'a MonitorState,
+        charter: &'a Charter,
+    ) -> impl Iterator<Item = &'a OpenProposal> {
+        state.open.iter().filter(move |open| {
+            open.stage == Stage::Approved
+                || charter.is_same_party(&open.proposal.proposer, &self.name)
+                || mutant::is("first-proposal-speaks-for-all")
+        })
+    }
+
     /// Whether the same is proposed already, or the target is acted on, or dead.
     pub(super) fn is_under_way(
         &self,
@@ -275,7 +292,7 @@ impl Monitor {
             Target::Member(member) => Some(member),
             Target::Key(_) | Target::Decision(_) | Target::Other => None,
         };
-        state.open.iter().any(|open| is_it(&open.proposal))
+        self.precedents(state, history.charter()).any(|open| is_it(&open.proposal))
             || slot.is_some_and(|slot| slot.target == *target)
             || member.is_some_and(|it| history.tombstoned(&self.cluster).contains(&it))
     }

@@ -77,7 +77,7 @@ impl Monitor {
     /// Returns whether a view change runs, or one is open for this candidate and this stall.
     fn is_proposed(&self, state: &MonitorState, history: &History, found: &TrackedFinding) -> bool {
         let slot = history.cluster(&self.cluster).and_then(|cluster| cluster.slot());
-        let mut open = state.open.iter().map(|open| &open.proposal);
+        let mut open = self.precedents(state, history.charter()).map(|open| &open.proposal);
         slot.is_some_and(|slot| slot.kind == KIND)
             || open.any(|proposal| {
                 proposal.kind == KIND

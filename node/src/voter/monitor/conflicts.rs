@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_attest::charter::Charter;
 use quorate_attest::history::{ClusterHistory, History};
 use quorate_attest::id::{ClusterId, Digest, MemberId, ProposalId, Word};
 use quorate_attest::remediation::Kind;
@@ -81,7 +82,7 @@ impl Monitor {
             let pieces: Vec<&[u8]> =
                 conflicts.iter().filter_map(|it| it.evidence.as_deref()).collect();
             let wait = Duration::from_millis(self.stagger_without(charter, Some(member)).get());
-            let is_held_back = self.is_held_back(state, &target, &pieces);
+            let is_held_back = self.is_held_back((state, charter), &target, &pieces);
             let turn = state.accusations.turns.entry(member.clone()).or_insert(now + wait);
             if is_held_back {
                 *turn = (*turn).max(now + LOG_LAG + wait);
@@ -126,10 +127,17 @@ impl Monitor {
     }
 
     /// Returns whether an open proposal may ban `target` already, or this agent has too many open.
-    fn is_held_back(&self, state: &MonitorState, target: &Word, pieces: &[&[u8]]) -> bool {
-        let bans = || state.open.iter().filter(|open| open.proposal.kind == Kind::BanPeer);
-        let own = bans().filter(|open| open.proposal.proposer == self.name).count();
-        let mut against = bans().filter(|open| open.proposal.target == *target);
+    fn is_held_back(
+        &self,
+        (state, charter): (&MonitorState, &Charter),
+        target: &Word,
+        pieces: &[&[u8]],
+    ) -> bool {
+        let bans = state.open.iter().filter(|open| open.proposal.kind == Kind::BanPeer);
+        let own = bans.filter(|open| open.proposal.proposer == self.name).count();
+        let mut against = self
+            .precedents(state, charter)
+            .filter(|open| open.proposal.kind == Kind::BanPeer && open.proposal.target == *target);
         // Only one on other evidence, which this agent refuses, must not keep the true one out.
         own >= OPEN_MAX
             || against.any(|open| {

@@ -73,7 +73,7 @@ impl Monitor {
         let is_new = !history.has_run(&self.cluster) && !self.has_run(history);
         let needs_start =
             self.adapters.needs(StartKind::Cold) || is_new && self.adapters.needs(StartKind::First);
-        state.open.iter().any(|open| is_open(&open.proposal))
+        self.precedents(state, history.charter()).any(|open| is_open(&open.proposal))
             || needs_start && state.liveness.readings(now).all(|(_, seen)| seen != Reading::Up)
     }
 

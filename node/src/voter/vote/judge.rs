@@ -8,9 +8,11 @@ use quorate_attest::history::{History, judge_proposal};
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::ladder::Rung;
 use quorate_attest::log_time::{LogTime, Span};
+use quorate_attest::mutant;
 use quorate_attest::proposal::{CRASHED_PARAM, Param, Proposal, Target};
 use quorate_attest::quorum::{Electorate, Silenced};
 use quorate_attest::remediation::{Class, Kind};
+use quorate_proto::evidence::DEFAULT_BAN_TTL;
 use thiserror::Error;
 
 use crate::action::plan::{self, PlanDiffers};
@@ -22,6 +24,9 @@ use crate::probe::detect::{
     Agreement, Liveness, MemberView, Surroundings, Suspicion, surroundings,
 };
 use crate::voter::executors::can_perform;
+
+/// The least time that a ban among parties must leave its executors to start.
+const BAN_STARTS_WITHIN: Span = Span::from_secs(30);
 
 /// The reason why this observer does not approve, now or at all.
 #[derive(Debug, Clone, PartialEq, Eq, Error)]
@@ -125,6 +130,7 @@ impl VoteContext<'_> {
         plan::check(&here, proposal.plan, proposal.rollback())?;
         self.ladder(proposal)?;
         self.isolation(proposal, &action)?;
+        self.ban_terms(proposal)?;
         match (proposal.kind, proposal.target()) {
             (Kind::Restart, Target::Member(member)) => self.restart(proposal, &member),
             (Kind::BanPeer, _) if !can_perform(charter, proposal) => {
@@ -163,14 +169,45 @@ impl VoteContext<'_> {
             return Err(Abstains::NoProbe { kind: proposal.kind });
         }
         let view = self.liveness.view(&member, self.now);
-        let by_operator = self.history.charter().operator(&proposal.proposer).is_some();
-        if by_operator || matches!(view, MemberView::Suspected(_)) {
+        if self.is_operators_wish(proposal) || matches!(view, MemberView::Suspected(_)) {
             return Ok(());
         }
         Err(Abstains::NotSuspected {
             target: proposal.target.to_string(),
             view: format!("{view:?}"),
         })
+    }
+
+    /// Returns whether an operator opened the proposal whose word is enough to disturb the target. With
+    /// parties, that is only an operator of the target's party (*consent*).
+    fn is_operators_wish(&self, proposal: &Proposal) -> bool {
+        let (charter, proposer) = (self.history.charter(), &proposal.proposer);
+        charter.has_full_rights(proposer)
+            && (charter.party_of(proposer) == charter.party_of_target(proposal)
+                || mutant::is("observers-obey-any-party"))
+    }
+
+    /// With parties, leaves a ban to the operators if its terms would waste the evidence (*consent*).
+    fn ban_terms(&self, proposal: &Proposal) -> Result<(), Abstains> {
+        let charter = self.history.charter();
+        if proposal.kind != Kind::BanPeer
+            || !charter.has_parties()
+            || mutant::is("observers-accept-any-ban-terms")
+        {
+            return Ok(());
+        }
+        // The offender's party cannot open the ban, so only an accomplice could make it too short.
+        let ttl = if charter.party_faults() > 1 { DEFAULT_BAN_TTL } else { Span::ZERO };
+        let why = if !proposal.executor.contains(self.name) {
+            "this agent is not among its executors".to_owned()
+        } else if proposal.ttl().is_none_or(|asked| asked < ttl) {
+            format!("only operators approve a ban of less than {}", ttl.words())
+        } else if proposal.expires.since(self.now) < BAN_STARTS_WITHIN {
+            "it expires too soon to be enforced".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(Abstains::NotInForce { why })
     }
 
     fn check_voice(&self, proposal: &Proposal) -> Result<(), Abstains> {
@@ -335,8 +372,12 @@ impl VoteContext<'_> {
             let why = "no probe shows whether data should be adopted; operators decide";
             return Err(Abstains::NotInForce { why: why.into() });
         }
-        let is_wanted =
-            charter.operator(&proposal.proposer).is_some() || self.is_signalled(proposal);
+        let is_wanted = self.is_operators_wish(proposal) || self.is_signalled(proposal);
+        if charter.has_parties() && !is_wanted {
+            let why = "observers approve a planned restart only for the member's own operator or on \
+                       a measured signal";
+            return Err(Abstains::NotInForce { why: why.into() });
+        }
         if !charter.is_v2() || !is_wanted {
             let why = "observers approve a planned restart only for an operator or on a measured \
                        signal, under rules version 2";

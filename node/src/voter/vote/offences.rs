@@ -2,6 +2,9 @@
 //!
 //! An entry is durable before the vote is signed. Any two sets of observers that can approve a ban
 //! have an honest observer in common, which refuses the second ban.
+//!
+//! With parties, an observer approves every open proposal for an offence, because a dishonest party could
+//! otherwise split the votes. The first decision ends the others.
 
 use std::path::{Path, PathBuf};
 
@@ -74,13 +77,23 @@ impl Offences {
         now: LogTime,
     ) -> Result<(), String> {
         let (digest, own) = (digest_of(offence), own.map(|id| id.to_string()));
-        let mut others = self.entries.iter().filter(|entry| Some(&entry.proposal) != own.as_ref());
-        let Some(earlier) = others.find(|entry| entry.offence == digest) else { return Ok(()) };
+        let others = self.entries.iter().filter(|entry| Some(&entry.proposal) != own.as_ref());
+        let mut same = others.filter(|entry| entry.offence == digest);
+        same.try_for_each(|earlier| Self::check_against(earlier, offence, history, now))
+    }
+
+    fn check_against(
+        earlier: &Entry,
+        offence: Named<'_>,
+        history: &History,
+        now: LogTime,
+    ) -> Result<(), String> {
         let id = earlier.proposal.parse::<ProposalId>().ok();
         let short = earlier.proposal.trim_start_matches("sha256:");
         let was_decided = match id.and_then(|id| history.ended(&id)).map(|ended| ended.end) {
             Some(End::Void(_)) => false,
             Some(End::Decided(_)) => true,
+            None if now.get() < earlier.expires_ms && history.charter().has_parties() => false,
             None if now.get() < earlier.expires_ms => {
                 return Err(format!("it has approved proposal {short:.12} for the same offence"));
             }
@@ -110,7 +123,15 @@ impl Offences {
         if self.entries.iter().any(|it| it.offence == new.offence && it.proposal == new.proposal) {
             return Ok(());
         }
-        self.entries.retain(|entry| entry.offence != new.offence);
+        // An earlier proposal that may still be decided must still spend the offence then.
+        let is_open = |entry: &Entry| {
+            history.charter().has_parties()
+                && history.time().get() < entry.expires_ms
+                && entry.proposal.parse().is_ok_and(|id| {
+                    history.ended(&id).is_none_or(|ended| !matches!(ended.end, End::Void(_)))
+                })
+        };
+        self.entries.retain(|entry| entry.offence != new.offence || is_open(entry));
         self.entries.push(new);
         let offences = self.entries.split_off(self.entries.len().saturating_sub(ENTRIES_MAX));
         let bytes = serde_json::to_vec(&Document { version: VERSION, offences });

@@ -26,7 +26,7 @@ fn words<const N: usize>(value: &str) -> Option<[&str; N]> {
 /// `operator <domain|-> <vkey>`: a person's key.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct OperatorLine {
-    /// Used only for `doctor`'s warnings: each operator always has a separate vote.
+    /// Its party, if the charter has parties. Otherwise it is used only for `doctor`'s warnings.
     pub domain: Option<Domain>,
     /// The key, of type 0x01.
     pub key: VerifierKey,

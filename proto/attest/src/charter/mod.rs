@@ -13,11 +13,13 @@ mod hosts;
 mod limits;
 mod line;
 mod parties;
+mod party_checks;
 mod reach;
 mod reset_time;
 mod roster;
 mod roster_known;
 mod settlement;
+mod signers;
 mod timing;
 mod validate;
 mod version;
@@ -338,6 +340,7 @@ impl Statement for Charter {
             rule: reader.values_with("rule", Repeat::up_to(usize::MAX), RuleLine::read)?,
             playbook: reader.values_with("playbook", Repeat::up_to(64), PlaybookLine::read)?,
         };
+        charter.check_parties()?;
         charter.validate()?;
         Ok(charter)
     }

@@ -14,12 +14,12 @@ use super::{Charter, OperatorLine};
 use crate::id::{ClusterId, Digest, Domain, IdError, KeyName, MemberId};
 use crate::operator_statement::Scope;
 
-const PARTIES_RULE: &str = "parties";
-const ON: &str = "on";
+pub(super) const PARTIES_RULE: &str = "parties";
+pub(super) const ON: &str = "on";
 const COORDINATOR_PREFIX: &str = "party-";
-const AUTHORITY_PREFIX: &str = "authority-";
-const RIGHTS_PREFIX: &str = "rights-";
-const VOTE_ONLY: &str = "vote";
+pub(super) const AUTHORITY_PREFIX: &str = "authority-";
+pub(super) const RIGHTS_PREFIX: &str = "rights-";
+pub(super) const VOTE_ONLY: &str = "vote";
 
 /// The name of a party.
 #[doc(hidden)]
@@ -137,7 +137,7 @@ impl Charter {
     }
 }
 
-fn rights_rule(operator: &OperatorLine) -> String {
+pub(super) fn rights_rule(operator: &OperatorLine) -> String {
     let name = operator.key.name().as_str();
     format!("{RIGHTS_PREFIX}{}", name.rsplit('/').next().unwrap_or(name))
 }

@@ -101,7 +101,7 @@ impl Charter {
     /// Lists the classes that the loss of one member or operator would block.
     pub fn warnings(&self) -> BTreeSet<CharterWarning> {
         let mut warnings = BTreeSet::new();
-        let operators = || self.operator.iter().map(|line| line.key.name().clone());
+        let operators = || self.full_operators().cloned();
         let needs_every_operator = |electorate: &Electorate| {
             electorate.operators.first().is_some_and(|one| !without(electorate, one))
         };

@@ -12,6 +12,7 @@
 
 use std::collections::BTreeMap;
 
+use super::parties::RIGHTS_PREFIX;
 use super::{AgentLine, Charter, ClusterLine, MemberLine, OperatorLine, RuleLine, Version};
 use crate::id::ClusterId;
 use crate::key::VerifierKey;
@@ -24,8 +25,8 @@ const PART: &str = "settle-";
 /// The longest value of a `rule` line.
 const PART_BYTES: usize = 200;
 /// The `rule` lines that belong to a member or a key.
-const ROSTER_RULES: [&str; 5] =
-    ["member-", "probe-", "rotated-", "retired-", super::HOST_RULE_PREFIX];
+const ROSTER_RULES: [&str; 6] =
+    ["member-", "probe-", "rotated-", "retired-", super::HOST_RULE_PREFIX, RIGHTS_PREFIX];
 const ESCAPES: [(&str, &str); 3] = [("%", "%25"), (",", "%2c"), (";", "%3b")];
 
 /// The registers that operators set after a restore.
@@ -100,6 +101,9 @@ impl Charter {
             charter.set_register(subject, entry.value.as_deref());
         }
         charter.drop_lines_of_unlisted_clusters();
+        if charter.is_v4() {
+            charter.drop_unused_party_rules();
+        }
         let parts = settlement.parts();
         let header = (!parts.is_empty()).then(|| format!("* {HEADER} {}", self.epoch));
         let parts = parts.iter().zip(1_u32..).map(|(part, at)| format!("* {PART}{at:04} {part}"));

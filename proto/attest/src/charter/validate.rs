@@ -30,7 +30,9 @@ impl Charter {
         let (coordinators, faults) = (self.coordinators(), self.faults);
         // A recovered log starts with its survivors, and grows back by amendments.
         let is_regrowing = matches!(coordinators, 1 | 2) && self.origin.incarnation.get() > 1;
-        if !matches!(coordinators, 3 | 4 | 5 | 7) && !is_regrowing {
+        // Six remain when one of seven parties leaves.
+        let is_remainder = coordinators == 6 && self.has_parties();
+        if !matches!(coordinators, 3 | 4 | 5 | 7) && !is_regrowing && !is_remainder {
             return Err(CharterError::Coordinators { coordinators });
         }
         let max = (coordinators - 1) / 3;

@@ -4,12 +4,12 @@
 
 use std::collections::BTreeSet;
 
-use super::LeafRefused;
+use super::{LeafRefused, can_be_vetoed};
 use crate::charter::Charter;
 use crate::declaration::{Declaration, How, Readmission};
 use crate::id::{CharterId, KeyName, MemberId, Origin, ProposalId};
 use crate::ladder::Rung;
-use crate::leaf::{Decision, VoidCause};
+use crate::leaf::Decision;
 use crate::number::Epoch;
 use crate::proposal::{Proposal, TTL_PARAM, Target};
 use crate::quorum::{Electorate, Silenced, Tally};
@@ -32,33 +32,6 @@ pub(crate) fn check_in_force(
         return Err(LeafRefused::OtherEpoch { expected: charter.epoch, found: epoch });
     }
     Ok(())
-}
-
-/// Returns whether a key cannot veto a proposal, because the proposal revokes it or targets its
-/// member. The veto window does not wait for such a key.
-pub fn excludes(charter: &Charter, proposal: &Proposal, key: &KeyName) -> bool {
-    match proposal.target() {
-        Target::Key(revoked) => revoked == *key,
-        Target::Member(member) => charter
-            .agent(key)
-            .is_some_and(|agent| agent.cluster == proposal.cluster && agent.member == member),
-        Target::Decision(_) | Target::Other => false,
-    }
-}
-
-/// Returns the effect of a veto by `key`, or `None` if it does not count.
-///
-/// The proposer can always withdraw. An operator can veto, unless the proposal revokes that key or
-/// is an abandon. An abandon is the way out of a stuck slot, and can only be voted down.
-#[must_use]
-pub fn effect_of_veto(charter: &Charter, proposal: &Proposal, key: &KeyName) -> Option<VoidCause> {
-    if *key == proposal.proposer {
-        return Some(VoidCause::Withdrawn);
-    }
-    let counts = charter.operator(key).is_some()
-        && proposal.kind != Kind::Abandon
-        && !excludes(charter, proposal, key);
-    counts.then_some(VoidCause::Vetoed)
 }
 
 /// Validates a proposal without the log, as the state machine does before opening it.
@@ -209,8 +182,13 @@ pub(super) fn validate_authority_known(
     validate_times(charter, decision, &electorate, &approvers)?;
     let attests = Declaration::of(charter, proposal)?.is_some_and(|told| told.needs_attestation());
     let attests = attests || charter.attests_hosts(proposal);
-    if attests && tally.operators_have < 2 {
-        return Err(LeafRefused::AttestationUnsupported { found: tally.operators_have });
+    let (need, found) = (charter.operators_needed(2), tally.operators_have);
+    if attests && found < need {
+        return Err(if charter.has_parties() {
+            LeafRefused::TooFewOperators { need, found }
+        } else {
+            LeafRefused::AttestationUnsupported { found }
+        });
     }
     Ok(tally)
 }
@@ -248,12 +226,7 @@ fn validate_times(
         return Err(LeafRefused::TimesOutOfOrder { approved, time, not_before, expires });
     }
     let ends = approved.saturating_add(electorate.policy.veto);
-    // The window ends early once everybody who could veto has approved instead.
-    let everybody = electorate
-        .operators
-        .iter()
-        .all(|name| approvers.contains(name) || excludes(charter, proposal, name));
-    if time < ends && !everybody {
+    if time < ends && can_be_vetoed(charter, proposal, |name| approvers.contains(name)) {
         return Err(LeafRefused::VetoWindowOpen { ends, time });
     }
     if decision.continues.is_none() {

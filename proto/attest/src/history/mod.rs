@@ -37,6 +37,7 @@ mod stored;
 mod supersede;
 mod texts;
 mod v3;
+mod veto;
 mod void;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -45,7 +46,7 @@ use borsh::{BorshDeserialize, BorshSerialize};
 
 pub use aftermath::LeftAlone;
 pub use amend::verify_amendment;
-pub use authority::{effect_of_veto, excludes, judge_authority, judge_proposal};
+pub use authority::{judge_authority, judge_proposal};
 pub use cluster::ClusterStatus as Standing;
 pub use cluster::{ClusterHistory, ClusterStatus, Orders, Readmitted, Slot, Survivor};
 pub use former::FormerHost;
@@ -59,6 +60,9 @@ pub use refused::LeafRefused;
 pub use refusers::{RefusalTally, Refusers};
 pub use response::{Opener, Response, Timer};
 pub use start::ClusterStart;
+#[doc(hidden)]
+pub use veto::{can_be_vetoed, count_vetoes, effect_of_vetoes};
+pub use veto::{effect_of_veto, excludes};
 
 use incident::Incidents;
 use outdated::StaleGateWindows;
@@ -379,6 +383,7 @@ impl History {
                 self.reset_time(&charter);
                 self.amend_hosts(&charter);
                 self.settle(&charter);
+                self.pauses.amend(&charter);
                 self.charter_id = charter.id();
                 self.outdated = std::mem::take(&mut self.outdated).take(&charter);
                 self.previous = Some(std::mem::replace(&mut self.charter, charter.into()));
@@ -406,7 +411,9 @@ impl History {
             Change::Override { digest, statement } => {
                 self.overrides.insert(digest, statement.expires, statement);
             }
-            Change::Pause { statement, signers, .. } => self.pauses.take(&statement, &signers),
+            Change::Pause { statement, signers, .. } => {
+                self.pauses.take(&self.charter, &statement, &signers);
+            }
             Change::Act { .. } => {}
         }
     }

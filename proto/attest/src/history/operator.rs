@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use super::authority::check_in_force;
 use super::{Change, History, LeafRefused};
+use crate::charter::Charter;
 use crate::id::{ClusterId, Digest, KeyName};
+use crate::key::VerifierKey;
 use crate::leaf::Leaf;
 use crate::log_time::LogTime;
 use crate::note::SignatureLine;
@@ -13,6 +15,25 @@ use crate::operator_statement::{
 };
 use crate::signed::{Signatures, Signed};
 use crate::text::Statement;
+
+impl Act {
+    /// Returns how many operators, or parties, this act needs if `signers` are among them.
+    ///
+    /// With parties, an act lifts a limit that protects all of them, so it needs an honest one. An
+    /// enrolment locks the agent's present journal out, so it needs the agent's own party or a quorum.
+    #[doc(hidden)]
+    pub fn operators_needed<'a>(
+        &self,
+        charter: &Charter,
+        signers: impl IntoIterator<Item = &'a KeyName>,
+    ) -> u32 {
+        let Some(Subject::Journal { agent, .. }) = self.subject() else {
+            return charter.objectors_needed();
+        };
+        let is_own = signers.into_iter().any(|name| charter.speaks_for(name, &agent));
+        if is_own { 1 } else { charter.operators_needed(1) }
+    }
+}
 
 impl History {
     /// R13, except that the override must precede the first counted vote, which cosigners check.
@@ -29,6 +50,7 @@ impl History {
         if self.ended.contains(&statement.scope) {
             return Err(LeafRefused::AlreadyEnded { proposal: statement.scope });
         }
+        let need = self.charter.operators_needed(need);
         let digest = self.check_statement(signed, statement.expires, need, signatures)?;
         Ok(Change::Override { digest, statement: statement.clone() })
     }
@@ -48,7 +70,8 @@ impl History {
         let Override { origin, epoch, cluster, expires, .. } = &signed.statement;
         check_in_force(&self.charter, origin, self.charter.epoch.max(*epoch))?;
         self.check_cluster(cluster)?;
-        let digest = self.check_statement(signed, *expires, PERMIT_OPERATORS, signatures)?;
+        let need = self.charter.operators_needed(PERMIT_OPERATORS);
+        let digest = self.check_statement(signed, *expires, need, signatures)?;
         Ok(Change::Act { digest })
     }
 
@@ -78,7 +101,8 @@ impl History {
         if found != act.evidence_files() {
             return Err(LeafRefused::EvidenceFiles { act, found });
         }
-        let digest = self.check_statement(signed, statement.expires, 1, signatures)?;
+        let need = statement.operators_needed(&self.charter, self.operators_of(&signed.lines));
+        let digest = self.check_statement(signed, statement.expires, need, signatures)?;
         Ok(Change::Act { digest })
     }
 
@@ -105,9 +129,9 @@ impl History {
             return Err(LeafRefused::StatementKnown);
         }
         let signers = signed
-            .verify_strict(signatures, |line| self.charter.operator_of_line(line))
+            .verify_strict(signatures, |line| self.charter.full_operator_of_line(line))
             .map_err(|source| LeafRefused::Lines { what: "operators' statement", source })?;
-        let found = u32::try_from(signers.len()).unwrap_or(u32::MAX);
+        let found = self.charter.count_operators(signers.into_iter().map(VerifierKey::name));
         if found < need {
             return Err(LeafRefused::TooFewOperators { need, found });
         }

@@ -3,18 +3,25 @@
 //! A `running` statement by one operator lifts only that operator's pause. Signed by two or more,
 //! it lifts every pause of its scope. No operator can therefore lift another's pause by accident,
 //! and an absent operator cannot block automation forever.
+//!
+//! With parties, an operator lifts the pauses of its own party, and a quorum of parties lifts all. A
+//! pause binds other parties only while f + 1 parties hold one (*consent*).
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use crate::id::KeyName;
+use super::{History, excludes};
+use crate::charter::Charter;
+use crate::id::{ClusterId, KeyName};
 use crate::log_time::LogTime;
+use crate::mutant;
 use crate::operator_statement::{Automation, Pause, Scope};
+use crate::proposal::Proposal;
 use crate::shared::Shared;
 
 /// The number of operators needed to lift the pauses of others.
-const LIFT_OTHERS: usize = 2;
+const LIFT_OTHERS: u32 = 2;
 
 /// The pauses not yet lifted: for each operator and scope, the newest.
 #[derive(Debug, Clone, Default, PartialEq, Eq, BorshSerialize, BorshDeserialize)]
@@ -24,7 +31,12 @@ pub(crate) struct Pauses {
 
 impl Pauses {
     /// Applies a statement that `signers` signed.
-    pub(crate) fn take(&mut self, statement: &Pause, signers: &BTreeSet<KeyName>) {
+    pub(crate) fn take(
+        &mut self,
+        charter: &Charter,
+        statement: &Pause,
+        signers: &BTreeSet<KeyName>,
+    ) {
         let scope = &statement.cluster;
         match statement.automation {
             Automation::Paused => {
@@ -34,10 +46,32 @@ impl Pauses {
             }
             // A pause of all goes on where one cluster's is lifted.
             Automation::Running => {
-                let all = signers.len() >= LIFT_OTHERS;
-                self.held.keep(|(of, name), _| of != scope || !(all || signers.contains(name)));
+                let all = charter.has_enough_operators(signers, LIFT_OTHERS);
+                let parties = charter.parties_of(signers);
+                let is_own = |name: &KeyName| {
+                    signers.contains(name)
+                        || charter.party_of(name).is_some_and(|party| parties.contains(&party))
+                };
+                self.held.keep(|(of, name), _| of != scope || !(all || is_own(name)));
             }
         }
+    }
+
+    /// Ends the pauses of the keys that may not pause under the charter `next` (rules version 4).
+    pub(crate) fn amend(&mut self, next: &Charter) {
+        if next.is_v4() && !mutant::is("pause-outlasts-its-operator") {
+            self.held.keep(|(_, name), _| next.has_full_rights(name));
+        }
+    }
+
+    /// Lists the pauses that cover `cluster` at `at`, with their holders.
+    fn covering(&self, cluster: &ClusterId, at: LogTime) -> Vec<(&KeyName, &Pause)> {
+        let covers = |scope: &Scope| match scope {
+            Scope::All => true,
+            Scope::Cluster(paused) => paused == cluster,
+        };
+        let held = self.held.iter().filter(|((of, _), it)| covers(of) && is_in_force(it, at));
+        held.map(|((_, name), pause)| (name, pause)).collect()
     }
 
     /// Returns the pauses in force at `at`, each once.
@@ -71,6 +105,49 @@ impl Pauses {
     /// Drops expired pauses.
     pub(crate) fn forget(&mut self, now: LogTime) {
         self.held.keep(|_, pause| is_in_force(pause, now));
+    }
+}
+
+impl History {
+    /// Returns the pause that stops a cluster at `at`: its own, or the one for all. With parties, there is
+    /// one only while f + 1 parties hold a pause.
+    pub fn paused(&self, cluster: &ClusterId, at: LogTime) -> Option<&Pause> {
+        let held = self.pauses.covering(cluster, at);
+        let (_, first) = *held.first()?;
+        self.are_enough_to_pause(&held).then_some(first)
+    }
+
+    /// Lists the pauses that stop `proposal` at `at`, each once.
+    ///
+    /// With parties, those of the target's party count only if that party would also execute the action.
+    #[doc(hidden)]
+    pub fn pauses_of(&self, proposal: &Proposal, at: LogTime) -> Vec<&Pause> {
+        let charter = self.charter();
+        let (own, mut binding): (Vec<_>, Vec<_>) = self
+            .pauses
+            .covering(&proposal.cluster, at)
+            .into_iter()
+            .partition(|(name, _)| charter.has_parties() && excludes(charter, proposal, name));
+        if !binding.is_empty() && !self.are_enough_to_pause(&binding) {
+            binding.clear();
+        }
+        if !own.is_empty() && charter.owner_of_action(proposal).is_some() {
+            binding.extend(own);
+        }
+        let mut pauses = Vec::new();
+        for (_, pause) in binding {
+            if !pauses.contains(&pause) {
+                pauses.push(pause);
+            }
+        }
+        pauses
+    }
+
+    fn are_enough_to_pause(&self, held: &[(&KeyName, &Pause)]) -> bool {
+        let charter = self.charter();
+        !charter.has_parties()
+            || charter.count_operators(held.iter().map(|(name, _)| *name))
+                >= charter.objectors_needed()
     }
 }
 

@@ -218,14 +218,6 @@ impl History {
         self.pauses.holders_of(pause)
     }
 
-    /// Returns the pause that stops a cluster at `at`: its own, or the one for all.
-    pub fn paused(&self, cluster: &ClusterId, at: LogTime) -> Option<&Pause> {
-        self.pauses(at).find(|pause| match &pause.cluster {
-            Scope::All => true,
-            Scope::Cluster(paused) => paused == cluster,
-        })
-    }
-
     /// Returns the keys whose votes on a proposal do not count, because they equivocated.
     pub fn equivocators(&self, proposal: &ProposalId) -> BTreeSet<KeyName> {
         self.equivocators.get(proposal).cloned().unwrap_or_default()

@@ -3,7 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::authority::{check_in_force, effect_of_veto, validate_votes};
+use super::authority::{check_in_force, validate_votes};
+use super::veto::{effect_of_vetoes, is_vetoed};
 use super::{Change, End, History, LeafRefused, Orders};
 use crate::charter::Charter;
 use crate::id::{ClusterId, KeyName, ProposalId};
@@ -187,10 +188,11 @@ impl History {
                         .is_lost()
                 })
             }
-            cause @ (VoidCause::Vetoed | VoidCause::Withdrawn) => said
-                .vetoers
-                .iter()
-                .any(|name| effect_of_veto(charter, proposal, name) == Some(cause)),
+            VoidCause::Vetoed => is_vetoed(charter, proposal, &said.vetoers),
+            VoidCause::Withdrawn => {
+                effect_of_vetoes(charter, proposal, &said.vetoers, &said.approvers)
+                    == Some(VoidCause::Withdrawn)
+            }
             VoidCause::Expired => void.time >= proposal.expires,
             // The leaf cannot prove these two causes.
             VoidCause::Superseded | VoidCause::Epoch => true,

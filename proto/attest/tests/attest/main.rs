@@ -24,6 +24,7 @@ mod mutations;
 mod operator;
 mod oracles;
 mod params;
+mod parties;
 mod preflight;
 mod properties;
 mod readings;

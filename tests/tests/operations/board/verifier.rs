@@ -4,7 +4,7 @@ use std::path::Path;
 
 use base64ct::{Base64, Encoding as _};
 use quorate_attest::certificate::{Trusted, verify_certificate};
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::{Charter, OperatorLine, Version};
 use quorate_attest::id::{Digest, ProposalId};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::log_time::LogTime;
@@ -99,7 +99,34 @@ fn the_saved_verifier_agrees_with_the_program() {
         pin(&mut browser, &path("charter.leaf"));
         compare(&mut browser, &charter, &certificates(&charter, &note, domain == "-"));
     }
+    for charter in charters_with_rights() {
+        let note = note_signer("operator", "ana").signed(charter.clone()).to_bytes();
+        std::fs::write(path("charter.leaf"), &note).expect("a file");
+        pin(&mut browser, &path("charter.leaf"));
+        compare(&mut browser, &charter, &certificates(&charter, &note, false));
+    }
     assert_eq!(browser.take_errors(), [""; 0]);
+}
+
+/// Returns a charter in which chen may only vote, and one with four parties.
+fn charters_with_rights() -> [Charter; 2] {
+    let text =
+        World::new().charter.statement.text() + &format!("playbook s1 {}\n", Digest::of(b""));
+    let mut limited = Charter::parse(&text).expect("a charter");
+    limited.set_version(Version::V4);
+    let mut parties = limited.clone();
+    let chen = limited.operator.last().cloned().expect("an operator");
+    limited.set_only_votes(&chen).expect("a short name");
+    let dara = note_signer("operator", "dara").vkey().clone();
+    parties.operator.push(OperatorLine { domain: None, key: dara });
+    parties.set_parties();
+    for (at, name) in ["a", "b", "c", "d"].into_iter().enumerate() {
+        let party = name.parse().expect("a party");
+        parties.set_party_of_coordinator(at as u64 + 1, &party);
+        parties.operator[at].domain = Some(party.clone());
+        parties.member[at].domain = Some(party);
+    }
+    [limited, parties].map(|it| Charter::parse(&it.text()).expect("a charter"))
 }
 
 /// Returns the vectors on which the script's primitives give the wrong answer, and the number of all.

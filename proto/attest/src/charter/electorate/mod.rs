@@ -1,5 +1,7 @@
 //! A charter's electorates and their tallies, which its validation needs too.
 
+mod parties;
+
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -35,9 +37,10 @@ pub struct Electorate {
     /// That class's policy.
     pub policy: ClassPolicy,
     /// The observers' voices, each with its observers. Under version 2 this includes the voices of
-    /// targeted members, which may approve but are not counted in `voices`.
+    /// targeted members, which may approve but are not counted in `voices`. With parties,
+    /// each voice is a party with all its keys. Otherwise a key that may only vote is a voice here.
     pub observers: BTreeMap<Voice, BTreeSet<KeyName>>,
-    /// The operators, each a voice of its own.
+    /// The operators with full rights. Without parties, each is a voice of its own.
     pub operators: BTreeSet<KeyName>,
     /// n: the number of voices that the fraction applies to.
     pub voices: u32,
@@ -70,7 +73,13 @@ impl Electorate {
         let mut observers: BTreeMap<Voice, BTreeSet<KeyName>> = BTreeMap::new();
         let mut targeted = observers.clone();
         let lines = charter.observers(cluster).filter(|_| kind.has_probe());
-        for line in lines.filter(|line| !out.contains(&line.member)) {
+        let lines = lines.filter(|line| !out.contains(&line.member));
+        if charter.has_parties() {
+            let operators = charter.operator.iter().map(|line| line.key.name());
+            let voters = operators.chain(lines.map(|line| line.key.name()));
+            return Some(Self::of_parties(charter, (class, policy), voters));
+        }
+        for line in lines {
             let name = line.key.name().clone();
             let domain = charter.member(cluster, &line.member).and_then(|line| line.domain.clone());
             let voice = domain.map_or_else(|| Voice::Observer(name.clone()), Voice::Domain);
@@ -80,7 +89,20 @@ impl Electorate {
             voices.entry(voice).or_default().insert(name);
         }
         let electorate = Self::new(class, policy, observers, operators(charter));
-        Some(if charter.is_v2() { electorate.with_v2_rules(targeted) } else { electorate })
+        let electorate =
+            if charter.is_v2() { electorate.with_v2_rules(targeted) } else { electorate };
+        Some(electorate.with_rights(charter))
+    }
+
+    /// Lets a key that may only vote keep an operator's voice, without counting as an operator.
+    fn with_rights(mut self, charter: &Charter) -> Self {
+        let limited: Vec<KeyName> =
+            self.operators.iter().filter(|name| !charter.has_full_rights(name)).cloned().collect();
+        for name in limited {
+            self.operators.remove(&name);
+            self.observers.insert(Voice::Operator(name.clone()), BTreeSet::from([name]));
+        }
+        self
     }
 
     /// Applies the rules of version 2: a majority of the operators decides where no observer is in
@@ -103,7 +125,12 @@ impl Electorate {
     /// Returns the electorate of a charter or an incarnation: the operators.
     pub fn of_charter(charter: &Charter) -> Option<Self> {
         let policy = charter.charter_policy()?;
-        Some(Self::new(Class::Charter, policy, BTreeMap::new(), operators(charter)))
+        Some(if charter.has_parties() {
+            Self::of_parties(charter, (Class::Charter, policy), charter.full_operators())
+        } else {
+            let operators = charter.full_operators().cloned().collect();
+            Self::new(Class::Charter, policy, BTreeMap::new(), operators)
+        })
     }
 
     fn new(
@@ -165,8 +192,7 @@ impl Electorate {
         rejecters: &BTreeSet<KeyName>,
         equivocators: &BTreeSet<KeyName>,
     ) -> Tally {
-        let votes = Votes { approvers, rejecters, equivocators };
-        self.tally_by(None, |names| votes.of_keys(names))
+        self.tally_of(None, &Votes { approvers, rejecters, equivocators })
     }
 
     /// Counts like [`Electorate::tally`], and also lets the operators win `kind` alone where `charter`
@@ -180,7 +206,14 @@ impl Electorate {
         equivocators: &BTreeSet<KeyName>,
     ) -> Tally {
         let votes = Votes { approvers, rejecters, equivocators };
-        self.tally_by(self.operators_alone(charter, kind), |names| votes.of_keys(names))
+        self.tally_of(self.operators_alone(charter, kind), &votes)
+    }
+
+    fn tally_of(&self, alone: Option<u32>, votes: &Votes<'_>) -> Tally {
+        if self.has_parties() {
+            return self.tally_of_parties(&|name| votes.of_key(name));
+        }
+        self.tally_by(alone, |names| votes.of_keys(names))
     }
 
     /// Counts `votes`, which must be strictly sorted by name, in one pass. Also returns those who
@@ -210,6 +243,18 @@ impl Electorate {
         votes: &[(KeyName, Verdict)],
         equivocators: &BTreeSet<KeyName>,
     ) -> (Tally, Vec<KeyName>) {
+        if self.has_parties() {
+            let vote = |name: &KeyName| {
+                let at = votes.binary_search_by(|(voter, _)| voter.cmp(name)).ok();
+                match at.and_then(|at| votes.get(at)) {
+                    _ if equivocators.contains(name) => VoteStatus::Against,
+                    Some((_, Verdict::Approve)) => VoteStatus::For,
+                    Some((_, Verdict::Reject)) => VoteStatus::Against,
+                    None => VoteStatus::Open,
+                }
+            };
+            return (self.tally_of_parties(&vote), self.missing_of_parties(&vote));
+        }
         let mut silent = Vec::with_capacity(self.operators.len().saturating_sub(votes.len()));
         let tally = self.tally_by(alone, |names| {
             let from = votes.partition_point(|(voter, _)| Some(voter) < names.first());
@@ -277,6 +322,9 @@ impl Electorate {
 
     /// Returns the tally if all voters approved. A class is reachable if that tally is won.
     pub fn everybody(&self) -> Tally {
+        if self.has_parties() {
+            return self.tally_of_parties(&|_| VoteStatus::For);
+        }
         self.tally_by(None, |names| VoteCount {
             approving: u32::try_from(names.len()).unwrap_or(u32::MAX),
             open: 0,
@@ -309,6 +357,7 @@ fn advance_to(votes: &mut &[(KeyName, Verdict)], name: &KeyName) -> Option<Verdi
 }
 
 /// The vote of one voice so far.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum VoteStatus {
     For,
     Open,
