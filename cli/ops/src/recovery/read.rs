@@ -259,6 +259,7 @@ async fn readings(session: &Session, cluster: &ClusterStatus) -> Result<ClusterR
         }
         notes.remove(agent).into_iter().for_each(|note| all.insert(&id, note));
     }
+    all.compare_states();
     Ok(all)
 }
 

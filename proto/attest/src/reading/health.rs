@@ -48,6 +48,11 @@ pub mod cause {
     pub const LOGIN_REFUSED: &str = "login-refused";
     /// The member's start waits at its gate.
     pub const GATE_CLOSED: &str = "gate-closed";
+    /// The member has reached a halt that its operators have planned, as for an upgrade.
+    pub const PLANNED_HALT: &str = "planned-halt";
+    /// The member's state digest differs from the other members' at one position. No agent signs this
+    /// cause: the reader of all the digests derives it.
+    pub const STATE_DIFFERS: &str = "state-differs";
 }
 
 /// The reason why a member is out, takes no writes or cannot be read, with a cure that loses nothing.
@@ -103,6 +108,22 @@ impl Peer {
     }
 }
 
+/// The digest of a member's own state at one position, such as a chain's state root.
+#[derive(Debug, Clone, PartialEq, Eq)]
+#[non_exhaustive]
+#[allow(missing_docs, reason = "the type's description names the fields")]
+pub struct StateDigest {
+    pub position: u64,
+    pub digest: Word,
+}
+
+impl StateDigest {
+    /// Returns the state that has `digest` at `position`.
+    pub const fn new(position: u64, digest: Word) -> Self {
+        Self { position, digest }
+    }
+}
+
 /// A member's health, as its agent signs it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
@@ -115,12 +136,14 @@ pub struct Health {
     pub trouble: Option<Trouble>,
     /// The last member list that the member gave; empty if it gives none.
     pub peers: Vec<Peer>,
+    /// Its state at a few positions; empty if its system has no digest.
+    pub states: Vec<StateDigest>,
 }
 
 impl Health {
     /// Returns a condition without a cause or a member list.
     pub const fn new(condition: MemberCondition, since: LogTime) -> Self {
-        Self { condition, since, trouble: None, peers: Vec::new() }
+        Self { condition, since, trouble: None, peers: Vec::new(), states: Vec::new() }
     }
 
     /// Returns whether a later reading contradicts it. The two travel apart, so either can be late.

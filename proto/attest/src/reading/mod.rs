@@ -9,6 +9,7 @@ pub mod damage;
 pub mod data;
 #[doc(hidden)]
 pub mod declared;
+mod divergence;
 #[doc(hidden)]
 pub mod health;
 mod note;

@@ -4,7 +4,7 @@ use super::damage::Damage;
 use super::data::{DiskClass, KnownData};
 use super::health::{Health, MemberCondition, Trouble, cause};
 use super::roster::Roster;
-use super::{ClusterReadings, ReadingNote, Role, Source};
+use super::{AlarmKind, ClusterReadings, ReadingNote, Role, Source};
 use crate::charter::QuorumKind;
 use crate::id::{ClusterId, MemberId};
 use crate::log_time::LogTime;
@@ -199,6 +199,7 @@ impl MemberReport {
         matches!(self.condition(now), Condition::Gone | Condition::Idle)
             || self.is_unheard(now)
             || self.live_damage(now).is_some()
+            || self.has_cause(&[cause::STATE_DIFFERS])
     }
 
     /// Returns whether it runs without participating.
@@ -434,6 +435,20 @@ impl ClusterReport {
             note.reading.role == Some(Role::Follower) && note.reading.serving == Some(true)
         };
         self.declares || !notes().any(tells) || notes().any(follower_serves)
+    }
+
+    /// Returns whether a quorum of a chain's validators takes part and reports no stall. The rest
+    /// may be lying. An agent without health may be too old to report one, so it does not count.
+    pub(super) fn denies_stall(&self) -> bool {
+        let is_calm = |note: &ReadingNote| {
+            self.is_of_chain(note)
+                && note.reading.participating == Some(true)
+                && note.reading.alarms.iter().all(|alarm| alarm.kind != AlarmKind::Stalled)
+        };
+        let calm = self.voters().filter(|one| {
+            one.live_health().is_some() && one.running_note(self.now).is_some_and(is_calm)
+        });
+        votes(calm) >= self.needed()
     }
 
     /// Returns whether most voters are ahead of `member`, which then knows nothing of their progress.

@@ -5,14 +5,15 @@ use quorate_attest::reading::data::DataNote;
 use quorate_attest::reading::health::MemberCondition::{
     self, Alive, CannotStart, Crashed, Hung, Participating,
 };
-use quorate_attest::reading::health::{Health, Peer, Trouble, cause};
+use quorate_attest::reading::health::{Health, Peer, StateDigest, Trouble, cause};
 use quorate_attest::reading::{Cause, ClusterReport};
 use quorate_attest::text::Statement as _;
 
 use crate::fixture::at;
-use crate::verdict::{DECLARE, LOSS, STATUS, command, declaring, outline};
+use crate::verdict::{DECLARE, LOSS, STATUS, chain, command, declaring, outline};
 
 const FROZEN: &str = include_str!("../frozen/reading-2-health.txt");
+const FROZEN_STATES: &str = include_str!("../frozen/reading-2-states.txt");
 
 /// Describes a cluster a minute after its failure, with one health for all members.
 fn with_health(members: &str, condition: MemberCondition, cause: &str) -> ClusterReport {
@@ -171,5 +172,62 @@ fn a_minority_says_what_it_cannot_reach() {
     assert!(!verdict.summary.contains("declare-dead"));
     for known in ["fs fs fs", "fi fs fx", "w+ fa fa"] {
         assert_eq!(declaring(known, 60).verdict_of_minority(), None, "{known}");
+    }
+}
+
+/// Gives each validator a health, with its letter as the digest at height 24 unless that is `-`.
+fn with_states(mut report: ClusterReport, letters: &str) -> ClusterReport {
+    for (one, letter) in report.members.iter_mut().zip(letters.split(' ')) {
+        let mut health = Health::new(Participating, at(LOSS));
+        health.states.push(StateDigest::new(16, "same".parse().unwrap()));
+        health
+            .states
+            .extend((letter != "-").then(|| StateDigest::new(24, letter.parse().unwrap())));
+        one.health = Some(health);
+    }
+    report
+}
+
+#[test]
+fn the_frozen_digests_are_read() {
+    let note = DataNote::parse(FROZEN_STATES).unwrap();
+    assert_eq!(note.text(), FROZEN_STATES);
+    let states = note.health.unwrap().states;
+    assert_eq!(Vec::from_iter(states.iter().map(|it| it.position)), [16, 8]);
+    assert!(DataNote::parse(&FROZEN_STATES.replace("state 8", "state 16")).is_err());
+}
+
+#[test]
+fn a_state_differs_only_from_more_members_than_may_lie() {
+    for (letters, diverged) in [
+        ("a a a a", ""),
+        ("a a a b", "n4"),
+        ("a a - b", "n4"),
+        ("a - - b", ""),
+        ("a b c d", ""),
+        ("a a b b", "n1 n2 n3 n4"),
+    ] {
+        let verdict = with_states(chain("c+ c+ c+ c+", &[]), letters).verdict();
+        let missing = Vec::from_iter(verdict.missing.iter().map(ToString::to_string));
+        assert_eq!(missing.join(" "), diverged, "{letters}");
+        assert_eq!(verdict.concerns.len(), missing.len(), "{letters}");
+    }
+    let report = with_states(chain("c+ c+ c+ c+", &[]), "a a a b");
+    assert_eq!(outline(&report), "degraded member-missing");
+    let wanted = "it runs with 3 of 4 members: n4 has diverged (state-differs: at height 24, its \
+                  state differs from that of n1, n2, n3;";
+    assert!(report.verdict().summary.starts_with(wanted), "{:?}", report.verdict());
+}
+
+#[test]
+fn one_of_four_validators_can_fake_neither_a_stall_nor_a_planned_halt() {
+    let stalled = |by: &[(usize, &str)]| with_states(chain("c+ c+ c+ c+", by), "a a a a");
+    assert_eq!(outline(&stalled(&[(3, "a lie")])), "serving -");
+    let mut report = stalled(&[(0, "late"), (1, "late")]);
+    assert_eq!(outline(&report), "not-serving stalled");
+    for (index, wanted) in [(3, "not-serving stalled"), (2, "not-serving halted")] {
+        let halt = Trouble::new(cause::PLANNED_HALT, "it has reached height 9", "upgrade it");
+        report.members[index].health.as_mut().unwrap().trouble = halt;
+        assert_eq!(outline(&report), wanted);
     }
 }

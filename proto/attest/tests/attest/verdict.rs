@@ -62,7 +62,7 @@ pub(crate) fn declaring(members: &str, seconds: u64) -> ClusterReport {
     report
 }
 
-fn chain(members: &str, stall: &[(usize, &str)]) -> ClusterReport {
+pub(crate) fn chain(members: &str, stall: &[(usize, &str)]) -> ClusterReport {
     let mut report = cluster(members, 60);
     report.quorum = QuorumKind::Bft;
     for (index, text) in stall {

@@ -2,6 +2,7 @@
 
 use quorate_attest::reading::Cause;
 use quorate_attest::reading::health::MemberCondition::{CannotStart, Crashed, Stopped};
+use quorate_attest::reading::health::cause;
 use quorate_attest::remediation::Kind;
 
 use super::decisions::follow;
@@ -22,6 +23,8 @@ fn may_sign(member: &Member) -> bool {
 impl ClusterState {
     pub(super) fn chain(&self) -> Option<RecoveryPlan> {
         let mut missing = self.select(|member| !member.status.removed && member.is_failing());
+        // A start would only halt again. The cure of that cause names the step.
+        missing.retain(|it| it.trouble().is_none_or(|it| it.cause.as_str() != cause::PLANNED_HALT));
         if missing.is_empty() {
             return None;
         }

@@ -1,8 +1,10 @@
 //! The lines of a member's health in a note, and their limits.
 
+use std::cmp::Reverse;
+
 use crate::id::Word;
 use crate::preflight::printable;
-use crate::reading::health::{Health, Peer, Trouble};
+use crate::reading::health::{Health, Peer, StateDigest, Trouble};
 use crate::text::{Repeat, TextError, TextReader, TextWriter, or_word, unless};
 
 const NONE: &str = "-";
@@ -60,6 +62,12 @@ impl Peer {
     }
 }
 
+impl StateDigest {
+    fn line(&self) -> String {
+        format!("{} {}", self.position, self.digest)
+    }
+}
+
 fn pair<A: std::str::FromStr, B: std::str::FromStr>(line: &str) -> Option<(A, B)> {
     let (first, second) = line.split_once(' ')?;
     first.parse().ok().zip(second.parse().ok())
@@ -70,6 +78,8 @@ impl Health {
     pub const PEERS_MAX: usize = 64;
     /// The most bytes of all those entries.
     pub const PEERS_BYTES_MAX: usize = 12 * 1024;
+    /// The most digests. Of more, those at the highest positions are kept.
+    pub const STATES_MAX: usize = 8;
 
     /// Returns it in the form that its text reads back as. Only that form can be signed.
     ///
@@ -91,6 +101,11 @@ impl Health {
         if !fits {
             peers.clear();
         }
+        let states = &mut self.states;
+        states.sort_by_key(|state| Reverse(state.position));
+        states.dedup_by_key(|state| state.position);
+        states.truncate(Self::STATES_MAX);
+        states.sort_by_cached_key(StateDigest::line);
         Self { trouble: self.trouble.map(Trouble::bounded), ..self }
     }
 
@@ -104,6 +119,7 @@ impl Health {
                 .lines("command", command);
         }
         writer.lines("peer", self.peers.iter().map(Peer::line));
+        writer.lines("state", self.states.iter().map(StateDigest::line));
     }
 
     pub(super) fn read(reader: &mut TextReader<'_>) -> Result<Option<Self>, TextError> {
@@ -112,6 +128,8 @@ impl Health {
         };
         let trouble = Trouble::read(reader)?;
         let peers = reader.values_with("peer", Repeat::up_to(Self::PEERS_MAX), Peer::parse)?;
-        Ok(Some(Self { condition, since, trouble, peers }.bounded()))
+        let state = |line: &str| pair(line).map(|(at, digest)| StateDigest::new(at, digest));
+        let states = reader.values_with("state", Repeat::up_to(Self::STATES_MAX), state)?;
+        Ok(Some(Self { condition, since, trouble, peers, states }.bounded()))
     }
 }

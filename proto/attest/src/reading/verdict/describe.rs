@@ -2,7 +2,7 @@
 
 use crate::reading::ReadingNote;
 use crate::reading::data::DiskClass;
-use crate::reading::health::{MemberCondition, Trouble};
+use crate::reading::health::{MemberCondition, Trouble, cause};
 use crate::reading::report::{ClusterReport, Condition, MemberReport, Seat};
 use crate::reading::roster::Roster;
 
@@ -130,6 +130,8 @@ impl ClusterReport {
                 ["holds rolled-back data", "hold rolled-back data"]
             }
             _ if class == Some(DiskClass::Foreign) => ["holds foreign data", "hold foreign data"],
+            _ if one.has_cause(&[cause::STATE_DIFFERS]) => ["has diverged", "have diverged"],
+            _ if one.has_cause(&[cause::PLANNED_HALT]) => ["has halted", "have halted"],
             Condition::Gone if one.start_command.is_some() && !one.is_cut_off => BY_HAND,
             Condition::Gone if is(MemberCondition::CannotStart) => ["cannot start"; 2],
             Condition::Gone if is(MemberCondition::Crashed) => ["has crashed", "have crashed"],

@@ -62,7 +62,7 @@ pub enum Cause {
     ColdStart,
     /// Nothing shows that it has ever run.
     NotStarted,
-    /// A halt or quiesce is in force.
+    /// A halt or quiesce is in force, or the members have reached a planned halt.
     Halted,
     /// A member does not do its part.
     MemberMissing,
@@ -142,6 +142,10 @@ pub enum Concern {
 impl ClusterReport {
     /// Judges the cluster.
     pub fn verdict(&self) -> Verdict {
+        self.with_states_compared().as_ref().unwrap_or(self).judge_by_roster()
+    }
+
+    fn judge_by_roster(&self) -> Verdict {
         let Some(roster) = self.roster() else { return self.judge() };
         let mut verdict = self.counted_by(&roster).judge();
         for difference in describe::differences(&roster) {
@@ -195,7 +199,7 @@ impl ClusterReport {
 
     fn judge(&self) -> Verdict {
         let decided = self.unheard().or_else(|| self.split()).or_else(|| self.under_declaration());
-        let decided = decided.or_else(|| self.wrong_data());
+        let decided = decided.or_else(|| self.wrong_data()).or_else(|| self.planned_halt());
         decided.unwrap_or_else(|| match self.stall().or_else(|| self.outage()) {
             Some(outage) => self.explain(outage),
             None => self.in_service(),
@@ -285,6 +289,18 @@ impl ClusterReport {
         let summary = because("it serves wrong data, so keep clients away", &details);
         let cause = (ServiceState::NotServing, Cause::WrongData);
         Some(self.conclude(cause, since, summary, FirstStep::Status))
+    }
+
+    /// Judges a cluster in which so many members have halted by plan that it cannot go on. Fewer may be
+    /// lying, and must not silence the page of an outage.
+    fn planned_halt(&self) -> Option<Verdict> {
+        let halted = || self.voters().filter(|one| one.has_cause(&[cause::PLANNED_HALT]));
+        (votes(halted()) > self.spare()).then(|| {
+            let summary = because("it has reached a planned halt", &self.describe(self.voters()));
+            let cause = (ServiceState::NotServing, Cause::Halted);
+            let since = halted().filter_map(|one| one.failing_since).min();
+            self.conclude(cause, since, summary, FirstStep::Status)
+        })
     }
 
     fn unheard(&self) -> Option<Verdict> {
@@ -421,7 +437,7 @@ impl ClusterReport {
             return self.unknown();
         }
         let working = self.members.iter().filter(|one| one.condition(now) == Condition::Works);
-        let count = working.clone().filter(|one| one.live_damage(now).is_none()).count();
+        let count = working.clone().filter(|one| !one.is_missing(now)).count();
         if self.missing().next().is_some() {
             let statement = if self.quorum == QuorumKind::Bft && !self.serves() && able < needed {
                 format!(

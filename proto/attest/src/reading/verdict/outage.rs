@@ -45,6 +45,9 @@ impl ClusterReport {
         };
         let alarms = self.readings(can_tell).alarms();
         let stall = alarms.into_iter().find(|alarm| alarm.kind == AlarmKind::Stalled)?;
+        if self.denies_stall() {
+            return None;
+        }
         let reporters = Vec::from_iter(stall.reports.keys().map(MemberId::as_str)).join(", ");
         let text = stall.text().trim_end_matches('.');
         Some(Outage {
