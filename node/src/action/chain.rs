@@ -3,8 +3,10 @@
 //!
 //! It is public only for the fake chains of Quorate's own tests, and is no part of the API.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::net::IpAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -31,8 +33,19 @@ pub trait Chain: Send + Sync + fmt::Debug {
     /// must stay for some minutes.
     async fn conflicts(&self, deadline: Duration) -> Vec<Conflict>;
 
-    /// Returns the peers of another member's node, if that node tells them.
-    async fn peers_of(&self, member: &MemberId, deadline: Duration) -> Option<Vec<Peer>>;
+    /// Returns the peers of another member's node, if that node tells them. Quorate's own adapters ask
+    /// no other node.
+    async fn peers_of(&self, _member: &MemberId, _deadline: Duration) -> Option<Vec<Peer>> {
+        None
+    }
+
+    /// Takes the other members' newest readings. It is called about once a second.
+    fn hear(&self, _others: Arc<Others>) {}
+
+    /// Returns the digest of the own node's state after the block at `height`, if the node tells it.
+    async fn state_digest(&self, _height: u64, _deadline: Duration) -> Option<Word> {
+        None
+    }
 
     /// Describes the stall in `state`: who is missing, and what is tried or why nothing is.
     async fn explain_stall(&self, state: &ChainState, deadline: Duration) -> String;
@@ -112,6 +125,42 @@ impl ValidatorName {
 pub struct Peer {
     pub address: IpAddr,
     pub member: Option<MemberId>,
+}
+
+/// The other members, as their agents' signed readings show them. A third of those may lie.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Others {
+    /// Those whose agents have ever signed a reading.
+    pub members: BTreeMap<MemberId, Other>,
+    /// The greatest height that the liars cannot have raised, if enough members give one.
+    pub height: Option<u64>,
+}
+
+impl Others {
+    /// Returns the member with this name.
+    pub(crate) fn get(&self, name: &str) -> Option<&Other> {
+        self.members.get(&name.parse::<MemberId>().ok()?)
+    }
+}
+
+/// One agent's word on its own node.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Other {
+    pub state: OtherState,
+    /// Its last known height, unless it is on another chain.
+    pub height: Option<u64>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum OtherState {
+    Runs,
+    /// It answers its agent, but does not participate.
+    Idle,
+    /// Its process may run, but does not answer its agent.
+    Unreadable,
+    Stopped,
+    /// Its agent has not renewed the reading.
+    Silent,
 }
 
 /// The peers without which a starting node does not join consensus.

@@ -1,4 +1,5 @@
-//! Probes the members, at the addresses of the charter where it records newer ones.
+//! Probes the members, at the addresses of the charter where it records newer ones. Beside a chain,
+//! only the own member is probed.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,6 +7,7 @@ use std::time::Duration;
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::Source;
+use quorate_attest::remediation::Kind;
 use tokio::sync::{mpsc, watch};
 use tokio::task::{AbortHandle, JoinSet};
 use tokio_util::sync::CancellationToken;
@@ -19,6 +21,7 @@ use crate::host::clock::Clock;
 use crate::host::confirmations::{Check, Standing};
 use crate::log::trust::View;
 use crate::probe::{Examination, Probe, Reading};
+use crate::reading::MemberWatch;
 use crate::telemetry::Readings;
 use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::own_health::Probed;
@@ -107,7 +110,13 @@ impl Probes {
             tasks.spawn(health.run());
         }
         let mut running: Vec<(MemberId, AbortHandle)> = Vec::new();
-        for (member, probe) in &self.configured {
+        // Validators keep their RPC ports from each other. A failover needs probes, to prove a fence.
+        let is_private =
+            self.adapters.chain().is_some() && self.adapters.of(Kind::Failover).is_err();
+        if is_private {
+            tasks.spawn(self.prober.clone().follow_chain(self.cluster.clone()));
+        }
+        for (member, probe) in self.configured.iter().filter(|it| !is_private || it.0 == self.own) {
             let probing = self.prober.clone().run(member.clone(), probe.clone());
             running.push((member.clone(), tasks.spawn(probing)));
         }
@@ -123,7 +132,8 @@ impl Probes {
                 }
                 tracing::info!(%member, address = address.client, "learned a member's address from the charter");
                 self.adapters.note_address(&member, &address.client);
-                if let Some(probe) = Probe::recorded(&member, &address, &self.configured) {
+                let probe = Probe::recorded(&member, &address, &self.configured);
+                if let Some(probe) = probe.filter(|_| !is_private) {
                     running
                         .extract_if(.., |(of, _)| *of == member)
                         .for_each(|(_, old)| old.abort());
@@ -193,6 +203,31 @@ impl Prober {
             tokio::time::sleep(EAGER_PAUSE).await;
             if probe.read(self.timeout).await == Reading::Up {
                 return;
+            }
+        }
+    }
+
+    /// Reports the other members of a chain by their readings and their votes.
+    async fn follow_chain(self, cluster: ClusterId) {
+        let mut tick = tokio::time::interval(self.interval);
+        tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut watches: BTreeMap<MemberId, MemberWatch> = BTreeMap::new();
+        loop {
+            tick.tick().await;
+            let (view, sight) = (self.agent.view(), self.agent.chain().borrow().clone());
+            let Some(history) = view.history() else { continue };
+            let members = history.charter().members(&cluster).map(|line| line.member.clone());
+            for member in Vec::from_iter(members.filter(|member| *member != self.own.0)) {
+                let watch = watches.entry(member.clone()).or_default();
+                let Some(reading) = watch.look(&sight, &member) else { continue };
+                self.readings.record(&member, reading, false, Duration::ZERO);
+                self.agent.set_probe(&member, reading);
+                if reading == Reading::Up || sight.has_had_blocks(&member) {
+                    self.agent.confirmations().record(Check::Probe, &member, Standing::Confirmed);
+                }
+                if self.seen.send(Seen { member, reading, at: self.clock.now() }).await.is_err() {
+                    return;
+                }
             }
         }
     }

@@ -15,7 +15,7 @@ use quorate_attest::reading::data::KnownData;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Role};
 use tokio::sync::watch;
 
-pub(crate) use self::chain::{ChainSight, OtherNodes, follow_chain, is_needed};
+pub(crate) use self::chain::{ChainSight, MemberWatch, OtherNodes, follow_chain, is_needed};
 pub(crate) use self::finding::{DiskCheck, check_disk, gate_finding};
 pub(crate) use self::forecast::{Discard, Forecast};
 pub(crate) use self::memory::{Attempt, Doubt, Memory};

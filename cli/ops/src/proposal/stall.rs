@@ -38,10 +38,18 @@ impl Stall {
                 Some((!is_own(agent, target), rank.parse().ok()?, target, agent))
             })
             .collect();
+        // An agent may lie, so those that give the most common parameters are believed.
+        let mut given: BTreeMap<&String, BTreeMap<String, String>> = BTreeMap::new();
+        for (agent, key, value) in pairs(STALL_FACT) {
+            given.entry(agent).or_default().insert(key.clone(), value.clone());
+        }
+        let support =
+            |agent: &String| given.values().filter(|it| Some(*it) == given.get(agent)).count();
+        let most = named.iter().map(|(.., agent)| support(agent)).max();
+        named.retain(|(.., agent)| Some(support(agent)) == most);
         named.sort_unstable();
-        let reporter = named.first().map(|(.., agent)| *agent);
-        let params = pairs(STALL_FACT).filter(|(agent, ..)| Some(*agent) == reporter);
-        let params = params.map(|(_, key, value)| (key.clone(), value.clone())).collect();
+        let params = named.first().and_then(|(.., agent)| given.get(agent));
+        let params = params.cloned().unwrap_or_default();
         let mut candidates = Vec::new();
         for (_, _, target, _) in named {
             if !candidates.contains(target) {
@@ -94,5 +102,14 @@ mod tests {
         let stall = Stall::of(&facts, &charter);
         assert_eq!((stall.height(), stall.candidates), (Some(41), vec![target(1), target(2)]));
         assert_eq!(Stall::of(&facts[..2], &charter).height(), None);
+
+        let lie = [
+            fact(0, CANDIDATE_FACT, [&target(0), "0"], true),
+            fact(0, STALL_FACT, [HEIGHT_PARAM, "9999"], true),
+            fact(2, CANDIDATE_FACT, [&target(2), "0"], true),
+            fact(2, STALL_FACT, [HEIGHT_PARAM, "41"], true),
+        ];
+        let stall = Stall::of(&[&facts[..], &lie].concat(), &charter);
+        assert_eq!((stall.height(), stall.candidates), (Some(41), vec![target(2), target(1)]));
     }
 }

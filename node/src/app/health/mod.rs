@@ -212,6 +212,7 @@ impl HealthWatch {
             system.or(disk).or(certificate).or(failed_start)
         };
         health.peers = self.identified(track.peers(reading));
+        health.states.clone_from(&agent.chain().borrow().digests);
         Some(health.bounded())
     }
 

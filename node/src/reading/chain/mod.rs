@@ -2,20 +2,24 @@
 //! search for evidence share its answers.
 
 mod alarms;
+mod digests;
 mod needed;
+mod others;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
+use quorate_attest::reading::health::StateDigest;
 use quorate_attest::reading::{AlarmKind, Reading, Source};
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 pub(crate) use self::needed::is_needed;
+pub(crate) use self::others::MemberWatch;
 use super::Readings;
-use crate::action::chain::{Chain, ChainState, Conflict};
+use crate::action::chain::{Chain, ChainState, Conflict, Others};
 use crate::host::patience::timeout;
 use crate::log::quorum::Asked;
 
@@ -24,11 +28,11 @@ const INTERVAL: Duration = Duration::from_secs(1);
 const DEADLINE: Duration = Duration::from_secs(3);
 /// How long the last state stands in for a node that does not answer.
 const KEPT: Duration = Duration::from_secs(5);
-/// The time between two explanations of a stall. Each may ask every node.
+/// The time between two explanations of a stall.
 const EXPLAIN_EVERY: Duration = Duration::from_secs(5);
 /// A reading of at most this age is from a live agent, which renews it within 7 s.
 const LIVE: Span = Span::from_secs(8);
-const UNEXPLAINED: &str = "the next block is overdue, and the nodes did not tell why in time; \
+const UNEXPLAINED: &str = "the next block is overdue, and this node did not tell why in time; \
                            read the validators' logs";
 
 /// The newest answers of the own node. Cheap to clone.
@@ -38,6 +42,9 @@ pub(crate) struct ChainSight {
     /// The adapter's explanation, while a block is overdue that the other members lack too.
     stall: Option<String>,
     pub(crate) conflicts: Arc<Vec<Conflict>>,
+    /// The other members, unless the coordinators do not list their readings.
+    others: Option<Arc<Others>>,
+    pub(crate) digests: Arc<Vec<StateDigest>>,
 }
 
 /// Keeps `sight` current, for ever.
@@ -46,8 +53,18 @@ pub(crate) async fn follow_chain(
     readings: Option<&Readings>,
     sight: &watch::Sender<ChainSight>,
 ) {
+    let follow_others = async {
+        if let Some(readings) = readings {
+            others::follow(chain, readings, sight).await;
+        }
+    };
     // A slow explanation of a stall must not delay a conflict.
-    tokio::join!(follow_state(chain, readings, sight), follow_conflicts(chain, sight));
+    tokio::join!(
+        follow_state(chain, readings, sight),
+        follow_conflicts(chain, sight),
+        follow_others,
+        digests::follow(chain, sight),
+    );
 }
 
 fn ticks() -> Interval {
@@ -86,6 +103,9 @@ async fn follow_state(
         let last = sight.borrow().state.as_ref().map(|it| it.height);
         // The blocks of a node that catches up are old too.
         let stands = state.is_overdue() && last == Some(state.height);
+        // It is no stall if the others have the overdue block.
+        let confirmed = sight.borrow().others.as_ref().and_then(|it| it.height);
+        let stands = stands && confirmed <= Some(state.height);
         sight.send_modify(|it| {
             it.state = Some(Arc::clone(&state));
             it.stall = it.stall.take().filter(|_| stands);
@@ -100,18 +120,11 @@ async fn follow_state(
     }
 }
 
-/// Returns nothing if other members have the overdue block. The adapter may be unable to ask them.
 async fn explain(
     chain: &dyn Chain,
     readings: Option<&Readings>,
     state: &ChainState,
 ) -> Option<String> {
-    if let Some(readings) = readings
-        && let Ok(Some(others)) = readings.other_nodes(None).await
-        && others.height > state.height
-    {
-        return None;
-    }
     // The first block is not overdue while a validator has yet to be started.
     if let Some(readings) = readings.filter(|_| state.height == 0)
         && let Ok(seen) = readings.quorum.sightings(&readings.cluster, &[]).await
@@ -169,7 +182,6 @@ mod tests {
     use quorate_attest::reading::{Alarm, AlarmSubject};
 
     use super::*;
-    use crate::action::chain::Peer;
 
     #[test]
     fn one_of_three_other_members_can_fake_neither_a_height_nor_a_stall() {
@@ -203,10 +215,6 @@ mod tests {
 
         async fn conflicts(&self, _: Duration) -> Vec<Conflict> {
             Vec::new()
-        }
-
-        async fn peers_of(&self, _: &MemberId, _: Duration) -> Option<Vec<Peer>> {
-            None
         }
 
         async fn explain_stall(&self, state: &ChainState, _: Duration) -> String {

@@ -1,17 +1,21 @@
 //! The role [`Chain`], with the charter's names for validators and peers.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use quorate_attest::id::MemberId;
+use quorate_attest::id::{MemberId, Word};
 use quorate_proto::resolve;
 
+use super::CometAdapter;
 use super::rpc::{Link, Node, within};
 use super::snapshot::Look;
-use super::{CometAdapter, OTHERS};
-use crate::action::chain::{Chain, ChainState, Conflict, Peer, Validator, ValidatorName};
+use crate::action::chain::{Chain, ChainState, Conflict, Others, Peer, Validator, ValidatorName};
 use crate::host::join::join_all;
+
+/// The time that the members' names get to resolve.
+const LOOKUP: Duration = Duration::from_secs(1);
 
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
@@ -32,7 +36,7 @@ impl Chain for CometAdapter {
             block_time: now.timing.block_time,
             overdue_at: now.overdue_at,
             validators,
-            peers: self.name_peers(&self.own, &links, deadline / 2).await,
+            peers: self.name_peers(&links, deadline / 2).await,
             peer_minimum: None,
         })
     }
@@ -41,10 +45,12 @@ impl Chain for CometAdapter {
         self.find_conflicts(deadline).await
     }
 
-    async fn peers_of(&self, member: &MemberId, deadline: Duration) -> Option<Vec<Peer>> {
-        let node = self.nodes.iter().find(|node| node.member == *member)?;
-        let links = within(deadline / 2, node.links()).await.ok()?;
-        Some(self.name_peers(node, &links, deadline / 2).await)
+    fn hear(&self, others: Arc<Others>) {
+        self.others.send_replace(others);
+    }
+
+    async fn state_digest(&self, height: u64, deadline: Duration) -> Option<Word> {
+        within(deadline, self.rpc.app_hash(height)).await.ok()?.parse().ok()
     }
 
     async fn explain_stall(&self, state: &ChainState, deadline: Duration) -> String {
@@ -63,10 +69,11 @@ impl CometAdapter {
         }
     }
 
-    /// Names the peers of `node` by their IP addresses. The port decides only among members on one host.
-    async fn name_peers(&self, node: &Node, links: &[Link], deadline: Duration) -> Vec<Peer> {
-        let others: Vec<&Node> = self.nodes.iter().filter(|it| it.member != node.member).collect();
-        let asked: Vec<_> = others.iter().map(|it| listeners(it, OTHERS.min(deadline))).collect();
+    /// Names the node's peers by their IP addresses. The port decides only among members on one host.
+    async fn name_peers(&self, links: &[Link], deadline: Duration) -> Vec<Peer> {
+        let others: Vec<&Node> =
+            self.nodes.iter().filter(|it| it.member != self.own.member).collect();
+        let asked: Vec<_> = others.iter().map(|it| listeners(it, LOOKUP.min(deadline))).collect();
         let mut known: Vec<(&MemberId, SocketAddr)> = Vec::new();
         for (other, found) in others.iter().zip(join_all(asked).await) {
             known.extend(found.into_iter().map(|address| (&other.member, address)));

@@ -105,7 +105,7 @@ impl CometAdapter {
     pub(super) async fn find_conflicts(&self, deadline: Duration) -> Vec<Conflict> {
         let mut search = self.search.lock().await;
         // The next search repeats a failed call. The reading reports a node that does not answer.
-        if let Ok(status) = within(deadline / 4, self.own.status()).await
+        if let Ok(status) = within(deadline / 4, self.rpc.status()).await
             && !status.is_catching_up
         {
             search.extend(&status);
@@ -123,7 +123,7 @@ impl CometAdapter {
                 break;
             };
             let first = end.saturating_sub(HEADERS_MAX - 1).max(start);
-            let headers = self.own.headers(first..=end).await?;
+            let headers = self.rpc.headers(first..=end).await?;
             search.unread.pop();
             // A header has the time at which the block before it was committed.
             let now = Timestamp::now();
@@ -165,11 +165,11 @@ impl CometAdapter {
     }
 
     async fn duplicates_in(&self, block: u64) -> Result<Vec<Votes>, String> {
-        let committed = self.own.commit(block).await?.time;
+        let committed = self.rpc.commit(block).await?.time;
         if committed.is_some_and(|time| between(time, Timestamp::now()) > LOOK_BACK) {
             return Ok(Vec::new());
         }
-        duplicates(&self.own.block(block).await?)
+        duplicates(&self.rpc.block(block).await?)
     }
 
     fn note_duplicate(&self, search: &mut Search, block: u64, votes: &Votes) {

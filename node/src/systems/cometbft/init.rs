@@ -170,7 +170,7 @@ fn check(settings: &Settings, member: &SystemMember, is_validator: bool) -> Vec<
     if is_local && !is_loopback(&member.client) && !member.is_tls() {
         warnings.push(
             "rpc.laddr is on loopback, where the agents do not ask; set it to the address in \
-             --members, and open that to the members' hosts only",
+             --members, which only the node's own host needs to reach",
         );
     }
     let looks_back = settings.get("consensus.double_sign_check_height");

@@ -7,6 +7,7 @@
 mod chain;
 mod conflicts;
 pub(crate) mod evidence;
+mod halt;
 mod init;
 mod pace;
 pub(super) mod profile;
@@ -28,22 +29,24 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
 use serde::Deserialize;
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::{Mutex, OnceCell, watch};
 
 use self::conflicts::Search;
 pub(crate) use self::evidence::CometBft;
-use self::rpc::{Node, Status, within};
+use self::halt::HaltWatch;
+use self::rpc::{Node, Rpc, within};
 use self::settings::Timeouts;
 use self::signing::SigningState;
 use self::snapshot::Seen;
+use crate::action::chain::{OtherState, Others};
 use crate::action::role::{ClusterView, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Measure, Observation, Order, Parameters, Plan,
     PrepareRefused, Prepared, RestartJudge, Verdict, Witness,
 };
-use crate::host::join::join_all;
 use crate::profile::HostPort;
 use crate::remediations::ban::evidence::chain::Protocol as _;
+use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::peers::Peers;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::transport::HttpAddress;
@@ -55,8 +58,6 @@ const HEIGHT: &str = "height";
 const OWN_HEIGHT: &str = "own-height";
 const PEERS: &str = "peers";
 const NO_ACTION: &str = "[adapter.cometbft] executes no action";
-/// The time that another member's node gets to answer. A lost host would use up any deadline.
-const OTHERS: Duration = Duration::from_secs(1);
 
 /// The table `[adapter.cometbft]`.
 #[derive(Debug, Deserialize)]
@@ -74,7 +75,8 @@ struct CometConfig {
 #[serde(deny_unknown_fields)]
 struct NodeConfig {
     member: String,
-    rpc: String,
+    /// Only the own member's is needed.
+    rpc: Option<String>,
     p2p: String,
     /// Its validator's public key. A full node has none.
     key: Option<String>,
@@ -88,6 +90,7 @@ fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, AdapterConfi
 #[derive(Debug, Clone)]
 struct CometAdapter {
     own: Arc<Node>,
+    rpc: Arc<Rpc>,
     /// The nodes of all members, the own one too.
     nodes: Arc<[Node]>,
     home: Option<PathBuf>,
@@ -96,6 +99,10 @@ struct CometAdapter {
     seen: Arc<Mutex<Seen>>,
     search: Arc<Mutex<Search>>,
     signing: Arc<SigningState>,
+    halts: Arc<HaltWatch>,
+    agent: AgentState,
+    /// The other members' newest readings.
+    others: watch::Sender<Arc<Others>>,
 }
 
 impl CometAdapter {
@@ -103,11 +110,16 @@ impl CometAdapter {
         let access = table.take_access(site)?;
         let config: CometConfig = table.clone().read()?;
         let (peers, mut nodes) = (Peers::of(site, &table), Vec::<Node>::new());
+        let (mut own_rpc, mut uses_tls) = (None, false);
         for NodeConfig { member: name, rpc, p2p, key } in config.nodes {
             let refuse = |why: String| table.refuse("nodes", &name, why);
             let member = name.parse::<MemberId>().map_err(|why| refuse(why.to_string()))?;
-            let url = HttpAddress::parse(&rpc, "http");
-            let url = url.map_err(|why| table.refuse("nodes.rpc", &rpc, why))?;
+            if let Some(rpc) = rpc {
+                let url = HttpAddress::parse(&rpc, "http");
+                let url = url.map_err(|why| table.refuse("nodes.rpc", &rpc, why))?;
+                uses_tls |= url.server().is_secure();
+                own_rpc = own_rpc.or((member == *site.member).then(|| url.with(&access)));
+            }
             p2p.parse::<HostPort>().map_err(|why| table.refuse("nodes.p2p", &p2p, why))?;
             // The key is not quoted, in case it is a secret one.
             let key = key.map(|key| CometBft::key(key.trim())).transpose();
@@ -119,21 +131,27 @@ impl CometAdapter {
                 let other = &other.member;
                 return Err(refuse(format!("{other} has the same key; a key names one member")));
             }
-            let (rpc, address) = (url.with(&access), key.as_ref().map(evidence::address));
-            nodes.push(Node { member, rpc, p2p, key, address, peers: peers.clone() });
+            let address = key.as_ref().map(evidence::address);
+            nodes.push(Node { member, p2p, key, address, peers: peers.clone() });
         }
-        let uses_tls = nodes.iter().any(|node| node.rpc.server().is_secure());
         access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
         let Some(own) = nodes.iter().find(|node| node.member == *site.member).cloned() else {
             let why = "this agent's own member is not among them; add it";
             return Err(table.refuse("nodes", site.member.as_str(), why));
         };
+        let why = "this agent's own member has no `rpc`; add it";
+        let rpc = own_rpc.ok_or_else(|| table.refuse("nodes", site.member.as_str(), why))?;
         if config.stall_ms == Some(0) {
             return Err(table.refuse("stall_ms", "0", "give a time, or remove the key"));
         }
         let home = config.home.map(|home| site.path(&home));
         let signing = Arc::new(SigningState::new(home.clone(), table.guarded().agent));
+        let command = site.process.map(|it| it.command.clone()).unwrap_or_default();
         Ok(Self {
+            halts: Arc::new(HaltWatch::new(home.clone(), command)),
+            agent: table.guarded().agent,
+            others: watch::Sender::default(),
+            rpc: Arc::new(Rpc(rpc)),
             own: Arc::new(own),
             nodes: nodes.into(),
             home,
@@ -150,37 +168,33 @@ impl CometAdapter {
         self.nodes.iter().find(|node| node.address.as_deref() == Some(address))
     }
 
-    /// Asks the other members' nodes at once; `None` for one that does not answer.
-    async fn others(&self, deadline: Duration) -> Vec<(&Node, Option<Status>)> {
-        let others: Vec<&Node> =
-            self.nodes.iter().filter(|node| node.member != self.own.member).collect();
-        let limit = OTHERS.min(deadline);
-        let asked: Vec<_> = others.iter().map(|node| within(limit, node.status())).collect();
-        others.into_iter().zip(join_all(asked).await.into_iter().map(Result::ok)).collect()
-    }
-
-    /// Measures the own node, and the heights of those on its chain.
+    /// Measures the own node, and adds the heights in the other members' readings.
     async fn witness(&self, deadline: Duration) -> Witness {
-        let (own, peers, others) = tokio::join!(
-            within(deadline, self.own.status()),
-            within(deadline, self.own.links()),
-            self.others(deadline)
-        );
-        let all: Vec<_> = [(&*self.own, own.ok())].into_iter().chain(others).collect();
-        let chain = all.iter().find_map(|(_, status)| Some(status.as_ref()?.chain.clone()));
-        let (mut witness, mut highest) = (Witness::default(), None);
-        for (node, status) in all {
-            let height = status.filter(|it| Some(&it.chain) == chain.as_ref()).map(|it| it.height);
-            highest = highest.max(height);
-            witness = witness.with(&format!("{HEIGHT}:{}", node.member), measure(height));
-            if node.member == self.own.member {
-                witness = witness.with(OWN_HEIGHT, measure(height));
-            }
+        let (own, peers) =
+            tokio::join!(within(deadline, self.rpc.status()), within(deadline, self.rpc.links()));
+        let (own_height, chain) = own.ok().map(|it| (it.height, it.chain)).unzip();
+        let (others, mut witness) = (self.others.borrow().clone(), Witness::default());
+        for Node { member, .. } in self.nodes.iter() {
+            let other = others.members.get(member);
+            let running =
+                other.filter(|it| matches!(it.state, OtherState::Runs | OtherState::Idle));
+            let height = if *member == self.own.member {
+                own_height
+            } else {
+                running.and_then(|it| it.height)
+            };
+            witness = witness.with(&format!("{HEIGHT}:{member}"), measure(height));
         }
         witness
-            .with(CHAIN, measure(chain))
-            .with(HEIGHT, measure(highest))
+            .with(OWN_HEIGHT, measure(own_height))
+            .with(CHAIN, measure(chain.or_else(|| self.last_chain())))
+            .with(HEIGHT, measure(own_height.max(others.height)))
             .with(PEERS, measure(peers.ok().map(|it| it.len())))
+    }
+
+    /// Returns the chain in the agent's last reading of the node.
+    fn last_chain(&self) -> Option<String> {
+        Some(self.agent.readings()?.own()?.reading.history?.to_string())
     }
 }
 
@@ -234,7 +248,7 @@ impl Adapter for CometAdapter {
 #[quorate_macros::cache_send_proofs]
 impl ClusterView for CometAdapter {
     async fn position(&self, deadline: Duration) -> Option<u64> {
-        within(deadline, self.own.status()).await.ok().map(|status| status.height)
+        within(deadline, self.rpc.status()).await.ok().map(|status| status.height)
     }
 
     fn restart_judge(&self) -> Option<Arc<dyn RestartJudge>> {

@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
 use quorate_proto::blocking;
 use quorate_proto::pb::v1::HostCheck;
@@ -39,11 +40,15 @@ impl MemberReader for CometAdapter {
                  otherwise start it"
             )
         })?;
-        let (status, standing) = match look {
-            Look::CatchingUp(status) => (status, Standing::Out(CATCHING_UP.to_owned())),
-            Look::Following(now) => (now.status.clone(), self.standing(&now, deadline / 3).await),
+        let (standing, halt, status) = match look {
+            Look::CatchingUp(status) => {
+                let halt = self.halts.of_running(status.height, false, deadline / 4).await;
+                (Standing::Out(CATCHING_UP.to_owned()), halt, status)
+            }
+            Look::Following(now) => (self.standing(&now), now.halt, now.status),
         };
         let mut reading = Reading::at(Some(status.height));
+        reading.trouble = halt.map(Box::new);
         reading.role = Some(Role::NotApplicable);
         reading.history = status.chain.parse().ok();
         (reading.participating, reading.problem) = match standing {
@@ -55,6 +60,12 @@ impl MemberReader for CometAdapter {
             reading.flushed = self.signing.note(deadline / 10).await.min(reading.position);
         }
         Ok(reading)
+    }
+
+    async fn start_obstacle(&self, deadline: Duration) -> Option<Trouble> {
+        let read = self.agent.readings().and_then(|it| it.own()?.reading.position);
+        let signed = self.signing.read(deadline / 2).await.map(|(_, height)| height);
+        self.halts.of_stopped(read.max(signed)?, deadline / 2).await
     }
 
     async fn limits(&self, deadline: Duration) -> Vec<HostCheck> {
@@ -92,13 +103,11 @@ impl MemberReader for CometAdapter {
 }
 
 impl CometAdapter {
-    pub(super) async fn standing(&self, now: &Snapshot, deadline: Duration) -> Standing {
+    pub(super) fn standing(&self, now: &Snapshot) -> Standing {
         let height = now.status.height;
         let is_alone = now.links.as_ref().is_ok_and(Vec::is_empty)
             && now.voters.iter().any(|voter| voter.address != now.status.address);
-        // Only an old block leaves it open whether the node is behind, or the chain idle or stalled.
-        let is_old = now.age_by_clocks > now.timing.block_time.saturating_mul(LAG_MAX);
-        let best = if is_old { self.best_height(now, deadline).await } else { None };
+        let best = self.others.borrow().height;
         if best.is_some_and(|best| best.saturating_sub(height) > u64::from(LAG_MAX)) {
             let why = "it is behind the other members; check its peers and its log. A restart \
                        lets it catch up faster";
@@ -134,15 +143,5 @@ impl CometAdapter {
         (missed > MISSED_MAX && now.overdue_at.is_some()).then_some(
             "the last blocks lack its vote; check its signer, its peers and its application",
         )
-    }
-
-    /// Returns the greatest height that a third of the other nodes cannot raise by lying.
-    async fn best_height(&self, now: &Snapshot, deadline: Duration) -> Option<u64> {
-        let answers = self.others(deadline).await.into_iter().filter_map(|(_, status)| status);
-        let mut heights: Vec<u64> =
-            answers.filter(|it| it.chain == now.status.chain).map(|it| it.height).collect();
-        heights.sort_unstable();
-        let faulty = self.nodes.len().saturating_sub(1) / 3;
-        heights.get(heights.len().saturating_sub(faulty + 1)).copied()
     }
 }

@@ -66,7 +66,7 @@ impl CometAdapter {
         if let Some(former) = former.filter(|former| height < *former) {
             return Err(format!("it had height {former}, and has {height}"));
         }
-        match self.standing(&now, ASK).await {
+        match self.standing(&now) {
             Standing::TakesPart => {}
             Standing::Unknown(why) => return Ok((Effect::Ineffective, why)),
             Standing::Out(why) => return Err(why),

@@ -1,4 +1,4 @@
-//! The calls to a node, and the parts of their answers that Quorate reads.
+//! The calls to the own node, and the parts of their answers that Quorate reads.
 //!
 //! Numbers are strings in both directions. Addresses and hashes are upper-case hexadecimal.
 
@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
+use data_encoding::{BASE64, HEXLOWER};
 use ed25519_dalek::VerifyingKey;
 use jiff::Timestamp;
 use quorate_attest::id::MemberId;
@@ -36,15 +37,18 @@ const NO_EVIDENCE: &str = "E3B0C44298FC1C149AFBF4C8996FB92427AE41E4649B934CA4959
 #[derive(Debug, Clone)]
 pub(super) struct Node {
     pub(super) member: MemberId,
-    pub(super) rpc: HttpAddress,
     /// `host:port` of its P2P listener.
     pub(super) p2p: String,
     /// Its validator's configured key, and that key's address.
     pub(super) key: Option<VerifyingKey>,
     pub(super) address: Option<String>,
-    /// Replaces `rpc` and `p2p` once the node has moved.
+    /// Replaces `p2p` once the node has moved.
     pub(super) peers: Peers,
 }
+
+/// The JSON-RPC of the node beside this agent. No other node is asked.
+#[derive(Debug)]
+pub(super) struct Rpc(pub(super) HttpAddress);
 
 #[derive(Debug, Clone)]
 pub(super) struct Status {
@@ -79,6 +83,8 @@ pub(super) struct Header {
     pub(super) time: Timestamp,
     next_validators_hash: String,
     evidence_hash: String,
+    /// The application's state after the block before this one.
+    app_hash: String,
 }
 
 impl Header {
@@ -110,13 +116,9 @@ struct Signature {
     timestamp: String,
 }
 
-impl Node {
-    fn current_rpc(&self) -> HttpAddress {
-        self.rpc.on(self.peers.server(self.member.as_str(), self.rpc.server()))
-    }
-
+impl Rpc {
     async fn call(&self, method: &'static str, params: Value) -> Result<Answer, String> {
-        let result = json_rpc(&self.current_rpc(), method, &params).await;
+        let result = json_rpc(&self.0, method, &params).await;
         Ok(Answer { method, result: result.map_err(|why| why.to_string())? })
     }
 
@@ -202,11 +204,28 @@ impl Node {
         Ok(metas.into_iter().flatten().map(|meta| meta.header).collect())
     }
 
+    /// Returns the hash of the application's state after the block at `height`, in hexadecimal.
+    ///
+    /// A node accepts no block whose header contradicts its application, so only the application can
+    /// show a state that differs, and it tells only its newest.
+    pub(super) async fn app_hash(&self, height: u64) -> Result<String, String> {
+        if let Ok(info) = self.call("abci_info", json!({})).await
+            && info.number("/response/last_block_height") == Ok(height)
+        {
+            let hash: String = info.get("/response/last_block_app_hash")?;
+            let hash = BASE64.decode(hash.as_bytes()).map_err(|why| format!("abci_info: {why}"))?;
+            return Ok(HEXLOWER.encode(&hash));
+        }
+        let next = height.saturating_add(1);
+        let header = self.headers(next..=next).await?.into_iter().find(|it| it.height == next);
+        Ok(header.ok_or("the next block is missing")?.app_hash.to_ascii_lowercase())
+    }
+
     /// Returns the whole answer, unparsed. No call gives a block's evidence without its transactions.
     pub(super) async fn block(&self, height: u64) -> Result<Vec<u8>, String> {
         let params = json!({ "height": height.to_string() });
         let call = json!({ "jsonrpc": "2.0", "id": 1, "method": "block", "params": params });
-        let (rpc, body) = (self.current_rpc(), call.to_string());
+        let (rpc, body) = (&self.0, call.to_string());
         let headers = [("content-type", "application/json")];
         let answer = rpc.request_up_to(BLOCK_MIB_MAX, "POST", &headers, body.as_bytes()).await;
         let answer = answer.map_err(|why| why.to_string())?;

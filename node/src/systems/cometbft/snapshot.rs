@@ -6,13 +6,14 @@ use std::time::Duration;
 
 use futures::future::try_join_all;
 use jiff::Timestamp;
+use quorate_attest::reading::health::Trouble;
 use quorate_proto::blocking;
 use tokio::time::Instant;
 
 use super::CometAdapter;
 use super::pace::{Glance, Pace, Timing};
 use super::round::{Round, Step, fingerprint};
-use super::rpc::{Link, Node, Status, between, within};
+use super::rpc::{Link, Rpc, Status, between, within};
 use super::settings::{Settings, Timeouts};
 
 /// The most commits that one look reads.
@@ -20,6 +21,8 @@ const COMMITS: u64 = 4;
 /// The rounds that a block may take if every validator votes. Each absent one may cost another, as proposer.
 const ROUNDS_MIN: u32 = 2;
 const ROUNDS_MAX: u32 = 8;
+/// The least that is believed of the rest of a pause. It reaches to the next look.
+const PAUSE_MIN: Duration = Duration::from_secs(1);
 
 #[derive(Debug, Clone)]
 pub(super) struct Voter {
@@ -58,8 +61,8 @@ pub(super) struct Snapshot {
     pub(super) timing: Timing,
     /// The age from which the next block is overdue, if one is due.
     pub(super) overdue_at: Option<Duration>,
-    /// The newest block's age by the wall clocks. Unlike that in `timing`, it is high on a node that lags.
-    pub(super) age_by_clocks: Duration,
+    /// The planned halt at which the node stands. No block is due then.
+    pub(super) halt: Option<Trouble>,
 }
 
 impl Snapshot {
@@ -75,7 +78,7 @@ impl Snapshot {
 
 impl Seen {
     /// Reads the new commits, and the validators if they have changed. It may be dropped at any await.
-    async fn update(&mut self, node: &Node) -> Result<Status, String> {
+    async fn update(&mut self, node: &Rpc) -> Result<Status, String> {
         let status = node.status().await?;
         let (chain, height) = (status.chain.clone(), status.height);
         let known = self.tip.as_ref().filter(|it| it.0 == chain && it.1 <= height).map(|it| it.1);
@@ -131,12 +134,12 @@ impl CometAdapter {
         let timeouts = self.timeouts().await;
         let update = async {
             let mut seen = self.seen.lock().await;
-            seen.update(&self.own).await
+            seen.update(&self.rpc).await
         };
         let (status, round, links) = tokio::join!(
             within(deadline, update),
-            within(deadline / 2, self.own.round()),
-            within(deadline / 2, self.own.links())
+            within(deadline / 2, self.rpc.round()),
+            within(deadline / 2, self.rpc.links())
         );
         let status = status?;
         if status.is_catching_up {
@@ -148,7 +151,8 @@ impl CometAdapter {
         let pause = match &round {
             Ok(Round { step: Step::Idle, .. }) => None,
             Ok(Round { step: Step::Pause, starts: Some(starts), .. }) => {
-                Some(between(now, *starts))
+                // The node's clock may be ahead. While the pause lasts, each look extends it again.
+                Some(between(now, *starts).min(timeouts.commit.max(PAUSE_MIN)))
             }
             Ok(_) | Err(_) => Some(Duration::ZERO),
         };
@@ -164,8 +168,11 @@ impl CometAdapter {
             seen.note_votes(round.height, counted.map(|it| it.fingerprint.as_str()).collect());
         }
         let voters = seen.voters.clone();
-        let snapshot =
-            Snapshot { status, round, links, voters, timing, overdue_at, age_by_clocks: age };
+        drop(seen);
+        let is_overdue = overdue_at.is_some_and(|limit| timing.age >= limit);
+        let halt = self.halts.of_running(status.height, is_overdue, deadline / 4).await;
+        let overdue_at = overdue_at.filter(|_| halt.is_none());
+        let snapshot = Snapshot { status, round, links, voters, timing, overdue_at, halt };
         Ok(Look::Following(Box::new(snapshot)))
     }
 

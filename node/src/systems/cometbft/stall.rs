@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use super::CometAdapter;
 use super::round::{Round, Step, fingerprint};
-use super::rpc::{Node, Status, within};
+use super::rpc::within;
 use super::snapshot::{Look, Snapshot, Voter};
+use crate::action::chain::{Other, OtherState};
 
 /// The characters for the missing validators' names, so that the next step fits into an alarm.
 const NAMES_MAX: usize = 220;
@@ -45,23 +46,18 @@ impl CometAdapter {
             Ok(Look::CatchingUp(_)) => return Stall::unanswered("it is catching up"),
             Err(why) => return Stall::unanswered(&why),
         };
-        let (others, ()) = tokio::join!(self.others(part), tokio::time::sleep(STILL.min(part)));
-        let later = within(part, self.own.round()).await;
+        tokio::time::sleep(STILL.min(part)).await;
+        let later = within(part, self.rpc.round()).await;
         match (&now.round, &later) {
             (Ok(first), Ok(round)) => {
                 let moves = (first.number, first.step) != (round.number, round.step);
-                self.explain(&now, (round, moves), &others)
+                self.explain(&now, (round, moves))
             }
             (Err(why), _) | (_, Err(why)) => Stall::unanswered(why),
         }
     }
 
-    fn explain(
-        &self,
-        now: &Snapshot,
-        (round, moves): (&Round, bool),
-        others: &[(&Node, Option<Status>)],
-    ) -> Stall {
+    fn explain(&self, now: &Snapshot, (round, moves): (&Round, bool)) -> Stall {
         let waits = !moves && matches!(round.step, Step::Prevotes | Step::Precommits);
         let counted = round.votes.iter().filter(|vote| vote.is_awaited || !waits);
         let present: BTreeSet<&str> = counted.map(|vote| vote.fingerprint.as_str()).collect();
@@ -70,7 +66,7 @@ impl CometAdapter {
         let absent: u128 = missing.iter().map(|voter| u128::from(voter.power)).sum();
         let total: u128 = now.voters.iter().map(|voter| u128::from(voter.power)).sum();
         let has_voted = missing.iter().all(|voter| voter.address != now.status.address);
-        let names = self.describe_missing(missing, &now.status, others);
+        let names = self.describe_missing(missing, now.status.height);
         if waits && absent * 3 >= total {
             let step = if now.links.as_ref().is_ok_and(Vec::is_empty) {
                 "this node has no peers, so check its network too"
@@ -102,27 +98,25 @@ impl CometAdapter {
         ))
     }
 
-    /// Lists validators, the strongest first, each with its power and what its own node says.
-    fn describe_missing(
-        &self,
-        missing: Vec<&Voter>,
-        own: &Status,
-        others: &[(&Node, Option<Status>)],
-    ) -> String {
+    /// Lists validators, the strongest first, each with its power and what its own agent says.
+    fn describe_missing(&self, missing: Vec<&Voter>, own: u64) -> String {
+        let others = self.others.borrow().clone();
         let describe = |voter: &Voter| {
             let power = voter.power;
             let Some(node) = self.validator_node(&voter.address) else {
                 return format!("{} (power {power})", fingerprint(&voter.address));
             };
-            let state = match others.iter().find(|(other, _)| other.member == node.member) {
-                None => "runs",
-                Some((_, None)) => "does not answer",
-                Some((_, Some(it))) if it.chain != own.chain => "is on another chain",
-                Some((_, Some(it))) if it.address != voter.address => "signs with another key",
-                Some((_, Some(it))) if it.is_catching_up => "is catching up",
-                Some((_, Some(it))) if it.height < own.height => "is behind",
-                Some((_, Some(it))) if it.height > own.height => "is ahead",
-                Some((_, Some(_))) => "runs",
+            let state = match others.members.get(&node.member).copied() {
+                _ if node.member == self.own.member => "runs",
+                None | Some(Other { state: OtherState::Silent, .. }) => "is not heard of",
+                Some(Other { state: OtherState::Stopped | OtherState::Unreadable, .. }) => {
+                    "does not answer"
+                }
+                Some(Other { height: None, .. }) => "is on another chain",
+                Some(Other { height: Some(height), .. }) if height < own => "is behind",
+                Some(Other { height: Some(height), .. }) if height > own => "is ahead",
+                Some(Other { state: OtherState::Idle, .. }) => "does not participate",
+                Some(Other { state: OtherState::Runs, .. }) => "runs",
             };
             format!("{} (power {power}, {state})", node.member)
         };

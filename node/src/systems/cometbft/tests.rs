@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use super::evidence::extract;
 use super::settings::{Settings, Timeouts};
 use super::{CometAdapter, CometBft};
-use crate::action::chain::{Chain as _, ChainState, ValidatorName};
+use crate::action::chain::{Chain as _, ChainState, Other, OtherState, Others, ValidatorName};
 use crate::action::{MemberReader as _, Permits, RestartJudge as _};
 use crate::host::GateConfig;
 use crate::probe::ProbeConfig;
@@ -99,38 +99,50 @@ fn build(member: &str, keys: &str) -> Result<CometAdapter, String> {
     CometAdapter::new(&site, table).map_err(|why| why.to_string())
 }
 
-/// The adapter of n1, and the answers of the four nodes. n2 answers like n1; the others are down.
+/// The adapter of n1, and the answers of its node. By their readings, n2 runs and the others are stopped.
 struct Stage {
     adapter: CometAdapter,
-    nodes: Vec<watch::Sender<Value>>,
+    node: watch::Sender<Value>,
 }
 
 impl Stage {
     async fn new(recorded: &Value, more: &str) -> Self {
-        let (mut nodes, mut lines) = (Vec::new(), Vec::new());
-        for (at, member) in MEMBERS.into_iter().enumerate() {
-            let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-            let (rpc, key) = (listener.local_addr().unwrap(), &recorded["keys"][member]);
-            lines.push(format!(
-                "{{ member = '{member}', rpc = 'http://{rpc}', p2p = '192.0.2.{}:26656', key = {key} }}",
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let rpc = format!("rpc = 'http://{}',", listener.local_addr().unwrap());
+        let line = |(at, member): (usize, &str)| {
+            let (rpc, key) = (if at == 0 { rpc.as_str() } else { "" }, &recorded["keys"][member]);
+            format!(
+                "{{ member = '{member}', {rpc} p2p = '192.0.2.{}:26656', key = {key} }}",
                 at + 1
-            ));
-            let (node, answers) = watch::channel(if at < 2 { recorded.clone() } else { json!({}) });
-            nodes.push(node);
-            tokio::spawn(async move {
-                while let Ok((stream, _)) = listener.accept().await {
-                    let answers = answers.borrow().clone();
-                    tokio::spawn(reply(stream, answers));
-                }
-            });
-        }
+            )
+        };
+        let lines = Vec::from_iter(MEMBERS.into_iter().enumerate().map(line));
+        let (node, answers) = watch::channel(recorded.clone());
+        tokio::spawn(async move {
+            while let Ok((stream, _)) = listener.accept().await {
+                let answers = answers.borrow().clone();
+                tokio::spawn(reply(stream, answers));
+            }
+        });
         let adapter = build("n1", &format!("{more}\nnodes = [{}]", lines.join(", "))).unwrap();
-        Self { adapter, nodes }
+        let stage = Self { adapter, node };
+        stage.hear(height(recorded), height(recorded));
+        stage
+    }
+
+    /// Sets the height that n2 claims, and the one that is confirmed.
+    fn hear(&self, n2: u64, confirmed: u64) {
+        let states = [OtherState::Runs, OtherState::Stopped, OtherState::Stopped];
+        let other = |(member, state): (&&str, OtherState)| {
+            (member.parse().unwrap(), Other { state, height: Some(n2) })
+        };
+        let members = MEMBERS[1..].iter().zip(states).map(other).collect();
+        self.adapter.hear(Arc::new(Others { members, height: Some(confirmed) }));
     }
 
     /// Sets the answers of n1.
     fn edit(&self, change: impl FnOnce(&mut Value)) {
-        self.nodes[0].send_modify(change);
+        self.node.send_modify(change);
     }
 
     async fn state(&self) -> ChainState {
@@ -242,7 +254,6 @@ async fn validators_are_read_in_pages_and_peers_are_named_by_their_addresses() {
     assert!(matches!(state.validators[249].name, ValidatorName::Foreign(_)));
     let members: Vec<_> = state.peers.iter().map(|it| it.member.clone()).collect();
     assert_eq!(members, ["n2".parse().ok(), None]);
-    assert_eq!(stage.adapter.peers_of(&"n3".parse().unwrap(), SOON).await, None);
     let said = stage.adapter.explain_stall(&state, SOON).await;
     assert!(said.len() <= 600 && said.contains(" more are missing"), "{said}");
 
@@ -261,10 +272,10 @@ async fn a_node_that_catches_up_lags_or_does_not_vote_does_not_participate() {
         assert!(stage.adapter.state(SOON).await.is_err());
 
         stage.edit(|it| it["status"] = recorded["status"].clone());
-        stage.nodes[1].send_modify(|it| set_height(it, height + 3));
+        stage.hear(height + 3, height + 3);
         stage.assert_out("behind").await;
-        // One node cannot make it look so while another agrees with it.
-        stage.nodes[2].send_modify(|it| it.clone_from(&recorded));
+        // One reading cannot make it look so.
+        stage.hear(height + 3, height);
         assert_eq!(stage.reading().await.participating, Some(true));
 
         stage.edit(|it| it["net_info"]["peers"] = json!([]));
@@ -314,6 +325,43 @@ async fn a_restart_is_judged_by_the_chain() {
         });
         let verdict = stage.adapter.after(&before, SOON).await;
         assert!(verdict.effect == effect && verdict.difference.contains("stalled"), "{verdict:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_pause_that_the_node_dates_far_ahead_hides_no_stall() {
+    let [mut recorded, _] = recordings();
+    let round = &mut recorded["consensus_state"]["round_state"];
+    round["height/round/step"] = "13/0/1".into();
+    round["start_time"] = "2999-01-01T00:00:00Z".into();
+    let state = Stage::new(&recorded, "stall_ms = 1000").await.state().await;
+    assert_eq!(state.overdue_at, Some(state.age + Duration::from_secs(2)));
+}
+
+#[tokio::test]
+async fn the_digest_is_the_applications_own_hash_or_else_that_in_the_next_header() {
+    let [_, mut recorded] = recordings();
+    recorded["abci_info"] =
+        json!({ "response": { "last_block_height": "12", "last_block_app_hash": "q80=" } });
+    let header = &mut recorded["blockchain"]["block_metas"][0]["header"];
+    (header["height"], header["app_hash"]) = ("900".into(), "EF01".into());
+    let stage = Stage::new(&recorded, "").await;
+    for (height, wanted) in [(12, Some("abcd")), (899, Some("ef01")), (900, None)] {
+        let digest = stage.adapter.state_digest(height, SOON).await;
+        assert_eq!(digest.as_ref().map(|it| it.as_str()), wanted, "{height}");
+    }
+}
+
+#[tokio::test]
+async fn no_block_is_due_at_the_height_of_an_upgrade() {
+    let ([_, recorded], home) = (recordings(), tempfile::tempdir().unwrap());
+    let stage = Stage::new(&recorded, &format!("stall_ms = 1\nhome = {:?}", home.path())).await;
+    std::fs::create_dir(home.path().join("data")).unwrap();
+    for (at, is_halt) in [(3, false), (height(&recorded), true)] {
+        let info = json!({ "name": "v2", "height": at }).to_string();
+        std::fs::write(home.path().join("data/upgrade-info.json"), info).unwrap();
+        assert_eq!(stage.later().await.is_overdue(), !is_halt);
+        assert_eq!(stage.reading().await.trouble.is_some(), is_halt);
     }
 }
 
@@ -450,6 +498,7 @@ fn a_bad_table_is_refused() {
         (format!("{n1}, {n1}"), "listed twice"),
         (format!("{n1}, {}", node("n2", key)), "n1 has the same key"),
         (node("n1", "key = 'secret'"), "not an Ed25519 public key"),
+        (n1.replace("rpc = 'http://a:1',", ""), "own member has no `rpc`"),
         (n1.replace("a:2", "a"), "expected HOST:PORT"),
     ] {
         let refused = build("n1", &format!("nodes = [{nodes}]")).unwrap_err();

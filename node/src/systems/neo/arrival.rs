@@ -1,7 +1,7 @@
-//! When the own node's newest block arrived.
+//! The age of the own node's newest block, by the agent's monotonic clock.
 //!
-//! A block carries the time of its proposal. The block that ends a stall can therefore be as old as the
-//! stall, and would look like the start of another one.
+//! A block carries the time that its proposer chose. That may be far ahead, and the block that ends a
+//! stall can be as old as the stall. So it only places an arrival between two looks.
 
 use std::time::Duration;
 
@@ -9,23 +9,20 @@ use tokio::time::Instant;
 
 #[derive(Debug, Default)]
 pub(super) struct Arrival {
-    /// The last height that the node gave, and when.
-    last: Option<(u64, Instant)>,
-    /// The last time at which the node lacked that block, if the agent saw it so.
-    lacked_at: Option<Instant>,
+    /// The last height that the node gave, the time of that look, and the block's age then.
+    last: Option<(u64, Instant, Duration)>,
 }
 
 impl Arrival {
-    pub(super) fn note(&mut self, height: u64, now: Instant) {
-        if let Some((before, at)) = self.last.filter(|(before, _)| *before != height) {
-            self.lacked_at = (before < height).then_some(at);
-        }
-        self.last = Some((height, now));
-    }
-
-    /// Returns whether the block is known to have arrived within the last `span`.
-    pub(super) fn is_within(&self, span: Duration, now: Instant) -> bool {
-        self.lacked_at.is_some_and(|at| now.saturating_duration_since(at) < span)
+    /// Takes a look at a block that is `dated` so long ago, and returns its age. The first look counts
+    /// as its arrival.
+    pub(super) fn note(&mut self, height: u64, dated: Duration, now: Instant) -> Duration {
+        let age = self.last.map_or(Duration::ZERO, |(before, looked, age)| {
+            let gap = now.saturating_duration_since(looked);
+            if before == height { age.saturating_add(gap) } else { dated.min(gap) }
+        });
+        self.last = Some((height, now, age));
+        age
     }
 }
 
@@ -34,23 +31,22 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_block_is_recent_from_the_last_look_that_lacked_it() {
+    fn a_block_ages_by_the_agents_clock_whatever_its_date() {
         let (mut arrival, start) = (Arrival::default(), Instant::now());
-        for (second, height, wanted) in [
-            (0, 7, false),
-            (60, 7, false),
-            (61, 8, true),
-            (73, 8, true),
-            (74, 8, false),
-            (75, 9, true),
-            // The node has lost a block.
-            (76, 8, false),
-            // It did not answer for a while, so the block may be old.
-            (99, 9, false),
+        for (second, height, dated, wanted) in [
+            (0, 7, 3_600, 0),
+            (60, 7, 3_660, 60),
+            // It ends a stall, and has the time of its proposal.
+            (61, 8, 61, 1),
+            // It is dated ahead.
+            (62, 9, 0, 0),
+            (90, 9, 0, 28),
+            // The node did not answer for a while.
+            (120, 10, 20, 20),
         ] {
             let now = start + Duration::from_secs(second);
-            arrival.note(height, now);
-            assert_eq!(arrival.is_within(Duration::from_secs(14), now), wanted, "{second}");
+            let age = arrival.note(height, Duration::from_secs(dated), now);
+            assert_eq!(age.as_secs(), wanted, "{second}");
         }
     }
 }

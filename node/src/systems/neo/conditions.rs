@@ -5,10 +5,9 @@ use std::time::Duration;
 use quorate_attest::remediation::Kind;
 use quorate_proto::blocking;
 use serde_json::{Value, json};
-use tokio::time::Instant;
 
 use super::consensus_log::{self, Round};
-use super::nodes::Survey;
+use super::survey::Survey;
 use super::{ASK, HEIGHT, NeoAdapter, VERIFY_BLOCKS};
 use crate::action::{Action, ConditionResult, Finding, Precondition, PrepareRefused};
 use crate::host::patience;
@@ -20,27 +19,35 @@ const ALONE: &str = "no-peers";
 /// Three views of dBFT: block time × (2 + 4 + 8).
 pub(super) const STALL_BLOCKS: u32 = 14;
 
-/// Whether the node of `member` alone has lost the others. One that does not answer may have them all.
-fn alone(chain: &Survey<'_>, member: &str) -> Vec<Precondition> {
-    let Some(says) = chain.of(member) else {
-        let fact = format!("{member} does not answer");
-        return vec![Precondition::new("no-peers", ConditionResult::Unknown, fact)];
-    };
-    let (peers, height, highest) = (says.peers.len(), says.height, chain.height());
-    vec![
-        Precondition::check("no-peers", peers == 0, format!("{peers} peers")),
-        Precondition::check(
-            "others-go-on",
-            highest > Some(height),
-            format!(
-                "its height is {height} and the highest {}; if none grows, it is a stall",
-                list(highest)
-            ),
-        ),
-    ]
-}
-
 impl NeoAdapter {
+    /// Checks whether the node of `member` alone has lost the others. Only its own agent can count its
+    /// peers, and does so again before the effect.
+    fn alone(&self, chain: &Survey<'_>, member: &str) -> Vec<Precondition> {
+        let Some(height) = chain.height_of(member) else {
+            let fact = format!("{member} does not answer");
+            return vec![Precondition::new("no-peers", ConditionResult::Unknown, fact)];
+        };
+        let (has_peers, fact) = match chain.own.as_ref().filter(|_| member == self.own.member) {
+            Some(own) => (!own.peers.is_empty(), format!("{} peers", own.peers.len())),
+            None => {
+                let is_linked = chain.linked.iter().any(|it| it == member);
+                (is_linked, format!("a peer of {}: {is_linked}", self.own.member))
+            }
+        };
+        let highest = chain.height();
+        vec![
+            Precondition::check("no-peers", !has_peers, fact),
+            Precondition::check(
+                "others-go-on",
+                highest > Some(height),
+                format!(
+                    "its height is {height} and the highest {}; if none grows, it is a stall",
+                    list(highest)
+                ),
+            ),
+        ]
+    }
+
     fn idle_time(&self) -> Result<Duration, String> {
         let Some(files) = &self.files else { return Ok(Duration::ZERO) };
         Ok(files.config()?.idle_time())
@@ -63,10 +70,15 @@ impl NeoAdapter {
         self.verify.unwrap_or_else(|| blocks.saturating_add(self.idle_time().unwrap_or_default()))
     }
 
-    /// Returns the preconditions for restarting a validator's consensus.
+    /// Returns the preconditions for restarting a validator's consensus. They hold only if this agent
+    /// has watched its own node stand at `height`, so no other agent's word can fake a stall.
     pub(super) fn stalled(&self, chain: &Survey<'_>, height: u64) -> Vec<Precondition> {
         let (needed, live) = (chain.needed(), chain.live().count());
-        let on_chain = chain.live().next().map_or(0, |(_, says)| says.validators);
+        let Some(own) = &chain.own else {
+            let why = format!("{} does not answer its agent", self.own.member);
+            return vec![Precondition::new("height-unchanged", ConditionResult::Unknown, why)];
+        };
+        let on_chain = own.validators;
         let stall = match self.threshold(chain.block_time()) {
             Ok(stall) => stall,
             Err(why) => {
@@ -74,21 +86,22 @@ impl NeoAdapter {
             }
         };
         let configured = chain.validators();
-        let stalled = chain.stalled(height, stall);
+        let stalled = chain.live().filter(|at| *at >= height).count();
         let restore =
             format!("{live} of {needed} live; restore validators: {}", list(chain.silent()));
         let roster = format!("{configured} configured, {on_chain} on the chain");
         let still = format!(
-            "{stalled} of {needed} at height {height} for {} ms; highest {}",
+            "{stalled} of {needed} at height {height}, and this node for {} {} ms; highest {}",
+            if own.age >= stall { "over" } else { "under" },
             stall.as_millis(),
             list(chain.height())
         );
         let known = usize::try_from(on_chain).is_ok_and(|on_chain| on_chain == configured);
-        let highest = chain.height() == Some(height);
+        let stands = own.height == height && own.age >= stall && chain.height() == Some(height);
         vec![
             Precondition::check("validators-live", live >= needed, restore),
             Precondition::check("roster-known", known, roster),
-            Precondition::check("height-unchanged", stalled >= needed && highest, still),
+            Precondition::check("height-unchanged", stalled >= needed && stands, still),
         ]
     }
 
@@ -140,24 +153,21 @@ impl NeoAdapter {
         }
     }
 
-    /// Returns the own node's height if it has stood there long enough for a stall. No other is asked.
+    /// Returns the own node's height if it has stood there long enough for a stall.
     pub(super) async fn overdue_height(&self) -> Option<u64> {
         if !self.own.validator {
             return None;
         }
-        let tip = patience::timeout(ASK, self.own.tip()).await.ok()??;
+        let tip = patience::timeout(ASK, self.rpc.tip()).await.ok()??;
         let stall = self.stall.unwrap_or(tip.block_time.saturating_mul(STALL_BLOCKS));
-        let now = Instant::now();
-        self.arrival.send_modify(|arrival| arrival.note(tip.height, now));
-        let is_new = self.arrival.borrow().is_within(stall, now);
-        (tip.age >= stall && !is_new).then_some(tip.height)
+        (tip.age >= stall).then_some(tip.height)
     }
 
     /// Finds that this node alone has lost its peers.
     pub(super) fn isolation(&self, chain: &Survey<'_>) -> Option<Finding> {
         let target = self.own_target().parse().ok()?;
         let (signal, params, evidence) = (ALONE.to_owned(), Vec::new(), Vec::new());
-        let is_alone = alone(chain, &self.own.member).iter().all(Precondition::holds);
+        let is_alone = self.alone(chain, &self.own.member).iter().all(Precondition::holds);
         is_alone.then_some(Finding { signal, target, params, evidence })
     }
 
@@ -168,7 +178,7 @@ impl NeoAdapter {
     ) -> Result<Vec<Precondition>, PrepareRefused> {
         if action.kind == Kind::ResetPeers {
             let member = action.target.as_str().strip_prefix("member:").unwrap_or_default();
-            return Ok(alone(chain, member));
+            return Ok(self.alone(chain, member));
         }
         let height = action.parsed(HEIGHT, "it is not a height")?;
         let mut conditions = self.stalled(chain, height);

@@ -1,4 +1,4 @@
-//! Gathers the facts of a stall from the nodes' RPC, the listener and the own node's log, and decides
+//! Gathers the facts of a stall from the survey, the listener and the own node's log, and decides
 //! whether this agent's validator is to be restarted.
 
 use std::sync::atomic::Ordering;
@@ -7,8 +7,8 @@ use tokio::time::Instant;
 
 use super::consensus_log::{Round, Service};
 use super::message::Key;
-use super::nodes::{NodeStatus, Survey};
 use super::stall::{Activity, Presence, Seat, Stall};
+use super::survey::Survey;
 use super::{HEIGHT, NeoAdapter};
 use crate::action::{Finding, Precondition};
 
@@ -105,16 +105,16 @@ impl NeoAdapter {
         let is_listening = self.listener.is_listening() && keys.len() == order.len();
         let mut stall = self.listener.read(|traffic| {
             let round = traffic.round(block).filter(|_| keys.len() == order.len());
-            let seat = |(at, (member, status)): (usize, &(&str, Option<&NodeStatus>))| {
+            let seat = |(at, (member, claimed)): (usize, &(&str, Option<u64>))| {
                 let sender = round.and_then(|round| round.senders.get(&keys[at]));
                 let is_active = sender.is_some_and(|it| it.is_active(chain.block_time(), now));
                 let commits_twice =
                     sender.is_some() && traffic.double_commits.contains_key(&(keys[at], block));
                 Seat {
                     member: (*member).to_owned(),
-                    presence: match status {
+                    presence: match claimed {
                         None => Presence::Down,
-                        Some(status) if status.height < height => Presence::Behind,
+                        Some(claimed) if *claimed < height => Presence::Behind,
                         Some(_) => Presence::Level,
                     },
                     activity: match (is_listening, is_active) {
@@ -167,10 +167,10 @@ impl NeoAdapter {
         chain: &'a Survey<'_>,
         keys: &[Key],
         own_index: Option<usize>,
-    ) -> Vec<(&'a str, Option<&'a NodeStatus>)> {
+    ) -> Vec<(&'a str, Option<u64>)> {
         let validators = chain.nodes.iter().filter(|(node, _)| node.validator);
         let mut all: Vec<_> =
-            validators.map(|(node, status)| (node.member.as_str(), status.as_ref())).collect();
+            validators.map(|(node, height)| (node.member.as_str(), *height)).collect();
         let index = |member: &str| {
             keys.iter()
                 .position(|key| self.members.get(key).is_some_and(|it| it.as_str() == member))

@@ -19,7 +19,7 @@ use super::consensus_log::Service;
 use super::link::{EXTENSIBLE, Link, TRANSACTION};
 use super::listener::OwnNode;
 use super::message::Hash;
-use super::nodes::{Node, Survey};
+use super::nodes::Rpc;
 use super::restart::NewLog;
 use super::traffic::Recovery;
 use super::{ASK, NeoAdapter};
@@ -51,7 +51,6 @@ impl NeoAdapter {
     /// Collects what the own node needs after its restart. No effect.
     pub(super) async fn guide(
         &self,
-        chain: &Survey<'_>,
         recovery: Arc<Recovery>,
         height: u64,
     ) -> Result<Guide, String> {
@@ -63,23 +62,20 @@ impl NeoAdapter {
             return Err(format!("MaxPeers leaves no room for {} connections", holders + 2));
         }
         let block = u32::try_from(height.saturating_add(1)).map_err(|why| why.to_string())?;
-        let mut sources = vec![&self.own];
-        sources.extend(chain.live().map(|(node, _)| node));
         let fetched =
-            resolve::timeout(FETCH, fetch(&sources, &recovery.proposal.transactions)).await;
+            resolve::timeout(FETCH, fetch(&self.rpc, &recovery.proposal.transactions)).await;
         let transactions = fetched.ok().flatten();
         let transactions = transactions.ok_or("the proposal's transactions cannot be fetched")?;
         Ok(Guide { node, block, holders, recovery, transactions })
     }
 }
 
-async fn fetch(sources: &[&Node], hashes: &[Hash]) -> Option<Vec<Vec<u8>>> {
+/// Returns those of the transactions that the own node has. It asks its peers for the rest itself.
+async fn fetch(own: &Rpc, hashes: &[Hash]) -> Option<Vec<Vec<u8>>> {
     let mut all = Vec::new();
     for some in hashes.chunks(FETCHED_AT_ONCE) {
-        let asked: Vec<_> = some.iter().map(|hash| transaction(sources, *hash)).collect();
-        for found in join_all(asked).await {
-            all.push(found?);
-        }
+        let asked: Vec<_> = some.iter().map(|hash| transaction(own, *hash)).collect();
+        all.extend(join_all(asked).await.into_iter().flatten());
         if all.iter().map(Vec::len).sum::<usize>() > TRANSACTIONS_BYTES_MAX {
             return None;
         }
@@ -87,23 +83,16 @@ async fn fetch(sources: &[&Node], hashes: &[Hash]) -> Option<Vec<Vec<u8>>> {
     Some(all)
 }
 
-/// Returns a transaction from the first node that has it. The restarted node verifies it.
-async fn transaction(sources: &[&Node], mut hash: Hash) -> Option<Vec<u8>> {
+async fn transaction(own: &Rpc, mut hash: Hash) -> Option<Vec<u8>> {
     hash.reverse();
     let id = format!("0x{}", HEXLOWER.encode(&hash));
-    for node in sources {
-        let answer = node.ask("getrawtransaction", json!([id])).await;
-        if let Some(bytes) = answer.and_then(|it| Base64::decode_vec(it.as_str()?).ok()) {
-            return Some(bytes);
-        }
-    }
-    None
+    Base64::decode_vec(own.ask("getrawtransaction", json!([id])).await?.as_str()?).ok()
 }
 
 impl Guide {
     /// Guides the node that is starting, and returns the connections that carry the message. If that
     /// fails, the node starts as after any restart.
-    pub(super) async fn lead(&self, own: &Node, log: Option<&NewLog>) -> Vec<Link> {
+    pub(super) async fn lead(&self, own: &Rpc, log: Option<&NewLog>) -> Vec<Link> {
         let connecting: Vec<_> = (0..self.holders).map(|_| self.hold()).collect();
         let mut links = join_all(connecting).await;
         if let Err(error) = self.hand_over(&mut links, own, log).await {
@@ -127,7 +116,7 @@ impl Guide {
     async fn hand_over(
         &self,
         links: &mut Vec<Link>,
-        own: &Node,
+        own: &Rpc,
         log: Option<&NewLog>,
     ) -> io::Result<()> {
         for transaction in &self.transactions {
@@ -153,12 +142,12 @@ impl Guide {
         links[0].send(EXTENSIBLE, &self.recovery.payload).await
     }
 
-    async fn has_transactions(&self, own: &Node) -> bool {
+    async fn has_transactions(&self, own: &Rpc) -> bool {
         let pool = resolve::timeout(ASK, own.ask("getrawmempool", json!([]))).await.ok().flatten();
         pool.and_then(|pool| pool.as_array().map(Vec::len)) >= Some(self.transactions.len())
     }
 
-    async fn has_peers(&self, own: &Node) -> bool {
+    async fn has_peers(&self, own: &Rpc) -> bool {
         let peers = resolve::timeout(PEERS, own.connections()).await.ok().flatten();
         peers.is_some_and(|peers| peers.len() >= self.node.peers)
     }

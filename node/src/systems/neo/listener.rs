@@ -5,7 +5,7 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::OnceLock;
 use std::time::Duration;
 
 use tokio::sync::watch;
@@ -14,7 +14,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use super::link::{EXTENSIBLE, GET_DATA, INVENTORY, Link};
 use super::message::{inventory, length};
-use super::nodes::{LAG_MAX, Node, lag};
+use super::nodes::LAG_MAX;
 use super::traffic::Traffic;
 
 const TICK: Duration = Duration::from_millis(250);
@@ -36,6 +36,8 @@ pub(super) struct OwnNode {
     pub(super) peers: usize,
     pub(super) min_peers: usize,
     pub(super) max_peers: usize,
+    /// The blocks by which it trails the others, if that is known.
+    pub(super) lag: Option<u64>,
     pub(super) is_stalled: bool,
 }
 
@@ -56,11 +58,8 @@ pub(super) struct Listener {
 
 impl Listener {
     /// Starts the task, unless it runs. Without it, the traffic knows only headers.
-    pub(super) fn start(&self, nodes: &[Node], own: &Node) {
-        self.task.get_or_init(|| {
-            let listening = self.shared.clone().run(nodes.into(), own.clone());
-            AbortOnDropHandle::new(tokio::spawn(listening))
-        });
+    pub(super) fn start(&self) {
+        self.task.get_or_init(|| AbortOnDropHandle::new(tokio::spawn(self.shared.clone().run())));
     }
 
     pub(super) fn is_listening(&self) -> bool {
@@ -101,10 +100,10 @@ impl Shared {
         self.node.borrow().clone()
     }
 
-    async fn run(self, nodes: Arc<[Node]>, own: Node) {
+    async fn run(self) {
         let mut retry = RETRY_MIN;
         loop {
-            let Some(node) = self.admitting(&nodes, &own).await else {
+            let Some(node) = self.admitting().await else {
                 self.is_listening.send_replace(false);
                 sleep(RETRY_MIN).await;
                 continue;
@@ -128,15 +127,13 @@ impl Shared {
 
     /// Returns the node if a connection does it no harm now. One that is behind would take the agent
     /// for a peer that is not ahead of it, and could start its consensus too early.
-    async fn admitting(&self, nodes: &[Node], own: &Node) -> Option<OwnNode> {
+    async fn admitting(&self) -> Option<OwnNode> {
         let first = self.node().filter(OwnNode::has_room)?;
         if first.is_one_short() {
             sleep(DIALLING).await;
         }
-        let tip = quorate_proto::resolve::timeout(DIALLING, own.tip()).await.ok()??;
-        let behind = lag(nodes, own, &tip, RETRY_MIN).await;
         let node = self.node().filter(OwnNode::has_room)?;
-        behind.map_or(node.peers >= node.min_peers, |it| it <= u64::from(LAG_MAX)).then_some(node)
+        node.lag.map_or(node.peers >= node.min_peers, |it| it <= u64::from(LAG_MAX)).then_some(node)
     }
 
     /// Listens until the connection fails, or until it should give way.

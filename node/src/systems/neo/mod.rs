@@ -1,4 +1,4 @@
-//! `neo`: a Neo N3 node and its validators, by JSON-RPC.
+//! `neo`: a Neo N3 node, by its JSON-RPC. The other validators are known from `survey`.
 //!
 //! * `force-view-change` (target `member:<validator>`, parameter `height`): no RPC forces a view
 //!   change, and this adapter never creates or signs a consensus message. A validator's own agent
@@ -30,6 +30,7 @@ mod reading;
 mod restart;
 mod role;
 mod stall;
+mod survey;
 mod traffic;
 mod validators;
 mod verdict;
@@ -48,14 +49,14 @@ use serde::Deserialize;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use self::arrival::Arrival;
 use self::listener::Listener;
 use self::message::Key;
 use self::neo_go::Files;
 pub use self::neo_go::NeoGoConfig;
 use self::neo_rs::SavedContext;
-use self::nodes::{Node, NodeConfig, Survey};
+use self::nodes::{Node, NodeConfig, Rpc};
 use self::restart::RestartBy;
+use crate::action::chain::Others;
 use crate::action::role::{ClusterView, Detector, Roles};
 use crate::action::{
     Action, Adapter, Description, Execution, Finding, Observation, Order, Parameter, Parameters,
@@ -135,19 +136,28 @@ pub(crate) fn build(
         return Err(table.refuse("program", program, why));
     };
     let peers = Peers::of(site, &table);
-    let node = |node: NodeConfig| {
-        let rpc = HttpAddress::parse(&node.rpc, "http");
-        let rpc = rpc.map_err(|why| table.refuse("nodes.rpc", &node.rpc, why))?.with(&access);
-        let NodeConfig { member, p2p, validator, .. } = node;
-        Ok(Node { member, rpc, p2p, validator, peers: peers.clone() })
-    };
-    let nodes = config.nodes.into_iter().map(node).collect::<Result<Vec<_>, _>>()?;
-    let uses_tls = nodes.iter().any(|node| node.rpc.server().is_secure());
-    access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
     let (cluster, member) = (site.cluster.as_str(), site.member.as_str());
-    let Some(own) = nodes.iter().find(|node| node.member == member).cloned() else {
+    let (mut nodes, mut own) = (Vec::new(), None);
+    for NodeConfig { member: name, rpc, p2p, validator } in config.nodes {
+        let parse = |url: String| {
+            HttpAddress::parse(&url, "http").map_err(|why| table.refuse("nodes.rpc", &url, why))
+        };
+        let (rpc, is_p2p_known) = (rpc.map(parse).transpose()?, p2p.is_some());
+        let address = p2p.or_else(|| Some(rpc.as_ref()?.server().authority().to_owned()));
+        let address = address.ok_or_else(|| table.refuse("nodes", &name, "add its `p2p`"))?;
+        let node = Node { member: name, address, is_p2p_known, validator, peers: peers.clone() };
+        if node.member == member && own.is_none() {
+            own = Some((node.clone(), rpc.clone()));
+        }
+        nodes.push((node, rpc));
+    }
+    let uses_tls = nodes.iter().flat_map(|(_, rpc)| rpc).any(|rpc| rpc.server().is_secure());
+    access.check_tls_used(uses_tls).map_err(|bad| table.refuse_access(bad))?;
+    let Some((own, rpc)) = own else {
         return Err(table.refuse("nodes", member, "this agent's own member is not among them"));
     };
+    let why = "this agent's own member has no `rpc`; add it";
+    let rpc = rpc.ok_or_else(|| table.refuse("nodes", member, why))?.with(&access);
     if config.saves_context && config.program == Variant::NeoGo {
         return Err(table.refuse("saves_context", "true", "neo-go saves no context"));
     }
@@ -163,8 +173,9 @@ pub(crate) fn build(
     let members = keys.filter_map(|(member, key)| Some((nodes::parse_key(key)?, member.clone())));
     Ok(Arc::new(NeoAdapter {
         own,
+        rpc: Rpc::new(rpc),
         process: ProcessAdapter::new(cluster, member, process.clone(), site.probe.own.clone()),
-        nodes,
+        nodes: nodes.into_iter().map(|(node, _)| node).collect(),
         members: members.collect(),
         restart_by: config.restart_by,
         listens: config.listen.unwrap_or(config.program == Variant::NeoGo),
@@ -177,7 +188,7 @@ pub(crate) fn build(
         stall: config.stall_ms.map(Duration::from_millis),
         verify: config.verify_ms.map(Duration::from_millis),
         files,
-        arrival: watch::Sender::new(Arrival::default()),
+        others: watch::Sender::default(),
         warned_at: AtomicU64::new(u64::MAX),
         peer_store: config.peer_store.map(|store| site.path(&store)),
     }))
@@ -187,6 +198,7 @@ pub(crate) fn build(
 struct NeoAdapter {
     /// The node beside this agent.
     own: Node,
+    rpc: Rpc,
     process: ProcessAdapter,
     nodes: Vec<Node>,
     /// The members by their validators' keys, from `[evidence]`.
@@ -201,17 +213,14 @@ struct NeoAdapter {
     verify: Option<Duration>,
     /// neo-go's configuration and log.
     files: Option<Files>,
-    arrival: watch::Sender<Arrival>,
+    /// The other members' newest readings.
+    others: watch::Sender<Arc<Others>>,
     /// The height of the last stall that this agent warned of.
     warned_at: AtomicU64,
     peer_store: Option<PathBuf>,
 }
 
 impl NeoAdapter {
-    async fn survey(&self, deadline: Duration) -> Survey<'_> {
-        nodes::ask(&self.nodes, &self.own.member, deadline.min(ASK)).await
-    }
-
     fn is_own(&self, action: &Action) -> bool {
         action.target.as_str() == self.own_target()
     }
@@ -271,7 +280,7 @@ impl Adapter for NeoAdapter {
         let kinds = vec![Kind::ForceViewChange, Kind::ResetPeers, Kind::Restart];
         let gaps = vec![
             "no RPC shows a view or forces one: a view is seen only in a finished block".to_owned(),
-            "a stall is detected from the timestamp of the newest block".to_owned(),
+            "other nodes are known only from their messages and their agents' readings".to_owned(),
             "only a validator's own agent can tell that it has not committed".to_owned(),
         ];
         Description { system: "neo n3".into(), judges: kinds.clone(), kinds, gaps }

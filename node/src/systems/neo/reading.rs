@@ -12,14 +12,12 @@ use quorate_proto::pb::v1::HostCheck;
 
 use super::NeoAdapter;
 use super::message::Key;
-use super::nodes::{LAG_MAX, Tip, lag};
+use super::nodes::{LAG_MAX, Tip};
 use super::traffic::Traffic;
 use crate::action::chain::missed_max;
 use crate::action::{LIMIT, MemberReader};
 use crate::host::patience;
 
-/// The time that the other nodes get to give their heights.
-const OTHERS: Duration = Duration::from_secs(1);
 pub(super) const NO_BLOCK: &str = "its JSON-RPC gives no newest block";
 const NOT_ELECTED: &str = "its key in [evidence] is not in the validator set; have it elected, or \
                            put its new key there on every agent";
@@ -30,13 +28,13 @@ const NOT_SIGNING: &str = "it follows the chain, but has not been seen voting fo
 #[quorate_macros::cache_send_proofs]
 impl MemberReader for NeoAdapter {
     async fn read_running(&self, deadline: Duration) -> Result<Reading, String> {
-        let tip = patience::timeout(deadline / 2, self.own.tip()).await;
+        let tip = patience::timeout(deadline / 2, self.rpc.tip()).await;
         let Some(tip) = tip.ok().flatten() else { return Err(self.explain_silence().await) };
         let mut reading = Reading::at(Some(tip.height));
         reading.role = Some(Role::NotApplicable);
         reading.history = tip.network.and_then(|magic| magic.to_string().parse().ok());
         reading.alarms = self.alarms_without_evidence();
-        if let Some(lag) = lag(&self.nodes, &self.own, &tip, OTHERS.min(deadline / 3)).await {
+        if let Some(lag) = self.lag(&tip) {
             let keeps_up = lag <= u64::from(LAG_MAX);
             reading.participating = Some(keeps_up);
             let next = if self.context.is_some() {
@@ -148,8 +146,12 @@ mod tests {
                 traffic.note_header(block, primary, 0, Instant::now());
             }
         }
-        let block_time = Duration::from_secs(1);
-        absence(&traffic, key, &Tip { height: top, age: Duration::ZERO, block_time, network: None })
+        absence(&traffic, key, &tip(top))
+    }
+
+    fn tip(height: u64) -> Tip {
+        let (age, block_time) = (Duration::ZERO, Duration::from_secs(1));
+        Tip { height, age, dated: age, block_time, network: None }
     }
 
     #[test]
@@ -160,8 +162,7 @@ mod tests {
             for block in traffic.follow(7, vec![KEYS[0], KEYS[1], KEYS[2], new], height) {
                 traffic.note_header(block, 0, 0, Instant::now());
             }
-            let block_time = Duration::from_secs(1);
-            absence(&traffic, &new, &Tip { height, age: Duration::ZERO, block_time, network: None })
+            absence(&traffic, &new, &tip(height))
         };
         assert_eq!([101, 109, 110].map(&mut judged), [None, None, Some(NOT_SIGNING)]);
     }

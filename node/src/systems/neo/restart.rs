@@ -14,8 +14,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::consensus_log::{self, Round};
 use super::diagnosis::Diagnosis;
 use super::guide::Guide;
-use super::nodes::Survey;
 use super::stall::Cure;
+use super::survey::Survey;
 use super::{NeoAdapter, NeoGoConfig};
 use crate::action::{Execution, Precondition};
 use crate::host::Running;
@@ -170,7 +170,7 @@ impl NeoAdapter {
         let mut steps = Vec::new();
         let guide = match target.as_ref().and_then(|target| target.recovery.clone()) {
             Some(recovery) => {
-                let guide = self.guide(chain, recovery, height).await;
+                let guide = self.guide(recovery, height).await;
                 guide.map_err(|why| steps.push(format!("not guided: {why}"))).ok()
             }
             None => None,
@@ -253,7 +253,7 @@ impl NeoAdapter {
     ) -> Option<String> {
         // The connections stay open until the node has read from them.
         let _links = match guide {
-            Some(guide) => guide.lead(&self.own, log).await,
+            Some(guide) => guide.lead(&self.rpc, log).await,
             None => Vec::new(),
         };
         let Some(log) = log else {
@@ -293,7 +293,7 @@ impl NeoAdapter {
     async fn kill_uncommitted(&self, running: Running, height: u64) -> Result<(), Spared> {
         let supervisor = self.process.supervisor();
         let frozen = supervisor.freeze(running).await.map_err(Spared::Unsafe)?;
-        if let Ok(Some(_)) = resolve::timeout(SILENCE, self.own.height()).await {
+        if let Ok(Some(_)) = resolve::timeout(SILENCE, self.rpc.height()).await {
             return Err(Spared::Wrapper);
         }
         Precondition::require(&[self.not_committed(height).await]).map_err(Spared::Unsafe)?;

@@ -1,11 +1,12 @@
 //! The chain as the own node shows it: votes, peers and conflicting signatures.
 
 use std::net::SocketAddr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use data_encoding::HEXLOWER;
-use quorate_attest::id::MemberId;
+use quorate_attest::id::Word;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
 use quorate_proto::blocking;
 use tokio::time::Instant;
@@ -18,7 +19,7 @@ use super::reading::NO_BLOCK;
 use super::traffic::turn;
 use super::{NeoAdapter, NeoGoConfig, consensus_log};
 use crate::action::chain::{
-    Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
+    Chain, ChainState, Conflict, Others, Peer, PeerMinimum, Validator, ValidatorName,
 };
 use crate::host::join::join_all;
 use crate::host::patience;
@@ -40,7 +41,7 @@ impl Chain for NeoAdapter {
     async fn conflicts(&self, _deadline: Duration) -> Vec<Conflict> {
         // Only a running agent asks, so no command of an operator connects to the node.
         if self.listens {
-            self.listener.start(&self.nodes, &self.own);
+            self.listener.start();
         }
         let logged = match self.files.clone().filter(|_| self.own.validator) {
             Some(files) => {
@@ -69,10 +70,12 @@ impl Chain for NeoAdapter {
         })
     }
 
-    async fn peers_of(&self, member: &MemberId, deadline: Duration) -> Option<Vec<Peer>> {
-        let node = self.nodes.iter().find(|node| node.member == member.as_str())?;
-        let connections = patience::timeout(deadline, node.connections()).await.ok()??;
-        Some(self.name_peers(&connections).await)
+    fn hear(&self, others: Arc<Others>) {
+        self.others.send_replace(others);
+    }
+
+    async fn state_digest(&self, height: u64, deadline: Duration) -> Option<Word> {
+        patience::timeout(deadline, self.rpc.state_root(height)).await.ok()??.parse().ok()
     }
 
     async fn explain_stall(&self, state: &ChainState, deadline: Duration) -> String {
@@ -100,7 +103,7 @@ impl NeoAdapter {
     }
 
     async fn read_state(&self) -> Option<ChainState> {
-        let (status, keys) = tokio::join!(self.own.says(), self.own.validator_keys());
+        let (status, keys) = tokio::join!(self.rpc.says(), self.rpc.validator_keys());
         let status = status?;
         let validators = match keys.zip(status.magic) {
             Some((keys, magic)) => self.read_votes(magic, keys, status.height).await?,
@@ -111,13 +114,13 @@ impl NeoAdapter {
         let more = usual.saturating_mul(extra_thresholds(&validators, status.height));
         let threshold = self.stall.unwrap_or(config.idle_time().saturating_add(usual));
         let overdue_at = self.stall.unwrap_or(threshold.saturating_add(more));
-        let node = self.own_node(&status, &config, status.age() >= threshold / 2).await;
+        let node = self.own_node(&status, &config, status.age >= threshold / 2).await;
         self.listener.note_node(node);
         let (count, local) = (config.min_peers, self.local_peers(&config));
         let peers = self.name_peers(&status.peers).await;
         Some(ChainState {
             height: status.height,
-            age: status.age(),
+            age: status.age,
             block_time,
             overdue_at: Some(overdue_at),
             validators,
@@ -130,7 +133,7 @@ impl NeoAdapter {
     async fn read_votes(&self, magic: u32, keys: Vec<Key>, height: u64) -> Option<Vec<Validator>> {
         let mut blocks = Vec::new();
         self.listener.update(|traffic| blocks.extend(traffic.follow(magic, keys, height)));
-        let asked: Vec<_> = blocks.iter().map(|block| self.own.header(*block)).collect();
+        let asked: Vec<_> = blocks.iter().map(|block| self.rpc.header(*block)).collect();
         for (block, header) in blocks.iter().zip(join_all(asked).await) {
             let (primary, time_ms) = header?;
             self.listener.update(|it| it.note_header(*block, primary, time_ms, Instant::now()));
@@ -160,6 +163,7 @@ impl NeoAdapter {
             peers: status.peers.len(),
             min_peers: config.min_peers,
             max_peers: config.max_peers(),
+            lag: self.lag(&status.tip()),
             is_stalled,
         })
     }
@@ -172,7 +176,7 @@ impl NeoAdapter {
     }
 
     /// Names each peer after the member at its address and port, or else after the only one on its host.
-    async fn name_peers(&self, connections: &[SocketAddr]) -> Vec<Peer> {
+    pub(super) async fn name_peers(&self, connections: &[SocketAddr]) -> Vec<Peer> {
         let asked: Vec<_> = self.nodes.iter().map(|node| addresses(node, None)).collect();
         let found = join_all(asked).await;
         let known: Vec<(&Node, Vec<SocketAddr>)> = self.nodes.iter().zip(found).collect();

@@ -10,7 +10,7 @@ use super::nodes::quorum;
 use super::traffic::{Commit, turn};
 use crate::toolkit::text::list;
 
-/// A validator's node, by its RPC.
+/// A validator's node, by its agent's reading or else by its messages.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Presence {
     Down,

@@ -1,7 +1,7 @@
 //! The witness of an action, and the verdict on its effect.
 //!
 //! The only trace of a view is a finished block: (height − primary) mod N. So the adapter verifies
-//! that the height moved, and that no node has another block at the height of the witness.
+//! that the height moved, and that the own node has no other block at the height of the witness.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::remediation::Kind;
 use tokio::time::Instant;
 
-use super::nodes::Survey;
+use super::survey::Survey;
 use super::{ASK, HEIGHT, NeoAdapter};
 use crate::action::{Measure, Prepared, Verdict, Witness};
 use crate::host::patience;
@@ -19,7 +19,7 @@ use crate::toolkit::wait::Wait;
 const HASH: &str = "hash";
 const OWN_HEIGHT: &str = "own-height";
 const PEERS: &str = "peers";
-/// How often heights are asked while something is waited for.
+/// How often the height is asked while something is waited for.
 const POLL: Duration = Duration::from_millis(250);
 /// The default time for a restarted node to catch up with the others.
 const CATCH_UP: Duration = Duration::from_secs(90);
@@ -29,11 +29,10 @@ const IN_FLIGHT: Duration = Duration::from_secs(1);
 impl NeoAdapter {
     pub(super) fn witness(&self, chain: &Survey<'_>) -> Witness {
         let height = chain.height();
-        let top = chain.nodes.iter().filter_map(|(_, says)| says.as_ref());
-        let top = top.filter(|says| Some(says.height) == height).min_by_key(|says| &says.hash);
+        let top = chain.own.as_ref().filter(|own| Some(own.height) == height);
         let value = |text: Option<String>| text.map_or(Measure::Unreachable, Measure::Value);
-        let peers = chain.of(&self.own.member).map(|says| says.peers.len().to_string());
-        let own = chain.of(&self.own.member).map(|says| says.height.to_string());
+        let peers = chain.own.as_ref().map(|own| own.peers.len().to_string());
+        let own = chain.own.as_ref().map(|own| own.height.to_string());
         let expected = height.zip(u64::try_from(chain.validators()).ok().filter(|n| *n > 0));
         let witness = Witness::default()
             .with(HEIGHT, value(height.map(|height| height.to_string())))
@@ -42,26 +41,19 @@ impl NeoAdapter {
             .with(OWN_HEIGHT, value(own))
             .with("next-primary-view-0", value(expected.map(|(h, n)| ((h + 1) % n).to_string())))
             .with(PEERS, value(peers));
-        chain.nodes.iter().fold(witness, |witness, (node, says)| {
-            let height = says.as_ref().map(|says| says.height.to_string());
+        chain.nodes.iter().fold(witness, |witness, (node, height)| {
+            let height = height.map(|height| height.to_string());
             witness.with(&format!("height:{}", node.member), value(height))
         })
     }
 
-    /// Another block at the witness's height on any node that answers is a fork.
-    async fn forked(before: &Witness, chain: &Survey<'_>) -> Option<String> {
+    /// Another block at the witness's height is a fork. One between nodes shows in their state roots.
+    async fn forked(&self, before: &Witness) -> Option<String> {
         let height: u64 = before.get(HEIGHT).value()?.parse().ok()?;
         let hash = before.get(HASH).value()?;
-        for (node, says) in &chain.nodes {
-            if says.is_none() {
-                continue;
-            }
-            let found = patience::timeout(ASK, node.hash_at(height)).await.ok().flatten();
-            if let Some(found) = found.filter(|found| found != hash) {
-                return Some(format!("{} has {found} at height {height}, not {hash}", node.member));
-            }
-        }
-        None
+        let found = patience::timeout(ASK, self.rpc.hash_at(height)).await.ok()??;
+        (found != hash)
+            .then(|| format!("{} has {found} at height {height}, not {hash}", self.own.member))
     }
 
     fn judge(&self, kind: Kind, before: &Witness, chain: &Survey<'_>) -> (Effect, String) {
@@ -70,7 +62,7 @@ impl NeoAdapter {
             return (Effect::Inconclusive, "the witness has no height".into());
         };
         let highest = chain.height();
-        let Some(own) = chain.of(&self.own.member) else {
+        let Some(own) = &chain.own else {
             // One that answered before and is gone is lost: no next step may take a second one.
             let effect = match (highest, before.get(OWN_HEIGHT).value()) {
                 (None, _) => Effect::Inconclusive,
@@ -85,13 +77,13 @@ impl NeoAdapter {
             list(highest)
         );
         let live = chain.live().count();
-        if kind == Kind::ForceViewChange && live < chain.needed() {
+        if kind == Kind::ForceViewChange && live < chain.needed() && highest <= Some(height) {
             return (Effect::Inconclusive, format!("{live} validators answer; {says}"));
         }
-        let answering = chain.nodes.iter().filter(|(_, says)| says.is_some()).count();
-        let in_step = answering > 1 && Some(own.height) == highest;
+        let in_step = chain.confirmed.is_some_and(|others| own.height >= others);
         let good = if kind == Kind::ForceViewChange {
-            chain.live().filter(|(_, says)| says.height > height).count() >= chain.needed()
+            // A block carries the signatures of a quorum.
+            highest > Some(height)
         } else if kind == Kind::ResetPeers {
             !own.peers.is_empty() && in_step
         } else {
@@ -112,7 +104,7 @@ impl NeoAdapter {
             let chain = self.survey(deadline).await;
             let (effect, mut difference) = self.judge(kind, &prepared.witness, &chain);
             let after = self.witness(&chain);
-            let own = chain.of(&self.own.member);
+            let own = chain.own.as_ref();
             let is_in_step = own.is_some_and(|own| Some(own.height) == chain.height());
             // Once the node is level with the others, only the next block is awaited.
             let blocks = self.block_window(chain.block_time());
@@ -135,7 +127,9 @@ impl NeoAdapter {
                 );
             }
             if effect == Effect::Effective || !Wait::until(end, POLL).again().await {
-                return match Self::forked(&prepared.witness, &chain).await {
+                let forked =
+                    if own.is_some() { self.forked(&prepared.witness).await } else { None };
+                return match forked {
                     Some(difference) => Verdict { effect: Effect::Harmful, after, difference },
                     None => Verdict { effect, after, difference },
                 };

@@ -66,14 +66,17 @@ impl Monitor {
     pub(super) fn look_around(&self, state: &mut MonitorState, tell: &mpsc::Sender<CallResult>) {
         let now = self.clock.now();
         let view = self.view.borrow().clone();
-        let Some(history) = view.history().filter(|_| self.automation != Automation::Off) else {
-            return;
-        };
+        let Some(history) = view.history() else { return };
         if state.looking == CallState::Yes {
             return;
         }
         let charter = history.charter();
         let mut sought = self.shelf.sought(charter, &self.cluster);
+        // `quorate view-change` proposes from the candidates, so they are needed without automation too.
+        sought.retain(|kind| self.automation != Automation::Off || *kind == Kind::ForceViewChange);
+        if self.adapters.chain().is_some() && self.adapters.of(Kind::ForceViewChange).is_ok() {
+            sought.insert(Kind::ForceViewChange);
+        }
         // An enforcer has no part in consensus, and its view of it may trail.
         if charter.enforcers(&self.cluster).contains(&self.member) {
             sought.retain(|kind| *kind != Kind::ForceViewChange);

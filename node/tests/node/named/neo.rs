@@ -1,10 +1,10 @@
-//! `neo` against a fake network of four validators: JSON-RPC as neo-go answers it, `/readyz` that is
-//! green with no peers, and a consensus that goes on when the stuck validator got SIGUSR2.
+//! `neo` beside a FAKE validator n1 of four: JSON-RPC as neo-go answers it, `/readyz` that is green with
+//! no peers, and a consensus that goes on when the stuck validator got SIGUSR2. The others exist only as
+//! readings, and nothing listens at their RPC addresses.
 //!
 //! The fake RPC answers while the fake process is frozen, as a node behind a wrapper does, unless a test
 //! sets `freezes`. There is no P2P port; `tests/tests/system/neo` covers the listener.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +12,9 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::remediation::Kind;
+use quorate_harness::ports;
 use quorate_harness::process::{read_pid, stat_field, write_executable};
+use quorate_node::action::chain::{Other, OtherState, Others};
 use quorate_node::adapters::{
     Adapter, ConditionResult, Execution, PrepareRefused, ProcessConfig, Supervisor,
 };
@@ -28,19 +30,19 @@ use crate::common::{action, eventually};
 const N: usize = 4;
 const HEIGHT: u64 = 100;
 
-/// Fake chain, as its nodes see it.
+/// The fake node.
 struct Net {
     /// Heights above [`HEIGHT`] after the signal came, or a file of another name is there.
     signalled: PathBuf,
     goes_on: bool,
-    silent: BTreeSet<usize>,
-    /// Nodes that nobody is connected with.
-    alone: BTreeSet<usize>,
-    /// A node that has another block at the same height, once the signal came.
-    forks: Option<usize>,
-    /// How far node 0 lies behind.
+    is_silent: bool,
+    is_alone: bool,
+    /// Whether it has another block at the same height, once the signal came.
+    forks: bool,
     behind: u64,
-    /// The pid file of node 0, if its RPC stops with its process.
+    /// The date of its blocks, in milliseconds from now.
+    dated_ms: i64,
+    /// Its pid file, if its RPC stops with its process.
     freezes: Option<PathBuf>,
 }
 
@@ -50,6 +52,19 @@ struct Site {
     adapter: Arc<dyn Adapter>,
     readyz: Probe,
     directory: tempfile::TempDir,
+}
+
+impl Site {
+    /// Gives the adapter the readings of n2 to n4, each by its height, or `None` if it is stopped.
+    fn hear(&self, heights: [Option<u64>; 3], confirmed: Option<u64>) {
+        let other = |(at, height): (usize, Option<u64>)| {
+            let state = if height.is_some() { OtherState::Runs } else { OtherState::Stopped };
+            (format!("n{}", at + 2).parse().expect("a member"), Other { state, height })
+        };
+        let members = heights.into_iter().enumerate().map(other).collect();
+        let chain = self.adapter.roles().chain.expect("a chain");
+        chain.hear(Arc::new(Others { members, height: confirmed }));
+    }
 }
 
 impl Drop for Site {
@@ -66,22 +81,20 @@ fn is_paused(pid_file: &Path) -> bool {
     pid.is_some_and(|pid| stat_field(pid, 3).is_ok_and(|state| state == "T"))
 }
 
-fn rpc(asked: &WebRequest, at: usize, net: &Net) -> WebReply {
+fn rpc(asked: &WebRequest, net: &Net) -> WebReply {
     if asked.path == "/readyz" {
         return WebReply::Answer(200, "ready".into());
     }
-    if net.silent.contains(&at) || (at == 0 && net.freezes.as_deref().is_some_and(is_paused)) {
+    if net.is_silent || net.freezes.as_deref().is_some_and(is_paused) {
         return WebReply::Hangs;
     }
     let moved = net.goes_on && net.signalled.exists();
-    let behind = if at == 0 && !moved { net.behind } else { 0 };
+    let behind = if moved { 0 } else { net.behind };
     let height = HEIGHT + u64::from(moved) - behind;
-    let forked = net.forks == Some(at) && net.signalled.exists();
+    let forked = net.forks && net.signalled.exists();
     let hash = |height: u64| format!("0x{height:x}{}", if forked { "f" } else { "" });
     let peer = |other: usize| json!({ "address": "127.0.0.1", "port": 20_000 + other, "useragent": "/fake/" });
-    let apart = |other: usize| net.alone.contains(&at) != net.alone.contains(&other);
-    let mut peers: Vec<Value> =
-        (0..N).filter(|other| *other != at && !apart(*other)).map(peer).collect();
+    let mut peers: Vec<Value> = (1..N).filter(|_| !net.is_alone).map(peer).collect();
     peers.push(json!({ "address": "127.0.0.1", "port": 40_000, "useragent": "/Quorate/" }));
     let now = SystemTime::now().duration_since(UNIX_EPOCH).expect("a time").as_millis();
     let call = asked.json();
@@ -89,16 +102,17 @@ fn rpc(asked: &WebRequest, at: usize, net: &Net) -> WebReply {
         Some("getblockcount") => json!(height + 1),
         Some("getblockhash") => json!(hash(call["params"][0].as_u64().expect("a height"))),
         Some("getblockheader") => json!({
-            "hash": hash(height), "time": u64::try_from(now).expect("small") - 60_000,
+            "hash": hash(height), "time": i64::try_from(now).expect("small") + net.dated_ms,
             // n1 takes the turns of n4.
             "primary": call["params"][0].as_u64().expect("a height") % 4 % 3,
         }),
         Some("getnextblockvalidators") => {
             (0..N).map(|at| json!({ "publickey": format!("02{at:064x}") })).collect()
         }
+        Some("getstateroot") => json!({ "roothash": format!("0xAB{}", call["params"][0]) }),
         Some("getpeers") => json!({ "connected": peers, "unconnected": [], "bad": [] }),
         Some("getversion") => {
-            json!({ "tcpport": 20_000 + at, "protocol": { "network": 7, "validatorscount": N, "msperblock": 1_000 } })
+            json!({ "tcpport": 20_000, "protocol": { "network": 7, "validatorscount": N, "msperblock": 1_000 } })
         }
         _ => return said(&json!({ "error": { "code": -32_601 } })),
     };
@@ -124,22 +138,21 @@ async fn site_at(program: &str, extra: &str, host: Option<&str>) -> Site {
     let net = Arc::new(Mutex::new(Net {
         signalled: signalled.clone(),
         goes_on: true,
-        silent: BTreeSet::new(),
-        alone: BTreeSet::new(),
-        forks: None,
+        is_silent: false,
+        is_alone: false,
+        forks: false,
+        dated_ms: -60_000,
         behind: 0,
         freezes: None,
     }));
-    let mut nodes = Vec::new();
-    for at in 0..N {
-        let net = Arc::clone(&net);
-        let address = serve(move |asked| {
-            let net = Arc::clone(&net);
-            async move { rpc(&asked, at, &*net.lock().await) }
-        })
-        .await;
-        nodes.push(address);
-    }
+    let served = Arc::clone(&net);
+    let own = serve(move |asked| {
+        let net = Arc::clone(&served);
+        async move { rpc(&asked, &*net.lock().await) }
+    })
+    .await;
+    let closed = format!("127.0.0.1:{}", ports::block(1));
+    let nodes = [own.to_string(), closed.clone(), closed.clone(), closed];
     let lines: Vec<String> = nodes
         .iter()
         .enumerate()
@@ -176,7 +189,16 @@ async fn site_at(program: &str, extra: &str, host: Option<&str>) -> Site {
     );
     let adapter = beside(Kind::ForceViewChange, &table, None, Some(&process));
     let readyz = format!("http://{}/readyz", nodes[0]).parse().expect("a probe");
-    Site { net, supervisor, adapter, readyz, directory }
+    let site = Site { net, supervisor, adapter, readyz, directory };
+    site.hear([Some(HEIGHT); 3], Some(HEIGHT));
+    watch_for_a_minute(&site).await;
+    site
+}
+
+/// Has the adapter look at its node, and moves the monotonic clock on.
+async fn watch_for_a_minute(site: &Site) {
+    site.adapter.probe(&force(), SOON).await;
+    paused_once(async {}).await;
 }
 
 /// A neo-go whose operator can tell what it has committed.
@@ -223,7 +245,7 @@ async fn a_stall_finding_names_its_height_if_this_validator_may_end_it() {
     assert_eq!(stalls[0].signal, "consensus-stalled");
     assert_eq!(stalls[0].params, force().params);
     assert!(found(&site, Kind::Restart).await.is_empty());
-    site.net.lock().await.silent.extend([1, 2]);
+    site.hear([None, None, Some(HEIGHT)], Some(HEIGHT));
     assert!(found(&site, Kind::ForceViewChange).await.is_empty(), "too few live: no stall");
     let committed = told(r#"{"committed":true}"#).await;
     assert!(found(&committed, Kind::ForceViewChange).await.is_empty(), "it has committed");
@@ -236,6 +258,47 @@ async fn an_old_block_that_has_just_arrived_is_no_stall() {
     assert_eq!(site.adapter.find(Kind::ForceViewChange, SOON).await.len(), N);
     fs::write(site.directory.path().join("signalled"), "").expect("the chain goes on");
     assert!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty());
+}
+
+#[tokio::test]
+async fn a_stall_is_timed_by_the_agents_clock_whatever_the_date_of_the_block() {
+    for dated_ms in [3_600_000, -3_600_000] {
+        let site = told(r#"{"committed":false}"#).await;
+        site.adapter.probe(&force(), SOON).await;
+        site.net.lock().await.dated_ms = dated_ms;
+        fs::write(site.directory.path().join("signalled"), "").expect("a block comes");
+        site.hear([Some(HEIGHT + 1); 3], Some(HEIGHT + 1));
+        let chain = site.adapter.roles().chain.expect("a chain");
+        for is_stall in [false, true] {
+            assert_eq!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty(), !is_stall);
+            let state = chain.state(SOON).await.expect("a state");
+            assert_eq!(Some(state.age) >= state.overdue_at, is_stall, "{state:?}");
+            watch_for_a_minute(&site).await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn one_false_reading_prevents_no_view_change_but_a_confirmed_block_does() {
+    let site = told(r#"{"committed":false}"#).await;
+    let level = Some(HEIGHT);
+    for (n4, confirmed, wanted) in [
+        (Some(9_999), level, None),
+        (Some(1), level, None),
+        (None, level, None),
+        (level, Some(HEIGHT + 1), Some("height-unchanged")),
+    ] {
+        site.hear([level, level, n4], confirmed);
+        let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+        assert_eq!(prepared.unmet().map(|unmet| unmet.name.as_str()), wanted, "{n4:?}");
+    }
+}
+
+#[tokio::test]
+async fn the_digest_is_the_state_root() {
+    let site = site("").await;
+    let digest = site.adapter.roles().chain.expect("a chain").state_digest(96, SOON).await;
+    assert_eq!(digest, "ab96".parse().ok());
 }
 
 #[tokio::test]
@@ -270,19 +333,19 @@ async fn a_signal_without_progress_is_ineffective() {
 #[tokio::test]
 async fn another_block_at_the_same_height_is_harmful() {
     let site = told(r#"{"committed":false}"#).await;
-    site.net.lock().await.forks = Some(2);
+    site.net.lock().await.forks = true;
     let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
     assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
     eventually("the signal came", || signals(&site) == 1).await;
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Harmful, "{verdict:?}");
-    assert!(verdict.difference.contains("n3"), "{verdict:?}");
+    assert!(verdict.difference.contains("n1 has"), "{verdict:?}");
 }
 
 #[tokio::test]
 async fn too_few_live_validators_refuse_the_action_and_name_the_silent_ones() {
     let site = told(r#"{"committed":false}"#).await;
-    site.net.lock().await.silent = BTreeSet::from([2, 3]);
+    site.hear([Some(HEIGHT), None, None], Some(HEIGHT));
     let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
     let unmet = prepared.unmet().expect("too few");
     assert_eq!((unmet.name.as_str(), unmet.held), ("validators-live", ConditionResult::No));
@@ -455,7 +518,7 @@ async fn a_validator_that_answered_and_is_gone_afterwards_is_harmful() {
     site.net.lock().await.goes_on = false;
     let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
     assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
-    site.net.lock().await.silent = BTreeSet::from([0]);
+    site.net.lock().await.is_silent = true;
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Harmful, "{verdict:?}");
 }
@@ -485,7 +548,7 @@ async fn a_node_without_peers_is_detected_despite_a_healthy_status_page() {
     let site = told(r#"{"committed":false}"#).await;
     {
         let mut net = site.net.lock().await;
-        net.alone = BTreeSet::from([0]);
+        net.is_alone = true;
         net.behind = 5;
         net.goes_on = false;
     }
@@ -503,13 +566,13 @@ async fn a_node_without_peers_is_detected_despite_a_healthy_status_page() {
     assert_ne!(site.supervisor.find(), before, "restarted");
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Ineffective, "it runs, and is alone: {verdict:?}");
-    site.net.lock().await.alone = BTreeSet::new();
+    site.net.lock().await.is_alone = false;
     site.net.lock().await.behind = 0;
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Effective, "{verdict:?}");
 }
 
-/// Every observer sees who has no peers; a node that nobody reaches may have them all.
+/// An observer sees whether the node is its own peer; one that does not answer may have them all.
 #[tokio::test]
 async fn a_node_without_peers_is_judged_by_the_others_too() {
     let site = told(r#"{"committed":false}"#).await;
@@ -520,9 +583,9 @@ async fn a_node_without_peers_is_judged_by_the_others_too() {
     };
     assert_eq!(judged("n2").await, Some(("no-peers".into(), ConditionResult::No)));
     assert!(site.adapter.find(Kind::ResetPeers, SOON).await.is_empty(), "it has peers");
-    site.net.lock().await.silent = BTreeSet::from([1]);
+    site.hear([None, Some(HEIGHT), Some(HEIGHT)], Some(HEIGHT));
     assert_eq!(judged("n2").await, Some(("no-peers".into(), ConditionResult::Unknown)));
-    site.net.lock().await.alone = BTreeSet::from([0]);
+    site.net.lock().await.is_alone = true;
     assert_eq!(
         judged("n1").await,
         Some(("others-go-on".into(), ConditionResult::No)),
@@ -648,7 +711,7 @@ async fn without_a_listener_the_log_tells_the_kind_of_stall_and_what_is_done() {
 #[tokio::test]
 async fn a_stall_without_a_quorum_names_the_missing_validators() {
     let site = told(r#"{"committed":false}"#).await;
-    site.net.lock().await.silent = BTreeSet::from([2, 3]);
+    site.hear([Some(HEIGHT), None, None], Some(HEIGHT));
     let chain = site.adapter.roles().chain.expect("a chain");
     let state = chain.state(SOON).await.expect("a state");
     let explained = chain.explain_stall(&state, SOON).await;
@@ -668,7 +731,7 @@ async fn votes_come_from_the_primaries_and_an_agent_is_no_peer() {
     assert_eq!(state.overdue_at, Some(Duration::from_secs(14)));
 }
 
-/// The fake chain's newest block is 60 s old.
+/// The fake chain has stood for 60 s.
 #[tokio::test]
 async fn the_stall_threshold_allows_for_an_idle_chain() {
     for (setting, wanted) in [
@@ -691,7 +754,7 @@ async fn peers_are_named_by_their_address_and_port() {
     for (host, wanted) in [(Some("localhost"), "n2 n3 n4"), (None, ""), (Some("127.0.0.2"), "")] {
         let site = site_at("neo-rs", "", host).await;
         let chain = site.adapter.roles().chain.expect("a chain");
-        let peers = chain.peers_of(&"n1".parse().expect("a member"), SOON).await.expect("peers");
+        let peers = chain.state(SOON).await.expect("a state").peers;
         let named: Vec<&str> =
             peers.iter().filter_map(|it| Some(it.member.as_ref()?.as_str())).collect();
         assert_eq!((peers.len(), named.join(" ").as_str()), (3, wanted), "{host:?}");
@@ -703,12 +766,11 @@ async fn peers_are_named_by_their_address_and_port() {
 async fn a_validator_of_a_stalled_chain_participates_unless_it_is_behind() {
     let site = site("").await;
     let reader = site.adapter.roles().reader.expect("a reader");
-    for (behind, silent, wanted) in
-        [(0, vec![], Some(true)), (10, vec![], Some(false)), (0, vec![1, 2, 3], None)]
+    for (behind, confirmed, wanted) in
+        [(0, Some(HEIGHT), Some(true)), (10, Some(HEIGHT), Some(false)), (0, None, None)]
     {
-        let mut net = site.net.lock().await;
-        (net.behind, net.silent) = (behind, silent.into_iter().collect());
-        drop(net);
+        site.net.lock().await.behind = behind;
+        site.hear([confirmed; 3], confirmed);
         let reading = reader.read_running(SOON).await.expect("a reading");
         assert_eq!((reading.participating, reading.serving), (wanted, None), "{reading:?}");
         assert_eq!(reading.position, Some(HEIGHT - behind));
@@ -719,7 +781,7 @@ async fn a_validator_of_a_stalled_chain_participates_unless_it_is_behind() {
 async fn only_a_node_without_a_process_is_said_to_need_a_start() {
     let late = "RPC: {StartWhenSynchronized: true}\n  P2P: {MinPeers: 3}";
     let (site, _files) = configured(("", late, ""), &[]).await;
-    site.net.lock().await.silent = BTreeSet::from([0]);
+    site.net.lock().await.is_silent = true;
     let (reader, deadline) =
         (site.adapter.roles().reader.expect("a reader"), Duration::from_secs(1));
     let why = reader.read_running(deadline).await.expect_err("no RPC");

@@ -162,6 +162,21 @@ impl Network {
         assert!(self.nft(at, &rules.join("; ")).is_some(), "nft refuses {rules:?}");
     }
 
+    /// Closes each validator's RPC port to the other hosts, except this process's. Half of them reject
+    /// the connections, and the others drop them. It needs namespaces.
+    pub fn close_rpc(&self) {
+        for at in 0..self.validators() {
+            let (host, port) = self.validator(at).rpc.rsplit_once(':').expect("a port");
+            let verdict = if at % 2 == 0 { "reject with tcp reset" } else { "drop" };
+            let rules = format!(
+                "add table inet rpc; add chain inet rpc in {{ type filter hook input priority 0; }}; \
+                 add rule inet rpc in ip saddr != {{ {host}, {} }} tcp dport {port} {verdict}",
+                self.own_address()
+            );
+            assert!(self.nft(at, &rules).is_some(), "nft refuses {rules:?}");
+        }
+    }
+
     /// Takes [`Self::allow_only`] back.
     pub fn allow_all(&self, at: usize) {
         assert!(self.nft(at, "delete table inet site").is_some(), "the node has no such rules");

@@ -38,6 +38,8 @@ pub struct Options {
     pub time_per_block: Duration,
     /// neo-go's `MaxTimePerBlock`: how long a chain without transactions waits between blocks.
     pub max_time_per_block: Option<Duration>,
+    /// The height of a hard fork that the last validator misses, so that its state differs from there.
+    pub missed_fork: Option<u64>,
 }
 
 impl Default for Options {
@@ -52,6 +54,7 @@ impl Default for Options {
             min_peers: 2,
             time_per_block: Duration::from_secs(1),
             max_time_per_block: None,
+            missed_fork: None,
         }
     }
 }
@@ -113,6 +116,10 @@ impl Network {
         if let Some(max) = options.max_time_per_block {
             protocol["MaxTimePerBlock"] = format!("{}ms", max.as_millis()).into();
         }
+        if let Some(height) = options.missed_fork {
+            protocol["Hardforks"] =
+                json!({"Aspidochelone": 0, "Basilisk": 0, "Cockatrice": height});
+        }
         let routes = nodes.iter().filter_map(|one| Some((one.proxy?, one.p2p.clone()))).collect();
         let proxies = options.proxies.then(|| Proxies::start(routes));
         let processes = (0..count).map(|_| None).collect();
@@ -124,7 +131,11 @@ impl Network {
             peers = sentries.len();
         }
         for at in 0..count {
-            network.nodes[at].configure(&network.protocol, at < validators);
+            let mut protocol = network.protocol.clone();
+            if network.options.missed_fork.is_some() && at + 1 == validators {
+                protocol["Hardforks"]["Cockatrice"] = 1_000_000.into();
+            }
+            network.nodes[at].configure(&protocol, at < validators);
             network.restart(at);
         }
         let is_meshed = || (0..validators).all(|at| network.peers(at) >= peers);

@@ -1,7 +1,7 @@
 # shellcheck shell=bash disable=SC2034 # Other scripts use the variables.
 # A chain on five hosts: the validators n1 to n4, and the full node n5. NODE is `real` or `fake`.
 
-# Gives each node a network namespace, because a ban blocks addresses.
+# Gives each node a network namespace, because a ban blocks addresses. Its RPC port is closed to the other nodes.
 make_hosts() {
     local n
     mkdir -p /run/netns
@@ -15,6 +15,8 @@ make_hosts() {
         ip -n "n$n" addr add "192.0.2.$n/24" dev eth0
         ip -n "n$n" link set eth0 up
         ip -n "n$n" link set lo up
+        ip netns exec "n$n" nft "table inet rpc { chain in { type filter hook input priority 0;
+            ip saddr != { 192.0.2.$n, 192.0.2.254 } tcp dport 26657 drop; }; }"
     done
 }
 

@@ -69,3 +69,10 @@ fn a_validator_without_its_signing_state_is_not_restarted_on_the_fake() {
 fn a_validator_without_its_signing_state_is_not_restarted_on_real_nodes() {
     run_real("signing");
 }
+
+/// The test application of a real `cometbft` has no `halt-height`, and cannot be made to diverge.
+#[test]
+#[ignore = "two minutes; needs root, python3, nft, ip, curl and jq"]
+fn another_app_hash_is_named_and_a_planned_halt_is_no_outage_on_the_fake() {
+    run("fake", "upgrade");
+}

@@ -1,5 +1,6 @@
 //! A guarded chain in a temporary folder, and the operator's view of it.
 
+use std::path::Path;
 use std::time::Duration;
 
 use quorate_harness::neo::{Guarded, Options};
@@ -22,8 +23,13 @@ pub(super) struct Chain {
 
 impl Chain {
     pub(super) fn start(options: Options) -> Self {
+        Self::start_by(&binary::quorate(), options)
+    }
+
+    /// Like [`Self::start`], with a wrapper of the program.
+    pub(super) fn start_by(quorate: &Path, options: Options) -> Self {
         let dir = tempfile::tempdir().expect("a directory");
-        Self { guarded: Guarded::start(&binary::quorate(), dir.path(), options), dir }
+        Self { guarded: Guarded::start(quorate, dir.path(), options), dir }
     }
 
     /// Runs the command line, which must succeed, and returns its standard output.

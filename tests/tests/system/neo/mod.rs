@@ -5,6 +5,7 @@ mod chain;
 mod double_sign;
 mod floors;
 mod guides;
+mod own_node;
 mod reading;
 mod signers;
 mod view_change;

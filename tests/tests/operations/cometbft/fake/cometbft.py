@@ -5,6 +5,8 @@ Its RPC fills in answers that were recorded from CometBFT 0.37.4. Nodes exchange
 their P2P ports, so a firewall cuts them, and a block needs more than two thirds of the power. They sign nothing,
 store only the height of their last vote, relay no votes, and have neither proposers nor rounds. The file
 `evidence` beside the home folders names the block that holds the recorded duplicate vote of the fourth validator.
+As in a Cosmos SDK application, `halt-height` in `config/app.toml` ends a node's process. The file `diverge` in a home
+folder names a block after which that node has another app hash, and so accepts no further block.
 """
 
 import argparse
@@ -15,6 +17,7 @@ import hashlib
 import json
 import socket
 import socketserver
+import sys
 import threading
 import time
 from datetime import UTC, datetime
@@ -100,6 +103,14 @@ class Node:
     def height(self) -> int:
         return len(self.times) - 1
 
+    def limit(self, file: str, key: str) -> int:
+        """Returns the height that a TOML file in the home folder sets, or one that is never reached."""
+        path = self.home / file
+        return int(path.exists() and tomllib.loads(path.read_text()).get(key) or sys.maxsize)
+
+    def app_hash(self, height: int) -> bytes:
+        return hashlib.sha256(f"{height} {height >= self.limit('diverge', 'height')}".encode()).digest()
+
     def step(self) -> int:
         if not self.heard or time.time() < self.times[-1] + PAUSE:
             return 1
@@ -113,6 +124,10 @@ class Node:
             self.state.with_suffix(".new").replace(self.state)
 
     def advance(self) -> None:
+        if self.height >= self.limit("config/app.toml", "halt-height"):
+            sys.exit()
+        if self.height >= self.limit("diverge", "height"):
+            return
         if self.step() == 4:
             self.vote()
         voted = sum(power for power, address, _ in self.seats if self.height + 1 in self.votes[address])
@@ -130,9 +145,10 @@ class Node:
         self.heard[host] = time.time()
         self.votes.get(said["address"], set()).update(said["votes"])
         self.wanted = max(self.wanted, said["wanted"])
-        if said["height"] == self.height + 1:
+        height = min(said["height"], self.limit("diverge", "height"))
+        if height == self.height + 1:
             self.vote()
-        self.times += [time.time()] * (said["height"] - self.height)
+        self.times += [time.time()] * (height - self.height)
 
     def header(self, height: int) -> Json:
         if not 0 < height <= self.height:
@@ -140,7 +156,12 @@ class Node:
         mark = self.home.parent / "evidence"
         has_evidence = mark.exists() and mark.read_text().strip() == str(height)
         header: Json = recorded("blockchain")["block_metas"][0 if has_evidence else 1]["header"]
-        return header | {"height": str(height), "time": stamp(self.times[height - 1])}
+        app_hash = self.app_hash(height - 1).hex().upper()
+        return header | {"height": str(height), "time": stamp(self.times[height - 1]), "app_hash": app_hash}
+
+    def abci_info(self, _: Json) -> Json:
+        app_hash = base64.b64encode(self.app_hash(self.height)).decode()
+        return {"response": {"last_block_height": str(self.height), "last_block_app_hash": app_hash}}
 
     def status(self, _: Json) -> Json:
         answer = recorded("status")
@@ -214,6 +235,7 @@ class Node:
 METHODS = {
     method.__name__: method
     for method in (
+        Node.abci_info,
         Node.status,
         Node.commit,
         Node.validators,

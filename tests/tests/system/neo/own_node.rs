@@ -1,0 +1,91 @@
+//! Each agent asks only its own node, and trusts no date in its blocks.
+
+use quorate_harness::neo::Options;
+use quorate_harness::process::write_executable;
+use quorate_tests::{binary, wall_clock};
+
+use super::chain::{Chain, OFFENDER};
+
+const SERVING: &str = "chain is serving: 4 of 4 members work";
+
+#[test]
+#[ignore = "needs root, neo-go and nft; about 2 min"]
+fn with_closed_rpc_ports_a_crash_a_ban_and_a_stall_are_handled() {
+    let mut chain = Chain::start(Options { namespaces: true, ..Options::default() });
+    chain.guarded.network.close_rpc();
+    chain.until_all_listen();
+    chain.guarded.network.wait_for_blocks(8);
+    chain.until_printed(&["status"], SERVING);
+    for at in 0..chain.guarded.network.validators() {
+        let log = chain.guarded.agent_log(at);
+        assert!(!log.contains("proposed"), "{log}");
+    }
+
+    chain.guarded.network.kill(0);
+    assert_eq!(chain.until_decision("EFFECTIVE"), ["restart member:n1 EFFECTIVE"]);
+    chain.until_printed(&["status"], SERVING);
+
+    chain.submit_evidence();
+    let is_banned = |all: &Vec<String>| all.last().is_some_and(|it| it.ends_with("n4 EFFECTIVE"));
+    chain.until("the ban", || Some(chain.decisions()).filter(is_banned));
+    assert_eq!(chain.enforcing(OFFENDER), [0, 1, 2]);
+
+    chain.guarded.network.stick(&[2]);
+    let is_over = |all: &Vec<String>| all.last().is_some_and(|it| it.ends_with("n3 EFFECTIVE"));
+    let decisions = chain.until("the view change", || Some(chain.decisions()).filter(is_over));
+    assert_eq!(decisions[2..], ["force-view-change member:n3 EFFECTIVE"]);
+}
+
+/// neo-go ignores faketime, so all of Quorate runs an hour behind instead.
+#[test]
+#[ignore = "needs neo-go and faketime; about 1 min"]
+fn a_block_that_is_dated_ahead_hides_no_stall() {
+    let library = wall_clock::library().expect("libfaketime");
+    let dir = tempfile::tempdir().expect("a directory");
+    let (behind, quorate) = (dir.path().join("quorate"), binary::quorate());
+    let script = format!(
+        "#!/bin/sh\nLD_PRELOAD={library:?} FAKETIME=-3600 FAKETIME_DONT_FAKE_MONOTONIC=1 \
+         NO_FAKE_STAT=1 exec {quorate:?} \"$@\"\n"
+    );
+    write_executable(&behind, &script);
+    let chain = Chain::start_by(&behind, Options::default());
+    chain.until_all_listen();
+    chain.guarded.network.stick(&[2, 3]);
+    let decisions = chain.until_decision("EFFECTIVE");
+    assert!(decisions.iter().all(|it| it.starts_with("force-view-change ")), "{decisions:?}");
+    chain.guarded.network.wait_for_blocks(2);
+}
+
+#[test]
+#[ignore = "needs neo-go; about 1 min"]
+fn a_validator_with_another_state_root_is_named_and_left_alone() {
+    let chain = Chain::start(Options { missed_fork: Some(10), ..Options::default() });
+    let status = chain.until_printed(&["status"], "n4 has diverged (state-differs: at height ");
+    assert!(status.contains("its state differs from that of n1, n2, n3"), "{status}");
+    assert!(!chain.guarded.deployment.quorate(&["status", "--check"]).status.success());
+    chain.until_printed(&["doctor"], "n4 has diverged");
+    chain.until_printed(&["notify", "list", "-o", "json"], "state-differs");
+    assert_eq!(chain.decisions(), Vec::<String>::new());
+}
+
+#[test]
+#[ignore = "needs neo-go; about 1 min"]
+fn without_automation_the_command_takes_the_agents_candidate() {
+    let mut chain = Chain::start(Options::default());
+    for at in 0..chain.guarded.network.validators() {
+        let path = chain.guarded.agent_config(at);
+        let text = std::fs::read_to_string(&path).expect("agent.toml");
+        let kept = Vec::from_iter(text.lines().filter(|line| !line.starts_with("automation")));
+        std::fs::write(path, format!("automation = \"off\"\n{}\n", kept.join("\n")))
+            .expect("written");
+        chain.guarded.restart_agent(at);
+    }
+    chain.until_printed(&["status"], SERVING);
+    chain.guarded.network.stick(&[2, 3]);
+    chain.until_printed(&["status"], "quorate view-change");
+    assert_eq!(chain.decisions(), Vec::<String>::new());
+
+    chain.run(&["view-change", "--confirm", "--wait"]);
+    chain.until_decision("EFFECTIVE");
+    chain.guarded.network.wait_for_blocks(2);
+}
