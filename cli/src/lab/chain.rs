@@ -37,9 +37,15 @@ pub(crate) enum Sentries {
 pub(crate) struct Topology {
     pub validators: usize,
     pub sentries: Sentries,
+    /// Whether each validator belongs to a party of its own, which closes its RPC port to the others.
+    pub has_parties: bool,
 }
 
 impl Topology {
+    /// Four validators of one owner.
+    pub(crate) const FOUR: Self =
+        Self { validators: 4, sentries: Sentries::Absent, has_parties: false };
+
     /// Returns the names of its validators.
     pub(crate) fn names(self) -> &'static [&'static str] {
         &VALIDATORS[..self.validators]
@@ -89,7 +95,10 @@ impl Site {
             self.firewall(&validators, "site", Some((&peers[..], "reject with tcp reset")))?;
         }
         let coordinators = &validators[..3];
-        if topology.sentries == Sentries::Enforcers {
+        if topology.has_parties {
+            on_each(&validators, |host| self.close_rpc(host))?;
+            self.found_with_parties(&validators)?;
+        } else if topology.sentries == Sentries::Enforcers {
             self.guard(
                 &all,
                 coordinators,
@@ -185,6 +194,19 @@ impl Site {
         }));
         let script = format!("printf %s '{rules}' | nft -f -");
         on_each(hosts, |host| self.must(host, &script).map(drop))
+    }
+
+    /// Closes the RPC port of `host` to the other validators. Every second host rejects them, and the
+    /// rest drop their packets.
+    fn close_rpc(&self, host: Host) -> Result<()> {
+        let rejects = self.member(host).and_then(index_of).is_some_and(|index| index % 2 == 0);
+        let verdict = if rejects { "reject with tcp reset" } else { "drop" };
+        let (workstation, port) = (self.address(Host::WORKSTATION), self.subject.port());
+        let rules = format!(
+            "table ip rpc {{ chain in {{ type filter hook input priority 0; \
+             iifname eth0 ip saddr != {workstation} tcp dport {port} {verdict}; }}; }}"
+        );
+        self.must(host, &shell::command(["nft", rules.as_str()])).map(drop)
     }
 
     /// Drops the P2P traffic of `hosts`, except with the workstation. Their RPC and their agents go on.

@@ -140,6 +140,15 @@ impl Site {
         self.start_members(members)
     }
 
+    /// Returns the value of `--members` for these hosts.
+    pub(super) fn member_list(&self, hosts: &[Host]) -> String {
+        let port = self.subject.port();
+        let member = |host: &Host| {
+            format!("{}={}:{port}", self.member(*host).unwrap_or_default(), self.address(*host))
+        };
+        Vec::from_iter(hosts.iter().map(member)).join(",")
+    }
+
     /// Runs `init`. For histories, the operators then sign its charter with shorter times.
     fn init(
         &self,
@@ -152,11 +161,6 @@ impl Site {
         if let Some((path, text)) = self.subject.file_for_init() {
             self.write_file(here, &path, &text)?;
         }
-        let port = self.subject.port();
-        let member = |host: &Host| {
-            format!("{}={}:{port}", self.member(*host).unwrap_or_default(), self.address(*host))
-        };
-        let members: Vec<String> = members.iter().map(member).collect();
         let flags = [self.subject.flags(), flags.to_vec()].concat();
         let hosts: Vec<String> =
             coordinators.iter().map(|it| self.address(*it).to_string()).collect();
@@ -167,7 +171,7 @@ impl Site {
                  --hosts {} --members {} {}",
                 OPERATORS.join(","),
                 hosts.join(","),
-                members.join(","),
+                self.member_list(members),
                 shell::command(flags),
             ),
         )?;
@@ -188,7 +192,7 @@ impl Site {
         self.must(here, &sign).map(drop)
     }
 
-    fn start_members(&self, members: &[Host]) -> Result<()> {
+    pub(super) fn start_members(&self, members: &[Host]) -> Result<()> {
         let here = Host::WORKSTATION;
         if self.mode == Mode::Bare && self.subject.has_founder() {
             return self.found_by_hand(members);

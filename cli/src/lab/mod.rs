@@ -18,6 +18,7 @@ mod hosts;
 mod logs;
 mod member;
 mod network;
+mod parties;
 mod process;
 pub(crate) mod rehearsal;
 mod sandbox;
@@ -51,6 +52,7 @@ pub(crate) use self::hosts::Host;
 use self::hosts::Rack;
 use self::logs::Logs;
 pub(crate) use self::member::Swap;
+pub(crate) use self::parties::{PARTIES, as_operator_of};
 pub(crate) use self::process::Output;
 use self::sandbox::{Sandbox, TOOLS};
 pub(crate) use self::subject::Subject;
@@ -217,7 +219,7 @@ impl Lab {
     ) -> Result<Self> {
         Self::set_up(subject, mode, true, |site| {
             if subject.chain().is_some() {
-                return site.install_chain(Topology { validators: 4, sentries: Sentries::Absent });
+                return site.install_chain(Topology::FOUR);
             }
             site.install(Shape { layout: Layout::Shared, members: 3, expires_early: false }, event)
         })

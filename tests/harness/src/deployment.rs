@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 
+use crate::founding::{self, Party};
 use crate::launcher::Launcher;
 use crate::process::{Daemon, read_pid};
 use crate::wait_until;
@@ -33,6 +34,32 @@ impl Deployment {
         written.unwrap_or_else(|error| panic!("{error}"));
         let mut this = Self { coordinators: Vec::new(), launcher, port };
         this.coordinators = ["1", "2", "3"].map(|id| this.run(&[], "coordinator", id)).into();
+        let answers = || this.quorate(&["charter", "next"]).status.success();
+        wait_until("the coordinators answer", TIMEOUT, answers);
+        this
+    }
+
+    /// Founds the deployment with one party for each host, which is a member's name, the host's address
+    /// and the prefix of its commands. Each runs a coordinator. `options` are those of `join found`.
+    pub(crate) fn found(
+        (quorate, dir): (&Path, &Path),
+        network: &str,
+        hosts: &[(&str, &str, Vec<String>)],
+        options: &[&str],
+    ) -> Self {
+        let program = quorate.canonicalize().expect("the quorate program");
+        let dir = dir.canonicalize().expect("an existing directory");
+        let (launcher, port) =
+            (Launcher::inside(&program, &dir, "quorate"), crate::ports::block(10));
+        let parties = Vec::from_iter(hosts.iter().map(|(member, address, _)| Party {
+            member: (*member).to_owned(),
+            coordinator: format!("{address}:{port}"),
+        }));
+        founding::found(&launcher, network, &parties, options);
+        let mut this = Self { coordinators: Vec::new(), launcher, port };
+        let started = hosts.iter().zip(1_u8..);
+        let started = started.map(|(host, id)| this.run(&host.2, "coordinator", &id.to_string()));
+        this.coordinators = started.collect();
         let answers = || this.quorate(&["charter", "next"]).status.success();
         wait_until("the coordinators answer", TIMEOUT, answers);
         this

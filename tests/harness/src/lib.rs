@@ -20,6 +20,7 @@ pub mod browser;
 pub mod calls;
 pub mod deployment;
 pub mod etcd;
+mod founding;
 pub mod launcher;
 pub mod namespaces;
 pub mod neo;

@@ -12,13 +12,24 @@ use quorate_harness::{poll, process};
 
 use super::Scenario;
 
-pub(super) const SCENARIO: Scenario =
-    Scenario { name: "ban", figure: "ban_seconds", limit: 5.0, measure };
+pub(super) const SCENARIO: Scenario = Scenario {
+    name: "ban",
+    figure: "ban_seconds",
+    limit: 5.0,
+    measure: |quorate, directory| measure(quorate, directory, false),
+};
+/// The same among four parties, whose RPC ports are closed to each other.
+pub(super) const PARTIES: Scenario = Scenario {
+    name: "ban-parties",
+    figure: "parties_ban_seconds",
+    measure: |quorate, directory| measure(quorate, directory, true),
+    ..SCENARIO
+};
 
 const SIGNER: usize = VALIDATORS - 1;
 
-fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
-    let options = Options { namespaces: true, ..Options::default() };
+fn measure(quorate: &Path, directory: &Path, parties: bool) -> Result<f64> {
+    let options = Options { namespaces: true, parties, ..Options::default() };
     let guarded = Guarded::start(quorate, directory, options);
     let network = &guarded.network;
     let height = network.height() + 1;

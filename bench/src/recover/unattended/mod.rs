@@ -15,10 +15,12 @@ use super::Options;
 
 pub(super) const SCENARIOS: &[Scenario] = &[
     ban::SCENARIO,
+    ban::PARTIES,
     failover::DEFAULTS,
     failover::EQUAL_TIMEOUTS,
     hung_restart::SCENARIO,
     view_change::SCENARIO,
+    view_change::PARTIES,
 ];
 
 /// A fault, and the time that Quorate takes to repair it with default settings.

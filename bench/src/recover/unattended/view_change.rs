@@ -14,15 +14,27 @@ use serde_json::json;
 
 use super::Scenario;
 
-pub(super) const SCENARIO: Scenario =
-    Scenario { name: "view-change", figure: "view_change_seconds", limit: 15.0, measure };
+pub(super) const SCENARIO: Scenario = Scenario {
+    name: "view-change",
+    figure: "view_change_seconds",
+    limit: 15.0,
+    measure: |quorate, directory| measure(quorate, directory, false),
+};
+/// The same among four parties, whose RPC ports are closed to each other. It needs root and `nft`.
+pub(super) const PARTIES: Scenario = Scenario {
+    name: "view-change-parties",
+    figure: "parties_view_change_seconds",
+    measure: |quorate, directory| measure(quorate, directory, true),
+    ..SCENARIO
+};
 
 /// The neo adapter's default threshold at one-second blocks.
 const STALL: Duration = Duration::from_secs(14);
 const STUCK: [usize; 2] = [0, 3];
 
-fn measure(quorate: &Path, directory: &Path) -> Result<f64> {
-    let guarded = Guarded::start(quorate, directory, Options::default());
+fn measure(quorate: &Path, directory: &Path, parties: bool) -> Result<f64> {
+    let options = Options { namespaces: parties, parties, ..Options::default() };
+    let guarded = Guarded::start(quorate, directory, options);
     let network = &guarded.network;
     network.wait_for_turn_of(2);
     network.stick(&STUCK);

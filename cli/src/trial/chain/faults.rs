@@ -7,7 +7,7 @@ use super::super::testbed::COMMAND_MAX;
 use super::super::violation::{Checked, Requirement, Violation};
 use super::checker::Fault;
 use super::{Attempt, Trial};
-use crate::lab::{Host, WireFault};
+use crate::lab::{Host, PARTIES, WireFault, as_operator_of};
 use crate::output::time::now_ms;
 
 /// The time for which messages are lost.
@@ -157,7 +157,7 @@ impl Trial {
         .map(Ok)
     }
 
-    /// Lifts a ban with the commands that Quorate prints, and the votes of two operators.
+    /// Lifts a ban with the commands that Quorate prints, and the votes of two operators or of all parties.
     pub(super) fn unban(&mut self, member: &str) -> Attempt {
         self.look_afresh()?;
         let Some(ban) = self.page.as_ref().and_then(|page| page.ban(member)) else {
@@ -169,8 +169,16 @@ impl Trial {
             let cause = format!("no `quorate vote approve` is printed in: {}", gist(&opened));
             Violation::new(Requirement::Procedure, cause)
         })?;
-        self.operate(vote)?;
-        let what = format!("two operators have approved the unban of {member}, and it is not done");
+        if self.topology.has_parties {
+            // The last vote may come after the decision, and is then refused.
+            let vote = vote.split(" --context").next().unwrap_or(vote);
+            for party in &PARTIES[1..] {
+                drop(self.operate(&format!("{vote} {}", as_operator_of(party))));
+            }
+        } else {
+            self.operate(vote)?;
+        }
+        let what = format!("the operators have approved the unban of {member}, and it is not done");
         self.wait(self.limit, Requirement::Procedure, &what, |trial| {
             trial.is_idle() && !trial.is_banned(member)
         })

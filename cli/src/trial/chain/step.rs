@@ -8,7 +8,7 @@ pub(super) type Step = step::Step<Verb>;
 pub(super) type History = step::History<Verb>;
 
 /// The named checks, grouped by deployment. Each continues where the one before it ended.
-pub(super) const CHECKS: [&Sequence; 4] = [
+pub(super) const CHECKS: [&Sequence; 5] = [
     &[
         ("crashed member", "four, crash n2, recover"),
         ("stuck consensus", "stop n3 n4, recover"),
@@ -23,6 +23,11 @@ pub(super) const CHECKS: [&Sequence; 4] = [
     &[
         ("sentry stall", "four-with-sentries, stop n3 n4, recover"),
         ("relayed ban", "double-commit n1, banned n1"),
+    ],
+    &[
+        ("private crash", "four-parties, crash n2, recover"),
+        ("private stall", "stop n3 n4, recover"),
+        ("private ban", "double-commit n4, banned n4"),
     ],
 ];
 
@@ -45,13 +50,14 @@ pub(in crate::trial) enum Verb {
 }
 
 const fn layout(validators: usize, sentries: Sentries) -> Verb {
-    Verb::Layout(Topology { validators, sentries })
+    Verb::Layout(Topology { validators, sentries, has_parties: false })
 }
 
-const VERBS: [(Verb, &str, usize, usize); 18] = [
+const VERBS: [(Verb, &str, usize, usize); 19] = [
     (layout(4, Sentries::Absent), "four", 0, 0),
     (layout(4, Sentries::Unguarded), "four-with-sentries", 0, 0),
     (layout(4, Sentries::Enforcers), "four-with-enforcers", 0, 0),
+    (Verb::Layout(Topology { has_parties: true, ..Topology::FOUR }), "four-parties", 0, 0),
     (layout(7, Sentries::Absent), "seven", 0, 0),
     (layout(7, Sentries::Unguarded), "seven-with-sentries", 0, 0),
     (layout(7, Sentries::Enforcers), "seven-with-enforcers", 0, 0),
@@ -91,7 +97,7 @@ pub(super) fn topology(history: &History) -> Topology {
     if let Some(Verb::Layout(topology)) = history.0.first().map(|step| step.verb) {
         return topology;
     }
-    Topology { validators: 4, sentries: Sentries::Absent }
+    Topology::FOUR
 }
 
 /// Refuses a step that names a validator which the chain does not have.

@@ -8,8 +8,11 @@ use super::{Network, Options};
 use crate::deployment::Deployment;
 use crate::process::Daemon;
 
+const NETWORK: &str = "example.org/neo";
+
 /// The chain, three coordinators, and an agent on each member's host. The cluster is `chain`, and
-/// the operators are `ana`, `ben` and `chen`. Dropping it kills every process.
+/// the operators are `ana`, `ben` and `chen`. With [`Options::parties`], each host has a coordinator,
+/// and the operator is `org1`. Dropping it kills every process.
 #[derive(Debug)]
 pub struct Guarded {
     /// The coordinators and the command line.
@@ -36,14 +39,22 @@ impl Guarded {
         let full = full.join(",");
         let members: Vec<_> = validators().map(|one| format!("{}={}", one.name, one.rpc)).collect();
         let (members, hosts) = (members.join(","), network.own_address());
-        let mut words = vec!["--network", "example.org/neo", "--cluster", "chain"];
+        let mut words = vec!["--cluster", "chain"];
         words.extend(["--adapter", "neo", "--members", &members]);
-        words.extend(["--hosts", &hosts, "--neo-config", "{member}.yml"]);
+        words.extend(["--neo-config", "{member}.yml"]);
         if enforcers > 0 {
             words.extend(["--full-nodes", &full]);
         }
         words.extend(more);
-        let deployment = Deployment::start(quorate, dir, &words);
+        let deployment = if network.options.parties {
+            network.close_rpc();
+            let hosts =
+                validators().enumerate().map(|(at, it)| (&*it.name, &*it.host, network.on(at)));
+            Deployment::found((quorate, dir), NETWORK, &Vec::from_iter(hosts), &words)
+        } else {
+            words.extend(["--network", NETWORK, "--hosts", &hosts]);
+            Deployment::start(quorate, dir, &words)
+        };
         let mut agents = Vec::new();
         for (at, validator) in validators().enumerate() {
             let (file, pid) = (deployment.pid_file(&validator.name), network.pid(at));

@@ -30,6 +30,9 @@ pub struct Options {
     pub sentries: bool,
     /// Gives the full nodes agents, which enforce bans.
     pub enforcers: bool,
+    /// Gives each validator its own party and coordinator, and closes its RPC port to the others; needs
+    /// `namespaces` and `nft`.
+    pub parties: bool,
     /// Leads the validators' connections through proxies, for [`Network::split`]; on loopback only.
     pub proxies: bool,
     /// neo-go's `MinPeers`.
@@ -50,6 +53,7 @@ impl Default for Options {
             full_nodes: 0,
             sentries: false,
             enforcers: false,
+            parties: false,
             proxies: false,
             min_peers: 2,
             time_per_block: Duration::from_secs(1),
