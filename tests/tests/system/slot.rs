@@ -1,7 +1,8 @@
 //! Decisions that no executor claims leave the slot without an operator's help. Automation is on.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use quorate_attest::log_time::Span;
 use quorate_proto::pb::v1::DecisionState;
 use quorate_tests::deployment::{Adapter, Deployment, Options, SafetyWaits};
 use quorate_tests::log::WholeLog;
@@ -116,4 +117,25 @@ async fn an_executor_without_a_witness_declines_and_records_why() {
         String::from_utf8_lossy(&deployment.quorate("o1", &show).stdout).contains("witness")
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_agent_gets_time_to_report_before_its_host_is_called_lost() {
+    let window = Duration::from_secs(8);
+    let freshness = Some(Span::from_secs(window.as_secs()));
+    let options = Options { adapter: Adapter::Counted, freshness, ..Options::of(3) };
+    let mut deployment = options.started().await;
+    all_up(&deployment).await;
+    // An agent that never refreshes its facts keeps the state that normally lasts a moment.
+    deployment.agents.get_mut("n3").expect("n3").process.kill();
+    tokio::time::sleep(window).await;
+    let opened = Instant::now();
+    let id = propose(&deployment, &["halt", "service:x", "--executor", "n3"]);
+    approve(&deployment, &id);
+    let shown = || text(&deployment, &["proposal", "show", &id]);
+    let first = shown();
+    let is_patient = first.contains("normally passes") && !first.contains("replace the host");
+    assert!(is_patient || opened.elapsed() >= window, "{first}");
+    wait::until_true("the advice for a lost host", WITHIN, || shown().contains("replace the host"))
+        .await;
 }

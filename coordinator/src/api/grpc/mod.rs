@@ -31,6 +31,7 @@ pub(crate) mod proposals;
 mod quorum;
 mod readings;
 mod records;
+mod refreshing;
 mod show;
 pub(crate) mod size_limit;
 mod status;

@@ -20,7 +20,7 @@ use quorate_proto::pb::v1::{
     self as pb, ActionClass, MemberState, ProposalState, TallyState, ValidatorRole,
 };
 
-use super::size_limit;
+use super::{refreshing, size_limit};
 use crate::replica::error;
 use crate::signer::Certified;
 
@@ -107,12 +107,15 @@ pub(crate) fn refusals(waiting: &[Rejection], now: LogTime) -> Vec<pb::Refusal> 
 /// Replaces each refusal's command by the one that works for this proposal as it stands.
 pub(crate) fn fit_commands(
     machine: &Machine,
-    proposal: &quorate_attest::id::ProposalId,
+    (proposal, now): (&quorate_attest::id::ProposalId, LogTime),
     waiting: &[Rejection],
     shown: &mut [pb::Refusal],
 ) {
     let Some(ledger) = machine.state().ledger() else { return };
     let open = machine.state().open().get(proposal);
+    if let Some(open) = open {
+        refreshing::advise_to_wait(machine, (open, now), waiting, shown);
+    }
     for (reason, shown) in waiting.iter().zip(shown) {
         // A refusal that rests on stale facts has lost its command already.
         let is_override = reason.suggests_override() && !shown.command.is_empty();
@@ -228,7 +231,7 @@ pub(crate) fn open_proposal(
         shown.tally = Some(counted);
         if open.approved().is_some() {
             shown.waiting_for = refusals(&standing.waiting_for, now);
-            fit_commands(machine, &open.id(), &standing.waiting_for, &mut shown.waiting_for);
+            fit_commands(machine, (&open.id(), now), &standing.waiting_for, &mut shown.waiting_for);
         }
     }
     let policy = charter.policy_of(open.proposal());
@@ -270,7 +273,7 @@ pub(crate) fn assessment(
             mark_stale_facts(block, reason, age);
         }
     }
-    fit_commands(machine, &id, &waiting_for, &mut blocks);
+    fit_commands(machine, (&id, now), &waiting_for, &mut blocks);
     pb::Assessment {
         tally: Some(tally(charter, standing, &ledger.history().equivocators(&id))),
         blocks,

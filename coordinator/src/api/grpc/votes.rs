@@ -42,7 +42,12 @@ impl Votes for Context {
         let mut waiting_for = show::refusals(&standing.waiting_for, now);
         let (tally, found) = self
             .machine(|machine| {
-                show::fit_commands(machine, &proposal, &standing.waiting_for, &mut waiting_for);
+                show::fit_commands(
+                    machine,
+                    (&proposal, now),
+                    &standing.waiting_for,
+                    &mut waiting_for,
+                );
                 let ledger = machine.state().ledger()?;
                 let tally = if view == View::Basic {
                     show::basic_tally(&standing.tally)
