@@ -1,6 +1,7 @@
 //! Connections to the coordinators. The caller's options take precedence over the client's
 //! configuration file.
 
+mod authorities;
 mod directory;
 
 use std::collections::BTreeMap;
@@ -21,6 +22,7 @@ use quorate_proto::pb::v1::{
 use quorate_proto::tls::{TlsError, TlsMaterial};
 use serde::Deserialize;
 
+use self::authorities::Authorities;
 use self::directory::DirectoryCache;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::{files, tls};
@@ -260,6 +262,8 @@ pub struct Session {
     pub context: Context,
     /// The consistency level of reads.
     pub consistency: i32,
+    /// The charter that pins the coordinators' TLS authorities, if the context has one.
+    authorities: Option<Authorities>,
 }
 
 impl Session {
@@ -280,6 +284,7 @@ impl Session {
             ));
         }
         let material = context.material()?;
+        let authorities = material.clone().zip(context.charter.clone()).map(Authorities::new);
         let transport = match &material {
             Some(material) => {
                 if let Some(bare) = context.endpoints.iter().find(|endpoint| endpoint.id == 0) {
@@ -317,6 +322,7 @@ impl Session {
             identity: material.map(|material| material.identity().clone()),
             context,
             consistency: consistency.into(),
+            authorities,
         })
     }
 
@@ -335,9 +341,13 @@ impl Session {
             })
             .await?;
         let note = response.charter.unwrap_or_default().note;
-        Signed::parse(&note).map(|signed| signed.statement).map_err(|error| {
+        let charter = Signed::parse(&note).map(|signed| signed.statement).map_err(|error| {
             Failure::unverified(format!("the coordinator sent an invalid charter: {error}"))
-        })
+        })?;
+        if let Some(authorities) = &self.authorities {
+            Box::pin(authorities.catch_up(&self.client, &charter)).await;
+        }
+        Ok(charter)
     }
 
     /// Returns the newest facts of a cluster's agents, or of one `agent` if it is not empty.

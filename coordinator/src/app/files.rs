@@ -135,6 +135,7 @@ impl Files {
         let charter = after_recovery(config, charter)?;
         let network = charter.statement.origin.network.clone();
         let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca)?;
+        tls.follow_charter(&charter.statement);
         let identity = Identity::coordinator(network, config.id).map_err(TlsError::Identity)?;
         if *tls.identity() != identity {
             let (have, want) = (tls.identity().to_string(), identity.to_string());

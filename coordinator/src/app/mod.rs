@@ -23,7 +23,7 @@ use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
 use quorate_attest::charter::Charter;
-use quorate_proto::blocking;
+use quorate_proto::{blocking, tls::TlsMaterial};
 use quorate_store::Fault;
 use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -150,6 +150,7 @@ async fn assemble(
     let charter = newest_charter(&replica.handle, &files.charter.statement).await?;
     replica.handle.roster().learn(&charter);
     replica.handle.learn_addresses();
+    files.tls.follow_charter(&charter);
     let stop = CancellationToken::new();
     let raft_gate = watch::Sender::new(false);
     let skew_check = SkewCheck::new(environment.clock.clone());
@@ -185,6 +186,8 @@ async fn assemble(
     };
     let served = serving.listen(server, signer.clone(), verifiers, notify, &stop).await?;
     let tasks = TaskTracker::new();
+    let following = follow_authorities(replica.handle.clone(), files.tls.clone());
+    tasks.spawn(stop.clone().run_until_cancelled_owned(following));
     let handle = replica.handle.clone();
     PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }
         .start();
@@ -420,6 +423,20 @@ async fn follow_charter(handle: Handle, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => return,
             changed = sizes.changed() => if changed.is_err() { return },
+        }
+    }
+}
+
+/// Keeps the TLS authorities to those that the roster's charters pin.
+async fn follow_authorities(handle: Handle, tls: TlsMaterial) {
+    let mut changes = handle.roster().watch();
+    loop {
+        let charters = changes.borrow_and_update().clone();
+        if let Some(known) = &charters.known {
+            tls.follow_charters(&known.charter, charters.presented.as_ref().map(|it| &it.charter));
+        }
+        if changes.changed().await.is_err() {
+            return;
         }
     }
 }

@@ -12,7 +12,7 @@ use quorate_proto::{
         reachability_server::ReachabilityServer,
     },
     pb::v1::hosts_server::HostsServer,
-    tls::{ClientAuth, TlsMaterial},
+    tls::{ClientAuth, PeerCheck, TlsMaterial},
 };
 use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
 use tokio::time::{Instant, timeout};
@@ -120,12 +120,13 @@ impl ListenerGroup {
         name: &'static str,
         router: Router<Layers>,
         listener: Box<dyn Listener>,
-        authentication: Authentication,
+        (authentication, check): (Authentication, PeerCheck),
         limits: Limits,
         lifetime: Option<Duration>,
     ) {
         let accepted = accept(listener, authentication, limits, self.drain.clone());
-        let accepted = accepted.map_ok(move |connection| connection.closing_after(lifetime));
+        let accepted = accepted
+            .map_ok(move |connection| connection.closing_after(lifetime).checked_by(check.clone()));
         self.tasks.spawn(serve(name, router, accepted, self.drain.clone()));
     }
 }
@@ -157,7 +158,8 @@ impl Plan<'_> {
             self.config.limits.connections,
             self.config.limits.connections_per_address,
         );
-        let authentication = Authentication::Tls(tls);
+        let check = self.tls.peer_check()?;
+        let authentication = (Authentication::Tls(tls), check.clone());
         self.clients.spawn(
             "public",
             self.public(routes.clone().merge(pages.clone()).into()),
@@ -168,7 +170,7 @@ impl Plan<'_> {
         );
         if let Some(listener) = reader {
             let caller = plain_reader(&self.context)?;
-            let authentication = Authentication::Plain(caller);
+            let authentication = (Authentication::Plain(caller), check.clone());
             self.clients.spawn(
                 "reader",
                 self.public(routes.merge(board::local_hosts_only(pages, Vec::new())).into()),
@@ -179,7 +181,7 @@ impl Plan<'_> {
             );
         }
         let tls = self.tls.server_config(ClientAuth::Required)?;
-        let authentication = Authentication::Tls(tls);
+        let authentication = (Authentication::Tls(tls), check);
         self.peers.spawn(
             "peers",
             self.peer_router()?,

@@ -56,6 +56,7 @@ pub fn run(
         let charter = suspension::charter(&data_dir)
             .map_err(|why| io_error("cannot read recovery.charter".to_owned(), why))?;
         let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca)?;
+        tls.follow_charter(&charter);
         // It holds no confirmation that a pause would end, and the systemd unit hides the uptime.
         let wait = Wait::new(tls.identity().key_name(), &charter, &data_dir)
             .with_uptime(Uptime::new(|| Duration::ZERO));

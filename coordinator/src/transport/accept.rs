@@ -6,7 +6,8 @@
 //!   a handshake;
 //! * the handshake and the greeting after it have deadlines;
 //! * on the peer port, other callers stay only long enough to be refused;
-//! * a connection's caller comes only from its verified certificate.
+//! * a connection's caller comes only from its verified certificate;
+//! * nothing more is read from a caller whose authority the charter has stopped pinning.
 
 use std::{
     collections::BTreeMap,
@@ -19,7 +20,7 @@ use std::{
 };
 
 use metrics::{counter, gauge};
-use quorate_proto::client::Io;
+use quorate_proto::{client::Io, tls::PeerCheck};
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -217,8 +218,14 @@ async fn secure(
         Some(_) | None => Deadline::for_greeting(quorate_proto::pace::extend(limits.greeting)),
     };
     let connection = Connection { remote, caller };
-    let accepted =
-        Accepted { stream, connection, deadline: Some(deadline), end: None, _lease: lease };
+    let accepted = Accepted {
+        stream,
+        connection,
+        deadline: Some(deadline),
+        end: None,
+        check: None,
+        _lease: lease,
+    };
     // The server has gone: the connection is closed by dropping it.
     drop(ready.send(Ok(accepted)).await);
 }
@@ -234,6 +241,7 @@ pub struct Accepted {
     connection: Connection,
     deadline: Option<Deadline>,
     end: Option<Pin<Box<Sleep>>>,
+    check: Option<PeerCheck>,
     _lease: Lease,
 }
 
@@ -241,6 +249,18 @@ impl Accepted {
     /// Makes reads fail after `lifetime`, which closes the connection.
     pub(crate) fn closing_after(self, lifetime: Option<Duration>) -> Self {
         Self { end: lifetime.map(|lifetime| Box::pin(sleep(lifetime))), ..self }
+    }
+
+    /// Makes reads fail once `check` refuses the caller's certificate.
+    pub(crate) fn checked_by(self, check: PeerCheck) -> Self {
+        Self { check: Some(check), ..self }
+    }
+
+    fn check_caller(&mut self) -> io::Result<()> {
+        let (Some(check), Stream::Tls(stream)) = (&mut self.check, &self.stream) else {
+            return Ok(());
+        };
+        check.check(stream.get_ref().1.peer_certificates().unwrap_or_default())
     }
 }
 
@@ -266,6 +286,14 @@ impl AsyncRead for Accepted {
             Stream::Plain(stream) => Pin::new(stream).poll_read(context, buffer),
             Stream::Tls(stream) => Pin::new(stream).poll_read(context, buffer),
         };
+        // Only new input closes the connection, so the amendment's own caller still gets its answer.
+        if buffer.filled().len() > before
+            && let Err(refused) = self.check_caller()
+        {
+            tracing::info!(remote = %self.connection.remote, %refused, "closed a connection after an amendment");
+            buffer.set_filled(before);
+            return Poll::Ready(Err(refused));
+        }
         let Some(deadline) = &mut self.deadline else { return read };
         if deadline.is_satisfied_by(&buffer.filled()[before..]) {
             self.deadline = None;

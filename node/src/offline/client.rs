@@ -17,12 +17,8 @@ use quorate_proto::{file, key_file, resolve};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
-use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
-use rustls::{
-    ClientConfig, ClientConnection, DigitallySignedStruct, RootCertStore, SignatureScheme,
-    StreamOwned,
-};
+use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use zeroize::Zeroizing;
@@ -64,6 +60,8 @@ pub trait PeerAgents: fmt::Debug + Send + Sync {
 pub(crate) struct TlsPeers {
     pub(crate) config: PeerStatementsConfig,
     pub(crate) files: TlsFiles,
+    /// The charter that pins the agents' TLS authorities, if one is known.
+    pub(crate) charter: Option<Arc<Charter>>,
 }
 
 impl PeerAgents for TlsPeers {
@@ -93,7 +91,11 @@ impl PeerAgents for TlsPeers {
 impl TlsPeers {
     /// Returns the peers that `config` lists, or `None` if it has no `[peer_statements]`.
     pub(crate) fn of(config: &Config) -> Option<Self> {
-        Some(Self { config: config.peer_statements.clone()?, files: config.tls.clone() })
+        Some(Self {
+            config: config.peer_statements.clone()?,
+            files: config.tls.clone(),
+            charter: None,
+        })
     }
 
     /// Asks the agents on shared hosts, other than `own`, for their confirmations.
@@ -126,7 +128,8 @@ impl TlsPeers {
                     .splice(..0, agent.map(|agent| PeerAgent { agent, address: address.agent }));
             }
         }
-        Self { config, files: self.files.clone() }
+        let charter = charter.has_parties().then(|| Arc::new(charter.clone()));
+        Self { config, files: self.files.clone(), charter }
     }
 
     pub(super) fn ask_each<R: DeserializeOwned + Send + 'static>(
@@ -186,16 +189,10 @@ impl TlsPeers {
             .map_err(|why| format!("{}: {why}", key.display()))?;
         let key = PrivateKeyDer::from_pem_slice(file::tidy_pem(&Zeroizing::new(pem)).as_bytes())
             .map_err(|_| TlsError::NoKey { path: key.clone() })?;
-        let authorities = certificates(ca)?;
-        let material = TlsMaterial::new(certificates(certificate)?, key, &authorities)?;
+        let material = TlsMaterial::new(certificates(certificate)?, key, &certificates(ca)?)?;
+        self.charter.iter().for_each(|charter| material.follow_charter(charter));
         let mut config = ClientConfig::clone(&*material.client_config()?);
-        let mut roots = RootCertStore::empty();
-        for authority in authorities {
-            roots.add(authority)?;
-        }
-        let provider = Arc::clone(config.crypto_provider());
-        let chain = WebPkiClientVerifier::builder_with_provider(roots.into(), provider).build()?;
-        let verifier = AgentVerifier { chain, agent: agent.clone() };
+        let verifier = AgentVerifier { chain: material.client_verifier()?, agent: agent.clone() };
         config.dangerous().set_certificate_verifier(Arc::new(verifier));
         config.alpn_protocols.clear();
         Ok(config)

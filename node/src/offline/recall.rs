@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
 
+use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::reading::Source;
 use quorate_attest::text::Statement as _;
@@ -45,6 +46,17 @@ pub fn recall(
     files: TlsFiles,
     agents: &BTreeMap<KeyName, String>,
 ) -> Vec<Result<Recalled, String>> {
+    recall_under(None, files, agents)
+}
+
+/// Like [`recall`], with the TLS authorities that `charter` pins.
+#[doc(hidden)]
+#[must_use]
+pub fn recall_under(
+    charter: Option<&Charter>,
+    files: TlsFiles,
+    agents: &BTreeMap<KeyName, String>,
+) -> Vec<Result<Recalled, String>> {
     let peer = |(name, address): (&KeyName, &String)| PeerAgent {
         agent: agent_id(name).to_owned(),
         address: address.clone(),
@@ -55,7 +67,8 @@ pub fn recall(
         peers: agents.iter().map(peer).collect(),
     };
     let names: Vec<KeyName> = agents.keys().cloned().collect();
-    TlsPeers { config, files }.ask_each(&names, &RecallRequest::V1)
+    let charter = charter.cloned().map(std::sync::Arc::new);
+    TlsPeers { config, files, charter }.ask_each(&names, &RecallRequest::V1)
 }
 
 impl Recalled {

@@ -15,7 +15,7 @@ use quorate_attest::wording::NO_AGENT_ADDRESS;
 use quorate_node::config::{Config, TlsFiles};
 use quorate_node::gate::GateState;
 use quorate_node::log::trust::Testimony;
-use quorate_node::offline::recall;
+use quorate_node::offline::recall_under;
 use quorate_proto::{pace, resolve};
 
 use super::Unknown;
@@ -102,7 +102,7 @@ pub fn survey(context: &Context, charter: &Charter, inquiry: &Inquiry) -> Result
             missing.insert(last(name.as_str()).to_owned(), format!("{address} does not respond"));
             round.remove(&name);
         }
-        for (id, reply) in ask(context, round) {
+        for (id, reply) in ask(context, charter, round) {
             match reply.and_then(|(it, peers, note)| Ok((plausible(it, charter)?, peers, note))) {
                 Ok((testimony, peers, note)) => {
                     survey.readings.extend(note.filter(|note| last(note.agent.as_str()) == id));
@@ -140,7 +140,11 @@ fn unresponsive(round: &BTreeMap<KeyName, String>, lost: &[KeyName]) -> Vec<(Key
 
 type Reply = Result<(Testimony, Candidates, Option<ReadingNote>), String>;
 
-fn ask(context: &Context, round: BTreeMap<KeyName, String>) -> Vec<(String, Reply)> {
+fn ask(
+    context: &Context,
+    charter: &Charter,
+    round: BTreeMap<KeyName, String>,
+) -> Vec<(String, Reply)> {
     let round: Vec<_> = round.into_iter().collect();
     let mut replies = Vec::new();
     for agents in round.chunks(AT_ONCE) {
@@ -151,7 +155,8 @@ fn ask(context: &Context, round: BTreeMap<KeyName, String>) -> Vec<(String, Repl
             continue;
         };
         let [certificate, key, ca] = ["tls.pem", "tls.key", "ca.pem"].map(|it| folder.join(it));
-        let answers = recall(TlsFiles { certificate, key, ca }, &agents.iter().cloned().collect());
+        let files = TlsFiles { certificate, key, ca };
+        let answers = recall_under(Some(charter), files, &agents.iter().cloned().collect());
         replies.extend(ids.zip(answers).map(|(id, answer)| {
             let reply = answer.and_then(|recalled| {
                 let testimony = recalled.testimony.ok_or("it has verified no log")?;

@@ -3,6 +3,9 @@
 //! The lagging replica refuses the newcomer's Raft messages, which would bring it the amendments.
 //! So the newcomer presents the signed charters, oldest first. The receiver verifies each against
 //! its predecessor, starting from its own newest charter, and trusts nothing else in the call.
+//!
+//! With parties, a lagging replica also refuses the TLS authority of a new party, whose coordinator
+//! therefore cannot present anything. So every peer presents the charters.
 
 use std::time::Duration;
 
@@ -37,7 +40,7 @@ pub(crate) const MESSAGE_BYTES_MAX: usize = 2 * 1024 * 1024;
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The interval between two attempts at a peer that does not list this coordinator yet.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
-/// The pause after a peer refused the charters, since each attempt reads the whole log.
+/// The pause before a peer that has refused or not needed the charters gets them again, since each attempt reads the whole log.
 const RETRY_REFUSED_AFTER: Duration = Duration::from_secs(10);
 
 #[tonic::async_trait]
@@ -67,9 +70,13 @@ impl Amendments for Context {
         Ok(Response::new(PresentResponse {
             epoch: known.map_or(0, |known| known.charter.epoch.get()),
             listed: known.is_some_and(|known| known.lists(peer)),
-            wants_charters: is_behind && !charters.lists(peer),
+            wants_charters: is_behind && (!charters.lists(peer) || has_parties(&charters)),
         }))
     }
+}
+
+fn has_parties(charters: &Charters) -> bool {
+    charters.known.as_ref().is_some_and(|known| known.charter.has_parties())
 }
 
 /// Verifies a signed charter against its predecessor. Returns `None` if neither of `charters` is
@@ -109,15 +116,16 @@ pub(crate) async fn present_to(peer: u64, handle: Handle) {
 /// own charter lists this coordinator: a presented one is lost if the peer restarts.
 async fn introduce(peer: u64, handle: &Handle) -> Option<Duration> {
     let Ok(answer) = present(peer, handle, Bytes::new()).await else { return Some(RETRY_AFTER) };
-    if answer.listed {
+    let charters = handle.roster().charters();
+    let is_older = charters.known.iter().any(|known| answer.epoch < known.charter.epoch.get());
+    if answer.listed && !(is_older && has_parties(&charters)) {
         return None;
     }
-    let known = handle.roster().charters().known;
-    let is_older = known.is_some_and(|known| answer.epoch < known.charter.epoch.get());
     if !answer.wants_charters || !is_older {
         return Some(RETRY_AFTER);
     }
     match present_all(peer, handle, answer.epoch).await {
+        Ok(()) if answer.listed => Some(RETRY_REFUSED_AFTER),
         Ok(()) => Some(RETRY_AFTER),
         Err(status) => {
             tracing::warn!(peer, %status, "cannot present the amendments that a peer has missed");
