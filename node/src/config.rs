@@ -3,6 +3,7 @@
 //! Unknown keys are refused by name, relative paths are relative to the file, and every address is
 //! parsed here, once.
 
+mod consent;
 mod include;
 #[doc(hidden)]
 pub mod managed;
@@ -173,6 +174,7 @@ struct File {
     fence: Vec<FenceTable>,
     peer_statements: Option<PeerStatementsConfig>,
     evidence: Option<EvidenceTable>,
+    consent: Option<consent::ConsentTable>,
 }
 
 /// A checked configuration.
@@ -313,6 +315,7 @@ impl Config {
         let probe = file.probe.check(&file.peer, base)?;
         let (prometheus, measure, drill) = (file.prometheus, file.measure, file.drill);
         signals::Tables { prometheus, measure, drill }.check(base)?;
+        file.consent.map(consent::ConsentTable::check).transpose()?;
         let process = |process: ProcessConfig| ProcessConfig {
             pid_file: base.join(process.pid_file),
             directory: process.directory.map(|directory| base.join(directory)),

@@ -14,6 +14,7 @@
 //! * [`playbook`]: which remediations answer an incident, in which order.
 //! * [`journal`]: the durable record of accepted, started and finished orders.
 //! * [`log`]: requests to the coordinators, and verification of their log.
+//! * `consent`: what the host's owner allows.
 //! * `reading`: the members' roles, histories and positions.
 //! * `toolkit`: the parts from which adapters are built.
 //! * `remediations`: restarts, bans, failovers and the rest, for any system.
@@ -37,6 +38,8 @@ pub mod action;
 pub mod adapters;
 pub mod app;
 pub mod config;
+#[doc(hidden)]
+pub mod consent;
 pub mod drill;
 pub mod execute;
 pub mod gate;

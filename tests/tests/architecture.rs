@@ -73,7 +73,7 @@ const LAYERS: &[(&str, &str)] = &[
     ),
     (
         "node/src",
-        "host transport probe action playbook journal log reading toolkit remediations profile systems \
+        "host transport probe action playbook journal log consent reading toolkit remediations profile systems \
          adapters config telemetry signal drill offline gate voter execute app",
     ),
     (

@@ -16,6 +16,7 @@ use super::registry::is_capability;
 use crate::action::chain::Chain;
 use crate::action::role::Starts;
 use crate::action::{Adapter, Carrier, Description, DiskOpener, MemberReader, PrepareRefused};
+use crate::consent::{Consent, HostConsent};
 use crate::host::GateConfig;
 use crate::host::program::Program;
 use crate::log::trust::View;
@@ -44,6 +45,8 @@ pub struct Adapters {
     bannable: Option<Peers>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
+    /// What the host's owner allows them to do.
+    consent: HostConsent,
     /// The table `[adapter.data]`.
     pub(super) data: Option<Arc<Data>>,
     /// The devices of `[adapter.fence]`.
@@ -227,6 +230,17 @@ impl Adapters {
     /// Returns the check of evidence for bans, if one is configured.
     pub(crate) const fn evidence(&self) -> Option<&Arc<EvidenceCheck>> {
         self.evidence.as_ref()
+    }
+
+    /// Sets the owner's settings, which then apply whatever the charter says.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_consent(self, settings: Consent) -> Self {
+        Self { consent: HostConsent::new(settings), ..self }
+    }
+
+    pub(crate) const fn consent(&self) -> &HostConsent {
+        &self.consent
     }
 
     /// Records where the other members are probed, if this agent can ban.

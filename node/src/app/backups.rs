@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::history::Slot;
-use quorate_attest::id::{ClusterId, Digest, MemberId};
+use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::remediation::Kind;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -23,6 +23,7 @@ pub(super) use self::status::check;
 use super::Running;
 use super::shared::AgentHandles;
 use crate::config::Config;
+use crate::consent::HostConsent;
 use crate::log::link::Link;
 use crate::log::quorum::Quorum;
 use crate::log::trust::View;
@@ -39,6 +40,8 @@ struct Schedule {
     backups: Backups,
     cluster: ClusterId,
     member: MemberId,
+    name: KeyName,
+    consent: HostConsent,
     quorum: Arc<dyn Quorum>,
     view: watch::Receiver<View>,
     recorder: Recorder,
@@ -59,6 +62,8 @@ impl Running {
             backups,
             cluster: config.cluster.clone(),
             member: config.member.clone(),
+            name: config.name.clone(),
+            consent: shared.adapters.consent().clone(),
             quorum: Arc::clone(&shared.quorum),
             view: shared.view.clone(),
         };
@@ -168,14 +173,32 @@ impl Schedule {
         }
     }
 
-    /// Resolves when a quiesce of this member has taken the slot.
+    /// Resolves when a quiesce of this member has taken the slot, and the host's owner allows it.
     async fn quiesced(&self) {
         let own = format!("member:{}", self.member);
         let is_own = |target: &str| target == own || target.starts_with("cluster:");
         let holds = |slot: Option<&Slot>| {
             slot.is_some_and(|slot| slot.kind == Kind::Quiesce && is_own(slot.target.as_str()))
         };
-        self.until_slot(holds).await;
+        loop {
+            self.until_slot(&holds).await;
+            let view = self.view.borrow().clone();
+            let Some(log) = view.history() else { continue };
+            let slot = log.cluster(&self.cluster).and_then(|it| it.slot());
+            // The quiesce may be over already, which only a host without rules need not check.
+            let Some(slot) = slot.filter(|slot| holds(Some(slot))) else {
+                if self.consent.in_force(log.charter(), &self.name).is_none() {
+                    return;
+                }
+                continue;
+            };
+            let (host, quorum) = ((log.charter(), &self.name), &*self.quorum);
+            let decision = (&self.cluster, slot.token.number, slot.proposal);
+            if Box::pin(self.consent.allows_decided(host, quorum, decision, Kind::Quiesce)).await {
+                return;
+            }
+            self.until_slot(|now| now.is_none_or(|now| now.token != slot.token)).await;
+        }
     }
 
     async fn until_slot(&self, holds: impl Fn(Option<&Slot>) -> bool + Send + Sync) {

@@ -5,7 +5,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_proto::pb::v1::HostCheck;
 
-use super::{confirmations, peer_minimum};
+use super::{confirmations, consent, peer_minimum};
 use crate::action::LIMIT;
 use crate::adapters::Adapters;
 use crate::config::{Automation, Config};
@@ -32,7 +32,7 @@ pub(super) fn programs(config: &Config, adapters: &Adapters) -> Vec<HostCheck> {
     problems.into_iter().map(|fact| HostCheck::failed("programs", fact, FIX)).collect()
 }
 
-/// Returns the checks `undo`, `upgrade`, `automation`, `log`, `limit` and `peer-minimum`, where they find something,
+/// Returns the checks `undo`, `upgrade`, `automation`, `log`, `consent`, `limit` and `peer-minimum`, where they find something,
 /// and one for each configured check that does not count.
 pub(super) async fn checks(
     config: &Config,
@@ -61,6 +61,7 @@ pub(super) async fn checks(
         checks.push(HostCheck::failed("log", fact, "read the agent's log; `quorate log verify`"));
     }
     checks.extend(left_alone(config, adapters));
+    checks.extend(consent::check(config, charter, adapters));
     checks.extend(confirmations::findings(config, charter, adapters));
     checks.extend(peer_minimum::check(adapters, config.probe.timeout).await);
     if let Ok(adapter) = adapters.of(Kind::BanPeer)

@@ -31,7 +31,7 @@ impl Agent {
     /// Inspects an agent's host as the calling user: files, disk, certificates, playbooks, the gate
     /// and the adapters' preflights. It changes nothing, so the agent may be running.
     pub async fn inspect(config: &Config, charter: &Charter) -> Inspection {
-        match config.adapters(&Permits::default()) {
+        match super::consent::adapters(config, &Permits::default()) {
             Ok(adapters) => Box::pin(inspect(config, charter, &adapters, None)).await,
             Err(why) => Inspection::of_this_host(vec![unusable(&causes(&why))]),
         }

@@ -9,6 +9,7 @@
 mod backups;
 mod checks;
 mod confirmations;
+mod consent;
 mod coordinators;
 mod fences;
 mod first_start;
@@ -183,7 +184,7 @@ impl Agent {
         let nonce = process_nonce(&config.journal()).map_err(AgentError::Random)?;
         let trust = kept_trust(&journal, &charter, &config, &clock)?;
         let permits = Permits::default();
-        let adapters = config.adapters(&permits)?;
+        let adapters = consent::adapters(&config, &permits)?;
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
@@ -195,6 +196,8 @@ impl Agent {
         let coordinators = Coordinators::new(&config, &charter.statement, Transport::tls(&tls)?)?;
         let link = Link::new(coordinators.client());
         let newest = trust.view().history().map_or(&charter.statement, |it| it.charter()).clone();
+        tls.follow_charter(&charter.statement);
+        tls.follow_charter(&newest);
         steps::warn(&shelf, (&newest, &config.cluster), &adapters);
         let identity = parts::host_identity(&config, &signer, &charter.statement);
         let (client, known) = (coordinators.client(), (&newest, &trust.view()));
@@ -246,6 +249,7 @@ impl Agent {
             },
         };
         running.spawn("trust", async move { keeper.run().await.map_err(text) });
+        running.follow_parties(&config, &charter.statement, view.clone());
         let stop = running.stop.clone();
         running.spawn("gate", async move { gate.run(stop).await.map_err(text) });
         running.spawn("tail", coordinators.run(inbox, view.clone(), running.stop.clone()));

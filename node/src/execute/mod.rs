@@ -15,6 +15,7 @@
 mod act;
 mod before;
 mod claim;
+mod consent;
 mod crashed;
 mod hosts_off;
 mod judge;
@@ -238,6 +239,9 @@ impl Executor {
         if let StartCheck::Never(answer, why) = may {
             return self.refuse(&order, answer, &why).await;
         }
+        if let Some(why) = Box::pin(self.refusal_by_owner(&order, None)).await {
+            return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
+        }
         // Witness and preconditions, taken before; then the claim, confirmed by the quorum.
         let mut prepared = match self.prepare_with_retries(&order).await {
             Ok(prepared) => prepared,
@@ -249,6 +253,9 @@ impl Executor {
                 return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
             }
         };
+        if let Some(why) = Box::pin(self.refusal_by_owner(&order, Some(&prepared))).await {
+            return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
+        }
         if let Err(why) = Box::pin(self.check_still_off(&order)).await {
             return self.refuse(&order, Answer::RefusedPrecondition, &why).await;
         }

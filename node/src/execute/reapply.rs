@@ -2,7 +2,8 @@
 //!
 //! Like an undo, this happens outside the slot: only while the slot is free, under a fresh head, and
 //! after enough coordinators have confirmed that the log has nothing newer (*single-effect*). The ban
-//! keeps its original expiry, and its undo is armed before the effect.
+//! keeps its original expiry, and its undo is armed before the effect. The host's owner must allow
+//! the ban, as for its execution (*consent*).
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -131,6 +132,9 @@ async fn check(
         && !is_gone(adapter, &undo.prepared, measure).await
     {
         return Ok(Ok(()));
+    }
+    if let Err(why) = Box::pin(executor.allows_ban_again(ban, armed.is_some())).await {
+        return Ok(Err(why));
     }
     let Some(view) = confirmed_view(executor).await else {
         return Ok(Err("too few coordinators confirm the newest head".to_owned()));

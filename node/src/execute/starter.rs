@@ -3,6 +3,7 @@
 //! While a start is open and no member serves, the agent holds its member, so that its disk can be read
 //! and its stop signed. It ends that hold when the start is over. After an effective start it starts
 //! the member with its data, unless this host has replaced the one that took part in that start.
+//! Both need the consent of the host's owner to the kind `declare-dead`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -139,9 +140,11 @@ impl Starter {
         let open = if is_idle { Ok(Vec::new()) } else { quorum.proposals(cluster).await };
         let Ok(open) = open else { return Ok(()) };
         // The newest comes first.
-        let cited = open.iter().find_map(|open| self.cited_stop(history, &open.proposal));
+        let cited = open
+            .iter()
+            .find_map(|open| Some((&open.proposal, self.cited_stop(history, &open.proposal)?)));
         match (standing, cited) {
-            (None, Some(digest)) if self.may_stop(history).await => {
+            (None, Some((start, digest))) if self.may_stop(history, start).await => {
                 self.following.running.abort_all();
                 self.unneeded = None;
                 self.hold(history, digest).await?;
@@ -181,8 +184,14 @@ impl Starter {
         Some(is_formed(&self.readings.fetch(history).await.ok()?))
     }
 
-    /// Returns whether stopping the member takes nothing from any client (*no-harm*).
-    async fn may_stop(&self, history: &History) -> bool {
+    /// Returns whether the owner allows `start`, and stopping the member for it takes nothing from any
+    /// client (*no-harm*).
+    async fn may_stop(&self, history: &History, start: &Proposal) -> bool {
+        let Readings { name, quorum, .. } = &self.readings;
+        let host = (history.charter(), name);
+        if self.adapters.consent().judge_open(host, &**quorum, start).await.is_err() {
+            return false;
+        }
         let own = self.readings.own().filter(|note| note.is_fresh(self.readings.clock.now()));
         let Some(own) = own else { return false };
         let is_idle = own.reading.serving == Some(false)
@@ -239,6 +248,13 @@ impl Starter {
         since.elapsed() >= TURN_MAX.saturating_mul(turns)
     }
 
+    /// Returns whether the owner allows the member to follow `start`.
+    async fn is_allowed(&self, history: &History, start: &ClusterStart) -> bool {
+        let Readings { name, cluster, quorum, .. } = &self.readings;
+        let (host, decision) = ((history.charter(), name), (cluster, start.number, start.proposal));
+        self.adapters.consent().allows_decided(host, &**quorum, decision, Kind::DeclareDead).await
+    }
+
     /// Starts the member if an effective start has brought it back, and it has not participated since.
     async fn follow(&mut self, history: &History) {
         let Readings { name, cluster, .. } = &self.readings;
@@ -272,6 +288,7 @@ impl Starter {
         if waits
             || last.is_some_and(|(_, is_ok)| is_ok) && !self.adapters.is_member_stopped().await
             || !self.is_due(history, start).await
+            || !self.is_allowed(history, start).await
         {
             return;
         }

@@ -128,7 +128,7 @@ impl Worker {
         checks: &mut Checks,
     ) -> Result<(), WorkHalt> {
         let view = self.executor.view.borrow().clone();
-        let held = self.stopper.look(&view).await?;
+        let held = self.stopper.check(&view, self.executor.stops_for_log(&view)).await?;
         self.executor.close_ended().await?;
         // By the same view: in a newer one the member may be readmitted, with its hold still to end.
         if let Some(slot) = self.order(&view) {

@@ -362,6 +362,15 @@ impl Quorum for Link {
         answer.inspect_err(|error| tracing::debug!(%digest, %error, "no evidence")).ok()
     }
 
+    async fn approvals(&self, proposal: &ProposalId) -> Option<Signed<Vote>> {
+        let request = pb::GetProposalRequest {
+            id: proposal.to_string(),
+            consistency: pb::Consistency::Stale.into(),
+            view: pb::View::Full.into(),
+        };
+        Signed::parse(&self.quick.get_proposal(request).await.ok()?.proposal?.approve_note).ok()
+    }
+
     async fn submit_evidence(
         &self,
         cluster: &ClusterId,

@@ -248,6 +248,11 @@ pub trait Quorum: Send + Sync + fmt::Debug {
         None
     }
 
+    /// Fetches the approvals of an open proposal, unverified; `None` if it has none or nobody answers.
+    async fn approvals(&self, _proposal: &ProposalId) -> Option<Signed<Vote>> {
+        None
+    }
+
     /// Stores evidence and proposes the ban of `target`. Returns the proposal that is open now.
     async fn submit_evidence(
         &self,

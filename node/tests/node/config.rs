@@ -197,3 +197,22 @@ fn an_agent_that_can_ban_reports_the_hosts_of_its_peers() {
     let list = "[adapter.ban-list]\nurl = \"http://127.0.0.1:9001/bans\"";
     assert!(reported(&WHOLE.replace(list, "")).is_empty());
 }
+
+#[test]
+fn a_mistake_in_the_consent_table_is_refused_with_its_cure() {
+    let key = crate::common::world::note_signer("operator", "ana").vkey().to_string();
+    let table = |lines: &str| load(&format!("{WHOLE}[consent]\n{lines}\n"));
+    table(&format!("operators = [{key:?}]\nkinds = {{ ban-peer = \"verified\" }}")).expect("valid");
+    let agent = format!("operators = [\"{}\"]", crate::common::signer("n1").vkey());
+    for (lines, cure) in [
+        ("operators = [\"ana\"]", "NETWORK/operator/NAME+ID+KEY"),
+        (agent.as_str(), "an operator's public key"),
+        ("default = \"verified\"", "\"operator\" or \"refuse\""),
+        ("kinds.ban = \"allow\"", "ban-peer"),
+        ("kinds.restart = \"verified\"", "for restart, write \"allow\", \"operator\""),
+        ("restart = \"allow\"", "kinds"),
+    ] {
+        let refused = table(lines).expect_err(lines).to_string();
+        assert!(refused.contains(cure), "{lines}: {refused}");
+    }
+}

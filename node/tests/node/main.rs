@@ -3,11 +3,13 @@
 mod adapters;
 mod agent;
 mod amend;
+mod authorities;
 mod ban_list;
 mod byzantine;
 mod chain_ban;
 mod common;
 mod config;
+mod consent;
 mod crash;
 mod doubt;
 mod etcd;

@@ -1,6 +1,7 @@
 //! The real monitor votes only on its own evidence.
 
 mod chain;
+mod consent;
 mod offences;
 
 use std::collections::BTreeMap;

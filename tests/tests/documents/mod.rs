@@ -170,6 +170,7 @@ const CONFIGURATION: &[(&str, &str, &str, &str)] = &[
     ("Agent", "node", "EndpointConfig", "endpoints."),
     ("Agent", "node", "TlsFiles", "tls."),
     ("Agent", "node", "ActionTable", "action."),
+    ("Agent", "node", "ConsentTable", "consent."),
     ("Agent", "node", "ProbeTable", "probe."),
     ("Agent", "node", "PeerTable", "peer."),
     ("Agent", "node", "FenceTable", "fence."),

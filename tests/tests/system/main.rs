@@ -4,6 +4,7 @@ mod agent_hold;
 mod bad_input;
 mod bans;
 mod byzantine_leader;
+mod consent;
 mod deploy;
 mod end_to_end;
 mod etcd_adapter;

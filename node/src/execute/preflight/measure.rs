@@ -16,6 +16,7 @@ use quorate_attest::preflight::{
 use quorate_attest::proposal::Proposal;
 use quorate_attest::reading::declared::beyond;
 use quorate_attest::reading::{ClusterReadings, ReadingNote};
+use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_proto::cost::UNIT_CHECK;
@@ -24,6 +25,7 @@ use super::{requests, start};
 use crate::action::plan;
 use crate::action::{self, Action, ConditionResult, PrepareRefused, measure_preflight, plan_of};
 use crate::adapters::Adapters;
+use crate::consent::{Facts, Refusal};
 use crate::execute::hosts_off::ask_about_attested;
 use crate::execute::versions::Versions;
 use crate::gate::disk::restart_condition;
@@ -31,6 +33,8 @@ use crate::host::arming::NOT_ARMED;
 use crate::offline::Statements;
 use crate::reading::{Discard, Forecast, Readings};
 use crate::systems;
+
+const CONSENT_CHECK: &str = "consent";
 
 /// Everything that a preflight uses. Cheap to clone.
 #[derive(Clone)]
@@ -60,6 +64,10 @@ impl Measurer {
             Ok(measured) => (measured, Vec::new()),
             Err(check) => (action::Preflight::default(), vec![check]),
         };
+        match Box::pin(self.ask_owner(charter, proposal, purpose)).await {
+            Ok(warning) => drop(measured.warnings.splice(0..0, warning)),
+            Err(check) => checks.push(check),
+        }
         let Readings { name, cluster, clock, .. } = &self.readings;
         let mut all = self.readings.fetch(history).await.unwrap_or_else(|why| {
             checks.push(Check::new(CheckResult::Unknown, "positions", &why.to_string()));
@@ -110,6 +118,41 @@ impl Measurer {
             preflight.warning.insert(0, left_behind(member));
         }
         self.signer.signed(preflight.bounded())
+    }
+
+    /// Checks the owner's consent. A dry run has no votes yet, so it only warns of a missing one.
+    async fn ask_owner(
+        &self,
+        charter: &Charter,
+        proposal: &Proposal,
+        purpose: Purpose,
+    ) -> Result<Option<String>, Check> {
+        let (consent, Readings { name, quorum, .. }) = (self.adapters.consent(), &self.readings);
+        let judged = match purpose {
+            Purpose::Opened => consent.judge_open((charter, name), &**quorum, proposal).await,
+            Purpose::DryRun => consent.in_force(charter, name).map_or(Ok(()), |consent| {
+                let is_approved =
+                    consent.operators().iter().any(|it| *it.name() == proposal.proposer);
+                let is_verified = proposal.kind != Kind::BanPeer || !proposal.evidence.is_empty();
+                consent.judge(proposal.kind, Facts { is_approved, is_verified })
+            }),
+        };
+        match (judged, purpose) {
+            (Ok(()), _) => Ok(None),
+            (Err(why @ Refusal::Refused { .. }), _) => {
+                Err(Check::new(CheckResult::Failed, CONSENT_CHECK, &why.to_string()))
+            }
+            (Err(why @ Refusal::NeedsOperator { .. }), Purpose::DryRun) => {
+                Ok(Some(why.to_string()))
+            }
+            (Err(Refusal::NeedsOperator { operators, .. }), Purpose::Opened) => {
+                let fact = format!(
+                    "this host waits for `quorate vote approve` by one of its own operators: [{}]",
+                    operators.join(", ")
+                );
+                Err(Check::new(CheckResult::Unknown, CONSENT_CHECK, &fact))
+            }
+        }
     }
 
     async fn ask_adapter(

@@ -17,6 +17,7 @@ use quorate_attest::wording::DiskProblem;
 use super::INTERVAL;
 use crate::action::PREFLIGHT_MAX;
 use crate::adapters::Adapters;
+use crate::consent::Rule;
 use crate::host::held::{self, HeldFile};
 use crate::reading::{Memory, Readings, discards_data};
 
@@ -27,6 +28,15 @@ const REPORT_MAX: Duration = Duration::from_secs(10);
 fn weighs_data(proposal: &Proposal, agent: &KeyName) -> bool {
     let replaces_data = proposal.kind == Kind::Readmit || discards_data(proposal.kind);
     proposal.kind == Kind::DeclareDead || replaces_data && proposal.executor.contains(agent)
+}
+
+/// Returns whether the host's owner refuses the kind of `proposal`. The disk is read before any vote,
+/// so no other rule applies.
+fn is_refused(adapters: &Adapters, readings: &Readings, proposal: &Proposal) -> bool {
+    let view = readings.view.borrow().clone();
+    let consent =
+        view.history().and_then(|log| adapters.consent().in_force(log.charter(), &readings.name));
+    consent.is_some_and(|consent| consent.rule(proposal.kind) == Rule::Refuse)
 }
 
 /// Checks that the declaration `proposal` does not go on from an unread disk. Its decision would
@@ -52,6 +62,7 @@ pub(super) async fn read_for_dry_run(
     proposal: &Proposal,
 ) {
     if !weighs_data(proposal, &readings.name)
+        || is_refused(adapters, readings, proposal)
         || !tokio::time::timeout(PREFLIGHT_MAX, adapters.open_disk()).await.unwrap_or(false)
     {
         return;
@@ -76,7 +87,7 @@ pub(super) async fn read_for_proposals(adapters: &Adapters, readings: &Readings,
             served.clear();
             continue;
         }
-        let Some(proposals) = requesting_proposals(readings).await else { continue };
+        let Some(proposals) = requesting_proposals(adapters, readings).await else { continue };
         // Until a hold takes effect, the service manager may start the member and outdate the reading.
         let is_held = matches!(held::read(data_dir), Ok(HeldFile::Held(_)));
         let requests = BTreeSet::from_iter(proposals.into_iter().map(|id| (id, is_held)));
@@ -87,13 +98,15 @@ pub(super) async fn read_for_proposals(adapters: &Adapters, readings: &Readings,
 }
 
 /// Lists the open proposals that weigh the member's data and are not automation's, and a start under way.
-async fn requesting_proposals(readings: &Readings) -> Option<Vec<ProposalId>> {
+async fn requesting_proposals(adapters: &Adapters, readings: &Readings) -> Option<Vec<ProposalId>> {
     let Readings { name, cluster, quorum, .. } = readings;
     let open = if quorum.is_quiet() { Vec::new() } else { quorum.proposals(cluster).await.ok()? };
     let view = readings.view.borrow().clone();
     let history = view.history()?;
     let requests = open.iter().map(|open| &open.proposal).filter(|proposal| {
-        weighs_data(proposal, name) && history.charter().agent(&proposal.proposer).is_none()
+        weighs_data(proposal, name)
+            && history.charter().agent(&proposal.proposer).is_none()
+            && !is_refused(adapters, readings, proposal)
     });
     let start = history.start_under_way(cluster).map(|start| start.proposal);
     Some(requests.map(Proposal::id).chain(start).collect())

@@ -52,6 +52,16 @@ pub struct Stopper {
 impl Stopper {
     /// Checks once, and returns whether a hold keeps this agent from starting actions.
     pub async fn look(&self, view: &View) -> Result<bool, StopperHalt> {
+        self.check(view, true).await
+    }
+
+    /// Like [`Self::look`]. Unless it `stops_for_log`, only a hold stops the member, and no other stop
+    /// is reported.
+    pub(crate) async fn check(
+        &self,
+        view: &View,
+        stops_for_log: bool,
+    ) -> Result<bool, StopperHalt> {
         let dead = view.history().map(|log| log.tombstoned(&self.cluster).contains(&self.member));
         // The log was restored from before the member's death or return, so it says nothing about it now.
         let is_spared = |topic| {
@@ -62,8 +72,8 @@ impl Stopper {
         let is_dead = dead == Some(true);
         let tracks_hosts = view.history().is_some_and(|log| log.charter().version() >= Version::V3);
         let Some(hold) = self.adopted().await? else {
-            let stopped = is_dead && self.brake.confirms(tracks_hosts).await;
-            if self.is_isolated(view) && !is_spared(Topic::Gate) {
+            let stopped = is_dead && stops_for_log && self.brake.confirms(tracks_hosts).await;
+            if stops_for_log && self.is_isolated(view) && !is_spared(Topic::Gate) {
                 self.brake.confirms(tracks_hosts).await;
             } else if dead == Some(false) {
                 self.brake.let_go().await;

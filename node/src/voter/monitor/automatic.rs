@@ -238,6 +238,13 @@ impl Monitor {
             return;
         };
         let Some(proposal) = self.proposal(history, (target, wish), executor) else { return };
+        let consent = self.adapters.consent();
+        if let Some(why) = consent.bars_opening(history.charter(), &self.name, &proposal) {
+            tracing::info!(kind = %proposal.kind, %target, why, "not proposed");
+            let again = self.clock.now().saturating_add(Span::from_secs(REOPEN_SECONDS));
+            state.opening.insert(question, again);
+            return;
+        }
         // Until the answer is here; it sets the time after which it may be asked again.
         state.opening.insert(question.clone(), LogTime::MAX);
         let (quorum, tell, target) = (Arc::clone(&self.quorum), tell.clone(), target.clone());

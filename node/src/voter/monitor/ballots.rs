@@ -123,6 +123,11 @@ impl Monitor {
         if let Some(why) = self.adapters.agent().unreliable_probe(history.charter(), proposal) {
             return Ok(Evidence::Missing(why.to_string()));
         }
+        if let Some(why) =
+            self.adapters.consent().bars_vote(history.charter(), &self.name, proposal)
+        {
+            return Ok(Evidence::Missing(why.to_string()));
+        }
         let ballot = {
             let (name, cluster) = (&self.name, &self.cluster);
             let (liveness, agreement) = (&state.liveness, &state.agreement);

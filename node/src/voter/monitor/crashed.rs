@@ -101,6 +101,9 @@ impl Monitor {
             return;
         };
         state.start_asked = Some(Instant::now());
+        if self.adapters.consent().bars_opening(history.charter(), &self.name, &start).is_some() {
+            return;
+        }
         let (quorum, agent) = (Arc::clone(&self.quorum), self.adapters.agent().clone());
         beside(async move {
             if !service.has_crashed(&agent).await {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::MemberId;
+use quorate_attest::remediation::Kind;
 use quorate_node::action::chain::{
     Chain, ChainState, Conflict, Peer, PeerMinimum, Validator, ValidatorName,
 };
@@ -34,12 +35,15 @@ pub(crate) struct FakeChain {
     height: AtomicU64,
     vote_of_n4: AtomicU64,
     pub(crate) conflicts: watch::Sender<Vec<Conflict>>,
+    /// Whether it executes `declare-dead`, which no real chain's adapter does.
+    pub(crate) can_declare: bool,
 }
 
 impl FakeChain {
     pub(crate) fn new(bans: Target, after_ban: AfterBan) -> Self {
         let (height, vote_of_n4) = (AtomicU64::new(100), AtomicU64::new(100));
-        Self { bans, after_ban, height, vote_of_n4, conflicts: watch::Sender::new(Vec::new()) }
+        let conflicts = watch::Sender::new(Vec::new());
+        Self { bans, after_ban, height, vote_of_n4, conflicts, can_declare: true }
     }
 }
 
@@ -107,7 +111,9 @@ impl Chain for FakeChain {
 #[async_trait]
 impl Adapter for FakeChain {
     fn describe(&self) -> Description {
-        self.bans.describe()
+        let mut description = self.bans.describe();
+        description.kinds.retain(|kind| self.can_declare || *kind != Kind::DeclareDead);
+        description
     }
 
     fn roles(&self) -> Roles<'_> {

@@ -1,0 +1,94 @@
+//! Loads the owner's consent, keeps what the host adopts from a charter, and checks it for `doctor`.
+
+use quorate_attest::charter::Charter;
+use quorate_attest::remediation::Kind;
+use quorate_proto::pb::v1::HostCheck;
+use tokio::sync::watch;
+
+use super::{AgentError, Running};
+use crate::action::Permits;
+use crate::adapters::Adapters;
+use crate::config::Config;
+use crate::consent::{AdoptedOperators, Rule};
+use crate::log::trust::View;
+
+/// Builds the agent's adapters, with its owner's settings and the operators that it has adopted.
+pub(super) fn adapters(config: &Config, permits: &Permits) -> Result<Adapters, AgentError> {
+    let halted =
+        |why: crate::ConfigError| AgentError::Halted { part: "the start", why: why.to_string() };
+    let adapters = config.adapters(permits)?;
+    let adapters = match config.consent().map_err(halted)? {
+        Some(settings) => adapters.with_consent(settings),
+        None => adapters,
+    };
+    let file = AdoptedOperators::in_directory(&config.data_dir);
+    let adopted = file.read().map_err(|source| AgentError::Read { path: file.path, source })?;
+    if let Some(operators) = adopted {
+        adapters.consent().restore(operators);
+    }
+    Ok(adapters)
+}
+
+impl Running {
+    /// Follows the verified charter: for the TLS authorities, and for the first one with parties.
+    pub(super) fn follow_parties(
+        &mut self,
+        config: &Config,
+        pinned: &Charter,
+        mut view: watch::Receiver<View>,
+    ) {
+        let (tls, consent) = (self.reloader.tls.clone(), self.reloader.adapters.consent().clone());
+        let (name, file) = (config.name.clone(), AdoptedOperators::in_directory(&config.data_dir));
+        consent.follow(pinned, &name);
+        let following = async move {
+            let (mut followed, mut is_kept) = (None, file.path.exists());
+            loop {
+                let newest = view.borrow_and_update().clone();
+                if let Some(log) = newest.history().filter(|it| followed != Some(it.charter_id())) {
+                    followed = Some(log.charter_id());
+                    tls.follow_charter(log.charter());
+                    consent.follow(log.charter(), &name);
+                }
+                if let Some(operators) = consent.adopted().filter(|_| !is_kept) {
+                    match file.write(operators) {
+                        Ok(()) => is_kept = true,
+                        Err(why) => {
+                            tracing::error!(path = %file.path.display(), %why, "cannot record this host's operators; trying again");
+                        }
+                    }
+                }
+                if view.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let stop = self.stop.clone();
+        self.spawn("parties", async move {
+            stop.run_until_cancelled(following).await;
+            Ok(())
+        });
+    }
+}
+
+/// Returns the check `consent`, if the host's owner has the last word.
+pub(super) fn check(config: &Config, charter: &Charter, adapters: &Adapters) -> Option<HostCheck> {
+    let consent = adapters.consent().in_force(charter, &config.name)?;
+    let kinds = |rule: Rule| {
+        let own = Kind::ALL.iter().filter(|kind| adapters.of(**kind).is_ok());
+        let names =
+            Vec::from_iter(own.filter(|it| consent.rule(**it) == rule).map(|it| it.as_str()));
+        if names.is_empty() { "nothing".to_owned() } else { names.join(", ") }
+    };
+    let (needs_vote, refused) = (kinds(Rule::Operator), kinds(Rule::Refuse));
+    let fact = format!("its own operator must vote for {needs_vote}; it refuses {refused}");
+    let is_listed = charter.operator.iter().any(|line| consent.operators().contains(&line.key));
+    Some(if is_listed || !Kind::ALL.iter().any(|kind| consent.rule(*kind) == Rule::Operator) {
+        HostCheck::passed("consent", fact)
+    } else {
+        HostCheck::warning(
+            "consent",
+            format!("the charter lists no key of this host's operators, and {fact}"),
+            "put your operator's present key into consent.operators, and restart the agent",
+        )
+    })
+}
