@@ -199,7 +199,10 @@ impl HealthWatch {
         {
             // Each new process reads its files, which looks like work.
             health.condition = MemberCondition::CannotStart;
-            disk.or(certificate).or_else(|| causes::restart_loop(&self.log()))
+            // A process that exits drops its connections, as a full server does.
+            let named =
+                system.filter(|it| !is_symptom(it) && it.cause.as_str() != "too-many-connections");
+            disk.or(certificate).or(named).or_else(|| causes::restart_loop(&self.log()))
         } else if matches!(
             health.condition,
             MemberCondition::Alive | MemberCondition::Participating

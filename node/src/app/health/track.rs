@@ -88,11 +88,12 @@ impl Track {
         self.has_unanswered_start
     }
 
-    /// Returns whether the member's manager keeps starting it, and no start answers.
+    /// Returns whether the member's manager keeps starting it, and no start comes up. An error is no
+    /// sign of that, because a process that exits resets its connections.
     pub(super) fn follow_restarts(&mut self, signs: &Signs, is_executing: bool) -> bool {
-        let answers = signs.passes_probe || signs.answers || signs.participates;
+        let is_up = signs.passes_probe || signs.participates;
         let is_at_rest = matches!(signs.process, ProcessState::Ended | ProcessState::AtGate);
-        if answers || is_at_rest || signs.is_stopped || is_executing {
+        if is_up || is_at_rest || signs.is_stopped || is_executing {
             self.restarts = Restarts::default();
         }
         self.restarts.is_loop()
@@ -139,6 +140,7 @@ mod tests {
         let busy = Signs { is_busy: true, ..Signs::default() };
         for (between, is_executing, is_loop) in [
             (busy, false, true),
+            (Signs { answers: true, ..busy }, false, true),
             (busy, true, false),
             (Signs { passes_probe: true, ..busy }, false, false),
             (Signs { process: ProcessState::Ended, ..busy }, false, false),
