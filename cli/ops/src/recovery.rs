@@ -7,6 +7,7 @@ pub(crate) mod compat;
 pub mod read;
 mod restriction;
 mod start_plan;
+mod ungated;
 mod view;
 
 /// Plans a first or cold start from the readings and the log.
@@ -21,6 +22,8 @@ use quorate_proto::pb::v1::{ClusterReading, ClusterStatus, GetStatusResponse};
 use quorate_proto::planner::plan;
 
 pub use self::restriction::{Restriction, in_context, restrictions, restrictions_by};
+#[doc(hidden)]
+pub use self::ungated::ungated_hosts;
 pub use self::view::{Action, Condition, Recovery, Step, Survivor};
 use crate::failure::Failure;
 use crate::session::Session;

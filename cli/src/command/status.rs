@@ -5,7 +5,9 @@ use std::time::Duration;
 use clap::Args;
 use quorate_ops::declare_dead::Quorum;
 use quorate_ops::failure::{Failure, FailureKind};
-use quorate_ops::recovery::{Condition, Recovery, examine, in_context, restrictions_by};
+use quorate_ops::recovery::{
+    Condition, Recovery, examine, in_context, restrictions_by, ungated_hosts,
+};
 use quorate_ops::session::Session;
 use quorate_ops::settle;
 use quorate_proto::client::{CallError, Route};
@@ -126,7 +128,7 @@ async fn once(session: &Session, args: &StatusArgs, env: &Env) -> CommandResult 
     Ok(worst(&status.readings))
 }
 
-/// Names the clusters in which nothing is repaired automatically.
+/// Names the clusters in which nothing is repaired automatically, and their former hosts.
 async fn note_watched(session: &Session, env: &Env) {
     let Ok(charter) = session.charter().await else { return };
     for line in charter.cluster.iter().filter(|line| charter.is_watched(&line.name)) {
@@ -134,6 +136,9 @@ async fn note_watched(session: &Session, env: &Env) {
         env.printer.explain(format!(
             "Cluster {cluster} is only watched, so nothing is repaired; see `quorate system arm`."
         ));
+        for (fact, remedy) in ungated_hosts(&charter, cluster) {
+            env.printer.explain(format!("In {cluster}, {fact}; {remedy}."));
+        }
     }
 }
 

@@ -89,6 +89,7 @@ pub async fn examine(request: &Request) -> Result<Report, Failure> {
         clusters::check(&survey, charter, &inspected, &mut findings).await;
         automation::check(&survey, charter, &playbooks, &mut findings);
         regrowth::check(&context, charter, &mut findings);
+        regrowth::check_former_hosts(charter, &mut findings);
         losses::risks(charter, &playbooks, &mut findings);
         report.tolerance = losses::tolerance(&survey, charter, &mut findings);
         report.recovery = losses::recovery(&survey, charter, &playbooks, &mut findings);

@@ -1,12 +1,13 @@
-//! Checks that an operator can give a cluster new hosts after a loss.
+//! Checks that an operator can give a cluster new hosts after a loss, and that the old ones stay out.
 
 use std::path::Path;
 
 use quorate_attest::charter::Charter;
 
-use super::report::Findings;
+use super::report::{Findings, Outcome};
 use crate::files;
 use crate::join::materials::{AUTHORITY_KEY, find, record};
+use crate::recovery::ungated_hosts;
 use crate::session::Context;
 
 /// Adds a note, and no warning: another operator may keep what this machine lacks.
@@ -38,6 +39,14 @@ pub(super) fn check(context: &Context, charter: &Charter, findings: &mut Finding
          sink; {operator}"
     );
     findings.note("regrowth", "deployment", message);
+}
+
+pub(super) fn check_former_hosts(charter: &Charter, findings: &mut Findings) {
+    for cluster in charter.cluster.iter().map(|line| &line.name) {
+        for (fact, remedy) in ungated_hosts(charter, cluster) {
+            findings.add(Outcome::Warning, "former-hosts", cluster.as_str(), fact, remedy);
+        }
+    }
 }
 
 /// Returns the playbooks that a cluster's description names, and that are not on this machine.

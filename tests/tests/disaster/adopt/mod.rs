@@ -39,6 +39,13 @@ fn declare_dead_recovers_a_watched_etcd_on_shared_hosts() {
 
 /// The members are FAKES.
 #[test]
+#[ignore = "replaces a host; needs jq"]
+fn a_replaced_host_without_a_gate_is_named_until_operators_attest_that_it_is_gone() {
+    manual::run_script(&["disaster/system_file/site", "disaster/adopt/replaced"], "", "10m");
+}
+
+/// The members are FAKES.
+#[test]
 #[ignore = "two minutes; needs root, cc and jq"]
 fn arming_names_a_broken_reader_or_start_alone_that_watching_never_runs() {
     manual::run_script(&["disaster/system_file/site", "disaster/adopt/reader"], "", "10m");

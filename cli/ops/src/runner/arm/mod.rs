@@ -16,6 +16,7 @@ use quorate_proto::pb::v1::{Consistency, Fact, ListFactsRequest};
 use crate::amendment;
 use crate::failure::{Failure, LocalReason};
 use crate::files::AGENT_CONFIG;
+use crate::recovery::ungated_hosts;
 use crate::session::Session;
 
 fn refused(why: impl Into<String>) -> Failure {
@@ -45,12 +46,16 @@ async fn modes(
     Ok(modes)
 }
 
-/// Refuses to arm `cluster` while one of its hosts is not known to be armed.
+/// Refuses to arm `cluster` while one of its present or former hosts may lack a gate. An armed
+/// cluster's charter would no longer show which former hosts need care.
 pub async fn check_hosts(
     session: &Session,
     charter: &Charter,
     cluster: &ClusterId,
 ) -> Result<(), Failure> {
+    if let Some((fact, remedy)) = ungated_hosts(charter, cluster).into_iter().next() {
+        return Err(refused(format!("cannot arm {cluster}: {fact}")).help(remedy));
+    }
     let modes = modes(session, charter, cluster).await?;
     let members = charter.agents(cluster).map(|line| &line.member);
     let unarmed = members.filter(|member| modes.get(*member) != Some(&HostMode::Armed));
