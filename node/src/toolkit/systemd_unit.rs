@@ -150,6 +150,14 @@ impl MemberUnit {
         names.iter().map(|name| PathBuf::from("/run").join(name)).collect()
     }
 
+    /// Returns whether a stop runs no command, and does not send `signal` to the main process alone.
+    pub(crate) async fn stops_without(&self, signal: i32) -> Result<bool, String> {
+        let commands: Vec<Exec> = self.read(SERVICE, "ExecStop").await?;
+        let mode: String = self.read(SERVICE, "KillMode").await?;
+        let sent: i32 = self.read(SERVICE, "KillSignal").await?;
+        Ok(commands.is_empty() && (sent != signal || mode == "control-group"))
+    }
+
     /// Kills the unit's processes. If that fails, systemd's own stop timeout ends them.
     pub(crate) async fn kill(&self) {
         let all = (self.name.as_str(), "all", SIGKILL);

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 
 import power
-from hosts import Host, eventually
+from hosts import Host, check, eventually
 from recipe import Recipe, edited
 
 BIN = "/usr/lib/postgresql/18/bin"
@@ -127,6 +127,12 @@ class System(Recipe):
             mv {DATA}/pg_wal/* {WAL}; rmdir {DATA}/pg_wal; ln -s {WAL} {DATA}/pg_wal
             systemctl start {self.unit}
         """)
+
+    def prepare_rejoin(self, host: Host) -> None:
+        """Only checks that Debian's own command does not start the former primary past its gate."""
+        for command, user in (("start", "postgres"), ("start -o -cwork_mem=1MB", "root")):
+            refusal = host.show(f"! pg_ctlcluster 18 main {command} 2>&1", user)
+            check("would bypass Quorate's gate" in refusal, f"pg_ctlcluster {command} was not refused")
 
     def own_procedure(self) -> None:
         """Stops the primary, promotes the first member, and copies that one to get a synchronous standby."""

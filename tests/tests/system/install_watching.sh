@@ -43,5 +43,25 @@ unit|store.service|'/srv/"100%"'|"-/srv/\"100%%\""
 unit|store.service|"/srv/a\\b\"'"|"-/srv/a\\b\"'"
 unit|store.service|'''/srv/"a"''''|"-/srv/\"a\"'"
 END
+
+# Debian's PostgreSQL also gets a guard against pg_ctlcluster, which keeps the administrator's options.
+unit=postgresql@15-main.service
+options=staged/etc/postgresql/15/main/pg_ctl.conf
+rm -r staged
+mkdir -p "$units" "${options%/*}"
+printf '[Service]\nExecStart=-/usr/bin/pg_ctlcluster --skip-systemctl-redirect %%i start\n' > "$units/postgresql@.service"
+echo "pg_ctl_options = '-t 90' # a remark" | tee before > "$options"
+printf '[gate]\ndirectory = "/srv/a"\n[adapter.systemd]\nunit = "%s"\n' "$unit" > folder/agent.toml
+installer unit folder
+for _ in 1 2; do
+    installer arm /etc/quorate/agent
+    [ "$(cut -d "'" -f 2 "$options" | xargs)" = '-t 90 -t 90 -p /etc/postgresql-common/quorate-postgres' ]
+    grep -q '%i start --options=--quorate.gate=passed$' "$units/$unit.d/quorate-gate.conf"
+    test -x staged/etc/postgresql-common/quorate-postgres
+done
+installer disarm /etc/quorate/agent
+cmp before "$options"
+test ! -e staged/etc/postgresql-common/quorate-postgres
+
 refused 'is not the installed agent' installer arm folder
 echo passed

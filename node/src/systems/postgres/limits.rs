@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
+use quorate_proto::file;
 use quorate_proto::pb::v1::HostCheck;
 use serde::Deserialize;
 
@@ -15,6 +16,22 @@ use super::trouble::Refusal;
 use super::{Postgres, disk};
 use crate::action::LIMIT;
 use crate::host::join::join_all;
+
+/// The signal for a fast shutdown.
+const SIGINT: i32 = 2;
+/// The program that the installer names in `pg_ctl.conf`.
+const GUARD: &str = "quorate-postgres";
+
+/// Returns whether `pg_ctlcluster` would start the cluster with the configuration `folder` past its gate.
+fn is_unguarded(folder: &Path) -> bool {
+    let has = |name: &str, word: &str| {
+        let text = file::read_text(folder.join(name), file::TEXT_BYTES_MAX).unwrap_or_default();
+        text.lines().filter_map(|line| line.split('#').next()).any(|line| line.contains(word))
+    };
+    folder.join("start.conf").exists()
+        && !has("start.conf", "disabled")
+        && !has("pg_ctl.conf", GUARD)
+}
 
 /// The answer to `limits.sql`.
 #[derive(Deserialize)]
@@ -60,6 +77,8 @@ impl Postgres {
             checks.extend(self.other_directory(directory).await);
         }
         checks.extend(self.unusable_rewind(server.major, deadline).await);
+        checks.extend(Box::pin(self.open_bypass()).await);
+        checks.extend(Box::pin(self.slow_stop()).await);
         let mut logins = Vec::new();
         for member in &members {
             if *member != self.own {
@@ -84,6 +103,30 @@ impl Postgres {
                 fact,
                 "correct [adapter.postgres] data_dir, and restart the agent",
             )
+        })
+    }
+
+    async fn open_bypass(&self) -> Option<HostCheck> {
+        let config = self.config_file().await.ok().filter(|_| self.agent.is_armed())?;
+        let found = disk::at(file::parent(&config), |folder| Ok(is_unguarded(folder))).await;
+        let fix = if self.unit.is_some() {
+            "run `quorate-install arm /etc/quorate/agent` as root, and keep its line in pg_ctl.conf"
+        } else {
+            "put `disabled` into the cluster's start.conf"
+        };
+        let fact = "pg_ctlcluster can start this server past its gate, so a former primary could \
+                    become a second one";
+        found.ok()?.then(|| HostCheck::warning(LIMIT, fact, fix))
+    }
+
+    async fn slow_stop(&self) -> Option<HostCheck> {
+        let unit = self.unit.as_ref()?;
+        unit.stops_without(SIGINT).await.ok()?.then(|| {
+            let fact = format!(
+                "{} does not stop the server with a fast shutdown, so a failover may have to kill it",
+                unit.name
+            );
+            HostCheck::warning(LIMIT, fact, "give the unit KillMode=mixed and KillSignal=SIGINT")
         })
     }
 
@@ -121,5 +164,26 @@ impl Postgres {
                 format!("allow `replication` for {user} from this host in pg_hba.conf on {other}, and reload"),
             )
         })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_debian_cluster_needs_the_guard_unless_it_is_disabled() {
+        let folder = tempfile::tempdir().unwrap();
+        assert!(!is_unguarded(folder.path()));
+        for (start, options, expected) in [
+            ("# disabled\nauto", "pg_ctl_options = ''", true),
+            ("auto", "# pg_ctl_options = '-p /etc/quorate-postgres'", true),
+            ("auto", "pg_ctl_options = '-p /etc/quorate-postgres' # a remark", false),
+            ("disabled", "", false),
+        ] {
+            std::fs::write(folder.path().join("start.conf"), start).unwrap();
+            std::fs::write(folder.path().join("pg_ctl.conf"), options).unwrap();
+            assert_eq!(is_unguarded(folder.path()), expected, "{start} {options}");
+        }
     }
 }

@@ -36,6 +36,8 @@ use crate::remediations::failover::promoter;
 use crate::remediations::failover::replication::Group;
 use crate::remediations::failover::route::{Route, RouteTable};
 use crate::toolkit::agent_state::AgentState;
+use crate::toolkit::service::{Manager, Service};
+use crate::toolkit::systemd_unit::MemberUnit;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 
 /// The time limit of one query during an action.
@@ -62,6 +64,7 @@ struct Postgres {
     data_dir: PathBuf,
     config_file: Option<PathBuf>,
     agent: AgentState,
+    unit: Option<MemberUnit>,
     /// The connection for the readings of the own member.
     kept: Mutex<Own>,
 }
@@ -115,6 +118,10 @@ pub(crate) fn group(site: &Site<'_>, table: &Table) -> Result<Group, AdapterConf
             data_dir: absolute(&read.data_dir),
             config_file: read.config_file.as_deref().map(absolute),
             agent: table.guarded().agent,
+            unit: Service::of(site, table).and_then(|service| match service.manager {
+                Manager::Unit(unit) => Some(unit),
+                Manager::Process(_) | Manager::Commands(_) => None,
+            }),
             kept: Mutex::default(),
         }),
     })

@@ -103,7 +103,7 @@ impl Postgres {
     }
 
     /// Returns the configured `postgresql.conf`, or else that of the server's last start.
-    async fn config_file(&self) -> Result<PathBuf, String> {
+    pub(super) async fn config_file(&self) -> Result<PathBuf, String> {
         let read = |path: &Path| file::read_text(path, file::TEXT_BYTES_MAX);
         let options = at(&self.data_dir.join("postmaster.opts"), read).await.unwrap_or_default();
         let last = config_of(&options).map(|path| self.client.directory.join(path));
