@@ -202,7 +202,7 @@ impl Swap {
     }
 
     /// Moves the parts of the new data that belong into `others` to those directories' volumes.
-    pub(super) fn distribute(&self, others: &[OtherData]) -> io::Result<()> {
+    pub(crate) fn distribute(&self, others: &[OtherData]) -> io::Result<()> {
         OtherData::save(&self.path(OTHERS), others)?;
         for (index, other) in self.others()?.iter().enumerate() {
             let (from, to) =

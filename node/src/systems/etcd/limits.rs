@@ -42,12 +42,19 @@ impl EtcdAdapter {
             checks.push(HostCheck::warning(
                 LIMIT,
                 format!(
-                    "with its write-ahead log in {}, this member can be the survivor, but Quorate can \
-                     neither bump its revision nor restore a backup on it",
+                    "with its write-ahead log in {}, this member can be the survivor, but Quorate \
+                     cannot bump its revision, except with a restore",
                     folder.display()
                 ),
-                "if you need those, stop the member, move the log to member/wal in its data directory, \
+                "if you need that, stop the member, move the log to member/wal in its data directory, \
                  and remove wal-dir",
+            ));
+        }
+        if self.settings().await.is_some_and(|settings| settings.has_auto_tls()) {
+            checks.push(HostCheck::warning(
+                LIMIT,
+                "etcd makes its own certificates with auto-tls, and nothing warns before they expire",
+                "give it certificate files, or note the end of self-signed-cert-validity yourself",
             ));
         }
         checks.extend(Box::pin(self.closed_peer_ports()).await);

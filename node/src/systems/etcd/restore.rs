@@ -11,24 +11,28 @@
 //! data would serve alone without any flag, so it is taken out again unless the gate took the
 //! permission. The new cluster has an id of its own, which no old member accepts.
 
+use std::path::{Path, PathBuf};
 use std::time::Duration;
+use std::{fs, io};
 
 use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::reading::Reading;
 use tokio::time::Instant;
 
-use super::EtcdAdapter;
 use super::act::Declaration;
 use super::measure::{KeyspaceSummary, MemberState};
 use super::repair::{is_nearly_full, run};
 use super::settings::EtcdSettings;
 use super::snapshot::{AUTH, voters};
 use super::survivor::{Examination, no_leader, quota, roster};
+use super::{EtcdAdapter, wal};
 use crate::action::{
     Action, Execution, Interruption, Measure, Order, Precondition, Preflight, PrepareRefused,
     Prepared, Verdict, Witness,
 };
+use crate::host::OtherData;
 use crate::host::launch::Launch;
+use crate::host::place::resolved;
 use crate::remediations::data;
 use crate::remediations::data::{
     Backup, BackupError, Directory, Repository, Swap, remove_tree, with_work_folder,
@@ -50,6 +54,17 @@ const TOO_SLOW: &str = "the backup was not ready within the decision's window; p
 struct Seat {
     name: String,
     peer_urls: String,
+    /// Its `wal-dir`, unless that is the default.
+    log: Option<PathBuf>,
+}
+
+/// Gives the new data's write-ahead log the place `log`, in or beside the directory `data`.
+fn place_log(swap: &Swap, data: &Path, log: &Path) -> io::Result<()> {
+    let inside = log.strip_prefix(data).ok();
+    let place = swap.new_data().join(inside.map_or(OtherData::in_backup(0), Path::to_owned));
+    fs::create_dir_all(quorate_proto::file::parent(&place))?;
+    fs::rename(swap.new_data().join(wal::WAL), place)?;
+    if inside.is_some() { Ok(()) } else { swap.distribute(&[log.to_owned().into()]) }
 }
 
 impl EtcdAdapter {
@@ -120,7 +135,14 @@ impl EtcdAdapter {
         let mut backed_up = voters(facts);
         self.name(&mut backed_up).await;
         let program = self.restore_tool(&launch, declared.bump.is_some()).await;
-        let seat = self.seat(&launch, &backup).map(|it| format!("{} at {}", it.name, it.peer_urls));
+        let seat = self.seat(&launch, &backup);
+        if let Ok(Seat { log: Some(log), .. }) = &seat
+            && !log.starts_with(resolved(&self.copies.data_dir))
+        {
+            let room = Directory::new(log).room(LOG_BYTES, &mut Preflight::new(Vec::new()));
+            preflight.preconditions.extend(Some(room).filter(|it| !it.holds()));
+        }
+        let seat = seat.map(|it| format!("{} at {}", it.name, it.peer_urls));
         let access = self.own.server.access();
         let can_log_in = access.has_auth() || self.own.server.is_secure();
         let verifiable = if facts.contains_key(AUTH) && !can_log_in {
@@ -143,20 +165,35 @@ impl EtcdAdapter {
     fn seat(&self, launch: &Launch, backup: &Backup) -> Result<Seat, String> {
         let settings = EtcdSettings::read(launch).ok();
         let setting = |name: &str| settings.as_ref().and_then(|it| it.get(name));
-        let wal_dir = settings.as_ref().and_then(|it| it.path("wal-dir"));
-        if wal_dir.is_some_and(|it| it != self.copies.data_dir.join("member/wal")) {
-            return Err(
-                "a restore puts the write-ahead log into the data directory; remove wal-dir \
-                        from etcd's start settings, and restart the agent"
-                    .to_owned(),
-            );
-        }
+        let log = settings.as_ref().and_then(|it| it.path("wal-dir")).map(|it| resolved(&it));
+        let log = log.filter(|it| *it != resolved(&self.copies.data_dir.join(wal::WAL)));
+        log.as_deref().map_or(Ok(()), |log| self.check_log_folder(log))?;
         let name = setting("name").unwrap_or_else(|| self.member.clone());
         let backed_up = voters(&backup.manifest.facts).into_iter().find(|it| it.name == name);
         let peer_urls = setting("initial-advertise-peer-urls")
             .or_else(|| backed_up.map(|voter| voter.peer_urls.join(",")))
             .ok_or("its peer URL is unknown; set initial-advertise-peer-urls for etcd")?;
-        Ok(Seat { name, peer_urls })
+        Ok(Seat { name, peer_urls, log })
+    }
+
+    /// Checks that a restore may replace all the contents of the `wal-dir` at `log`.
+    fn check_log_folder(&self, log: &Path) -> Result<(), String> {
+        let shown = log.display();
+        let kept = [&self.copies.data_dir, &self.copies.forensic_dir].map(|it| resolved(it));
+        if let Some(kept) = kept.iter().find(|it| it.starts_with(log)) {
+            return Err(format!(
+                "a restore replaces the contents of the wal-dir {shown}, which include {}; give \
+                 the log a folder of its own",
+                kept.display()
+            ));
+        }
+        if !log.exists() && self.service.as_ref().and_then(Service::inside).is_some() {
+            return Err(format!(
+                "this host has no wal-dir {shown}; create it, and mount it into the container under \
+                 the same path"
+            ));
+        }
+        Ok(())
     }
 
     pub(super) async fn restore(
@@ -228,7 +265,7 @@ impl EtcdAdapter {
             return Err("the backup's keys differ from its manifest; choose another".to_owned());
         }
         let launch = service.launch().await?;
-        let Seat { name, peer_urls } = self.seat(&launch, &backup)?;
+        let Seat { name, peer_urls, log } = self.seat(&launch, &backup)?;
         let cluster: Vec<String> =
             peer_urls.split(',').map(|url| format!("{name}={url}")).collect();
         let program = self.restore_tool(&launch, declared.bump.is_some()).await?;
@@ -244,8 +281,12 @@ impl EtcdAdapter {
                 command.args(["--mark-compacted".to_owned(), format!("--bump-revision={by}")]);
         }
         run(&command, end.saturating_duration_since(Instant::now())).await?;
-        let sealing = swap.clone();
-        let sealed = tokio::task::spawn_blocking(move || remove_tree(&fetched).and(sealing.seal()));
+        let (sealing, data) = (swap.clone(), resolved(&self.copies.data_dir));
+        let sealed = tokio::task::spawn_blocking(move || {
+            remove_tree(&fetched)?;
+            log.map_or(Ok(()), |log| place_log(&sealing, &data, &log))?;
+            sealing.seal()
+        });
         sealed.await.unwrap_or_else(|stopped| Err(stopped.into())).map_err(failed)?;
         Ok(self.lineage.of_backup(&backup).await)
     }

@@ -75,6 +75,14 @@ impl EtcdSettings {
         Some(self.launch.path(Path::new(&path)))
     }
 
+    /// Returns whether etcd makes a certificate itself, which it does only if it is given none.
+    pub(super) fn has_auto_tls(&self) -> bool {
+        ["client", "peer"].into_iter().any(|side| {
+            self.security(side, "auto-tls").is_some_and(|value| !is_false(&value))
+                && self.security(side, "cert-file").is_none_or(|path| path.is_empty())
+        })
+    }
+
     /// Returns a TLS setting of the side `client` or `peer`.
     fn security(&self, side: &str, name: &str) -> Option<String> {
         let table = format!("{side}-transport-security");

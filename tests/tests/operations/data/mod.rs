@@ -65,6 +65,12 @@ fn the_loss_of_a_backup_from_before_a_declaration_counts_from_the_fork() {
 }
 
 #[test]
+#[ignore = "a minute; needs etcd and etcdctl"]
+fn an_etcd_backup_is_restored_on_a_member_with_a_separate_log() {
+    run("etcd_wal_dir", "");
+}
+
+#[test]
 #[ignore = "four minutes; needs etcd and etcdctl"]
 fn a_snapshot_that_was_restored_by_hand_on_one_or_all_members_is_adopted_by_a_declaration() {
     run("etcd_adopt", "RESTORED=1");

@@ -61,7 +61,9 @@ impl Joiner {
         let mut stale = Vec::new();
         if let Some(site) = &site {
             conditions.extend(old_log(site));
-            let wrong = site.certificate.as_ref().and_then(|file| misnamed(file, &site.peer_urls));
+            let (file, urls) = (site.certificate.clone(), site.peer_urls.clone());
+            let read = quorate_proto::blocking::run(move || misnamed(&file?, &urls));
+            let wrong = read.await.ok().flatten();
             conditions.extend(wrong.map(|why| unless("peer-certificate", "", Some(why))));
             let answers = !matches!(
                 own,
