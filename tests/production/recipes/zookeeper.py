@@ -114,15 +114,20 @@ class System(Recipe):
         host.run(f"mv aside/* {SNAPSHOTS}")
         with edited(host, f"{SNAPSHOTS}/currentEpoch", host.run(f"cat {SNAPSHOTS}/currentEpoch"), "0"):
             yield "old-epoch"
+        with edited(host, f"{SNAPSHOTS}/acceptedEpoch", host.run(f"cat {SNAPSHOTS}/acceptedEpoch"), "0"):
+            yield "old-epoch.*acceptedEpoch needs"
         host.run(f"mv {LOGS}/log.* {SNAPSHOTS}")
         yield "misplaced-files"
         yield "lost-log"
+        yield f"failed limit .*{LOGS}/log.* is missing"
         host.run(f"mv {SNAPSHOTS}/log.* {LOGS}")
         host.run(f"cat {LOGS}/log.* > later; mv later {LOGS}/log.ff00000009")
         yield "log-gap"
         host.run(f"rm {LOGS}/log.ff00000009")
         with edited(host, "/etc/systemd/system/zookeeper.service", "/usr/share", "/opt"):
             yield "own-command"
+        with edited(host, "/etc/systemd/system/zookeeper.service", "foreground", "foreground /srv/zoo.cfg"):
+            yield "failed limit .*other-config"
         # This one stays, because the start behind the gate removes it.
         host.put(f"{LOGS}/log.ff00000001", "", owner="zookeeper")
         yield "empty-log"

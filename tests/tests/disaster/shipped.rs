@@ -24,13 +24,22 @@ fn passes(name: &str) {
     assert_eq!((code, &report["passed"]), (Some(0), &Value::from(2)), "{report:#}");
 }
 
-/// Runs `steps` on a shipped file with one replacement, and returns the requirement that fails.
-fn failure_of(name: &str, (right, wrong): (&str, &str), steps: &str) -> Value {
+/// Runs `system test` with these `arguments` on a shipped file with one replacement.
+fn test_changed(
+    name: &str,
+    (right, wrong): (&str, &str),
+    arguments: &[&str],
+) -> (Option<i32>, Value) {
     let (text, folder) = (shipped(name), tempfile::tempdir().expect("a directory"));
     assert!(text.contains(right), "{right}");
-    let file = folder.path().join("faulty.toml");
+    let file = folder.path().join("changed.toml");
     std::fs::write(&file, text.replace(right, wrong)).expect("the file");
-    let (code, mut report) = test(&[&file.to_string_lossy(), "--steps", steps, "--within", "90s"]);
+    test(&[&[&*file.to_string_lossy()], arguments].concat())
+}
+
+/// Runs `steps` on such a file, and returns the requirement that fails.
+fn failure_of(name: &str, change: (&str, &str), steps: &str) -> Value {
+    let (code, mut report) = test_changed(name, change, &["--steps", steps, "--within", "90s"]);
     assert_eq!(code, Some(3), "{report:#}");
     report["results"][0]["requirement"].take()
 }
@@ -129,6 +138,27 @@ fn galera_loses_no_write_to_a_majority_of_older_disks() {
 #[ignore = "needs consul"]
 fn consul_loses_no_write_to_foreign_data_with_a_higher_index() {
     let (code, report) = test(&["consul", "--steps", "dedicated, foreign n1, recover"]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
+}
+
+#[test]
+#[ignore = "needs consul"]
+fn consul_loses_no_write_to_a_foreign_log_beside_its_own_id() {
+    let other_id = r#"rm -rf {data}/raft {data}/serf && export CONSUL_HTTP_ADDR=127.0.0.1:8500
+consul agent -node-id="$(cat /proc/sys/kernel/random/uuid)""#;
+    let change =
+        ("rm -rf {data}/* && export CONSUL_HTTP_ADDR=127.0.0.1:8500\nconsul agent", other_id);
+    let (code, report) =
+        test_changed("consul", change, &["--steps", "dedicated, foreign n1, recover"]);
+    assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
+}
+
+#[test]
+#[ignore = "needs Debian's zookeeper"]
+fn zookeeper_loses_no_write_to_foreign_files_beside_its_id() {
+    let change = ("-mindepth 1 -delete", "-mindepth 1 ! -name quorate-id -delete");
+    let (code, report) =
+        test_changed("zookeeper", change, &["--steps", "dedicated, foreign n1, recover"]);
     assert_eq!((code, &report["passed"]), (Some(0), &Value::from(1)), "{report:#}");
 }
 

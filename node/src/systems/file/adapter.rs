@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use super::NAME;
 use super::disk::Disk;
+use super::file_watch::FileWatch;
 use super::flush::Flushes;
 use super::installation::{ASK, Installation, SystemTable};
 use super::join::Joiner;
@@ -77,6 +78,7 @@ pub(super) struct FileAdapter {
     pub(super) disk: Disk,
     pub(super) client: KeptClient,
     pub(super) ids: OwnIds,
+    pub(super) files: FileWatch,
     pub(super) flushes: watch::Sender<Flushes>,
     /// The cause that the last reading of the running member printed, even if it failed.
     pub(super) printed_cause: watch::Sender<Option<Trouble>>,
@@ -118,6 +120,7 @@ pub(super) fn build(site: &Site<'_>, table: Table) -> Result<Arc<dyn Adapter>, A
         permits: site.permit_offers(),
         lineage: Lineage::new(agent.clone()),
         ids: OwnIds::new(&here.state, agent.clone()),
+        files: FileWatch::new(&here.state),
         flushes: watch::Sender::default(),
         printed_cause: watch::Sender::default(),
         agent,

@@ -19,6 +19,9 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::{FileAdapter, PATIENCE};
+use super::file_watch::mark_as_foreign;
+use super::known_files::Listing;
+use super::reading::Details;
 use super::settings::Source;
 use crate::action::DiskOpener;
 use crate::host::OtherData;
@@ -47,6 +50,8 @@ enum Beside {
 #[derive(Debug)]
 pub(super) struct LastReading {
     result: Result<Reading, String>,
+    /// The way in which the files differ from those that the member is known to have written.
+    fault: Option<String>,
     at: Instant,
     stamp: u64,
 }
@@ -142,6 +147,7 @@ impl DiskOpener for FileAdapter {
     }
 
     async fn read_at_gate(&self) -> Result<Reading, String> {
+        self.note_stop(Beside::Gate).await;
         if self.stopped_command().await?.is_none() {
             return Ok(Reading::at(Some(0)));
         }
@@ -158,6 +164,7 @@ impl FileAdapter {
         if self.service.is_starting_or_running().await {
             return Err(DiskProblem::InUse.to_string());
         }
+        self.note_stop(Beside::Nothing).await;
         let mut last = self.disk.last.lock().await;
         if self.stopped_command().await?.is_none() {
             return Ok(Reading::at(Some(0)));
@@ -209,6 +216,9 @@ impl FileAdapter {
     /// Returns the command that reads the disk, or `None` if the disk is known to hold no data.
     async fn stopped_command(&self) -> Result<Option<&Source>, String> {
         if !self.has_data().await? {
+            if self.agent.data_dir().is_ok() {
+                Box::pin(self.files.emptied()).await;
+            }
             return Ok(None);
         }
         let source =
@@ -234,18 +244,46 @@ impl FileAdapter {
         if stop.is_cancelled() {
             return Err(DiskProblem::InUse.to_string());
         }
+        self.note_stop(beside).await;
+        let (result, fault) = match result {
+            Ok((reading, details)) => {
+                let fault = Box::pin(self.find_fault(details.files, reading.position)).await;
+                (Ok(reading), fault)
+            }
+            Err(why) => (Err(why), None),
+        };
         let stamp = self.stamp().await;
         self.agent.set_disk_opened();
-        Ok(LastReading { result, at: Instant::now(), stamp })
+        Ok(LastReading { result, fault, at: Instant::now(), stamp })
+    }
+
+    /// Compares the stopped member's files with those that it is known to have written.
+    async fn find_fault(&self, files: Listing, position: Option<u64>) -> Option<String> {
+        if let Some(unknown) = self.files.unknown_position(&files).await
+            && self.is_in_later_term(unknown).await
+        {
+            self.files.disown_newest(files.clone()).await;
+        }
+        self.files.judge(files, position).await
+    }
+
+    /// Notes the files of the stopped member. Without a gate, it may start unobserved at any time.
+    async fn note_stop(&self, beside: Beside) {
+        if self.agent.data_dir().is_ok() {
+            let may_start = matches!(beside, Beside::Gate) || !self.agent.is_armed();
+            Box::pin(self.files.stopped(may_start)).await;
+        }
     }
 
     /// Completes the command's result with what the agent knows of the history.
     fn reading_in(&self, last: Option<&LastReading>) -> Result<Reading, String> {
-        let mut reading = last.ok_or(DiskProblem::Pending.sentence())?.result.clone()?;
+        let last = last.ok_or(DiskProblem::Pending.sentence())?;
+        let mut reading = last.result.clone()?;
         if reading.position.is_none() {
             return Err("the command for a stopped member printed no position".to_owned());
         }
         self.ids.recognise(&mut reading);
+        last.fault.iter().for_each(|fault| mark_as_foreign(&mut reading, fault));
         if reading.history.is_none() {
             let own = self.lineage.last().filter(|last| stranger(last).is_none());
             let known = own.and_then(|last| last.history);
@@ -286,11 +324,11 @@ impl FileAdapter {
         source: &Source,
         deadline: Duration,
         stop: &CancellationToken,
-    ) -> Result<Reading, String> {
+    ) -> Result<(Reading, Details), String> {
         let id = self.reading_id();
         self.disk.command.send_replace(Some(stop.clone()));
         let cleanup = Cleanup(&self.disk, id);
-        let result = self.read(source, Some(&id), deadline, stop).await.map(|(reading, _)| reading);
+        let result = self.read(source, Some(&id), deadline, stop).await;
         drop(cleanup);
         // A killed process holds its locks for a moment longer.
         let gone = Wait::at_most(POLL * 50, POLL).retry(|| self.service.remains.check()).await;

@@ -248,6 +248,7 @@ impl Joiner {
         };
         let old = old.map_err(|why| format!("cannot keep the old data: {why}"))?;
         it.here.set_filled(&[])?;
+        Box::pin(it.files.forget()).await;
         Box::pin(it.list_for_join(proposal)).await?;
         it.prepare_join(&donor.values, Some(proposal)).await?;
         open_gate(&it.here.gate, &prepared.action, order.token)

@@ -103,6 +103,7 @@ impl FileAdapter {
         );
         found.extend(directories.err().map(|why| HostCheck::failed(LIMIT, why, EDIT)));
         found.extend(list);
+        found.extend(self.files.finding().await);
         found.extend(self.here.file.warnings.iter().map(|it| HostCheck::warning(LIMIT, it, EDIT)));
         found
     }
@@ -111,7 +112,9 @@ impl FileAdapter {
     /// need the quorum that the recovery is to bring back.
     pub(super) async fn add_limits(&self, preflight: &mut Preflight) {
         let mut blocking = Vec::new();
-        for check in self.here.check_limits(&self.values(), |limit| limit.blocks).await {
+        let mut checks = self.here.check_limits(&self.values(), |limit| limit.blocks).await;
+        checks.extend(self.files.finding().await);
+        for check in checks {
             if check.result() == HostCheckResult::Failed {
                 blocking.push(format!("{}; {}", check.fact, check.fix));
             } else {

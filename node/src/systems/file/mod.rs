@@ -3,8 +3,9 @@
 //! * The file: `settings`, `parse`, `lint`, `deployed`, and for its commands `script`, `placeholder`,
 //!   `values` and `quoting`.
 //! * On a host: `init` configures it, `installation` runs its commands, and `start` is the gate's part.
-//! * The `adapter`: `reading`, `session`, `cause`, `members`, `has_data`, `directories` and `disk`; `limit`,
-//!   `examine` and `declare`; `join`, `relist` and `followed`; `restart`.
+//! * The `adapter`: `reading`, `session`, `cause`, `members`, `has_data`, `directories` and `disk`;
+//!   `known_files`, `file_watch` and `later_term`; `limit`, `examine` and `declare`; `join`, `relist` and
+//!   `followed`; `restart`.
 
 mod adapter;
 mod by_hand;
@@ -15,12 +16,15 @@ mod directories;
 mod disk;
 mod event;
 mod examine;
+mod file_watch;
 mod flush;
 mod followed;
 mod has_data;
 mod init;
 mod installation;
 mod join;
+mod known_files;
+mod later_term;
 mod limit;
 mod lint;
 mod members;

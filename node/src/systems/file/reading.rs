@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::ProposalId;
+use quorate_attest::reading::data::Start;
 use quorate_attest::reading::health::{Peer, Trouble};
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
@@ -15,8 +16,10 @@ use quorate_proto::pb::v1::HostCheck;
 use tokio_util::sync::CancellationToken;
 
 use super::adapter::FileAdapter;
+use super::file_watch::Run;
 use super::flush::{Flushes, Log};
 use super::installation::ASK;
+use super::known_files::Listing;
 use super::pending::Pending;
 use super::placeholder::edits;
 use super::script::Script;
@@ -43,6 +46,13 @@ const CLUSTER_MEMBER: &str = "cluster_member=";
 /// A member that is still receiving its first copy may print this as its history.
 const NIL_UUID: &str = "00000000-0000-0000-0000-000000000000";
 
+/// The values that only the adapter needs, and that no reading carries.
+#[derive(Debug, Default)]
+pub(super) struct Details {
+    log: Option<Log>,
+    pub(super) files: Listing,
+}
+
 #[async_trait]
 #[quorate_macros::cache_send_proofs]
 impl MemberReader for FileAdapter {
@@ -62,9 +72,21 @@ impl MemberReader for FileAdapter {
             }
             Err(why) => Err(why),
         };
-        let (mut reading, log) =
+        let (mut reading, Details { log, files }) =
             read.inspect_err(|_| drop(self.flushes.send_replace(Flushes::default())))?;
         self.ids.learn(&mut reading);
+        // Only the running agent keeps a memory.
+        if let Some(readings) = self.agent.readings().filter(|_| !files.is_empty()) {
+            let known = readings.known_data();
+            let run = if known.start() == Start::Refused {
+                Run::Refused
+            } else if known.is_decided || !self.agent.is_armed() {
+                Run::Unchecked
+            } else {
+                Run::Checked
+            };
+            Box::pin(self.files.running(&mut reading, files, run)).await;
+        }
         self.flushes.send_modify(|flushes| {
             reading.flushed = flushes.advance(&reading, log).max(reading.flushed);
         });
@@ -185,7 +207,7 @@ impl FileAdapter {
     }
 
     /// Notes the cause among the `printed` lines, and returns their reading if they have one.
-    fn parse_lines(&self, printed: &str) -> Result<Option<(Reading, Option<Log>)>, String> {
+    fn parse_lines(&self, printed: &str) -> Result<Option<(Reading, Details)>, String> {
         let trouble = cause::printed_in(printed, &self.here.file.causes, &self.values());
         self.printed_cause.send_replace(trouble.clone());
         let found = lines(printed)?;
@@ -196,7 +218,7 @@ impl FileAdapter {
         let list = printed.lines().filter_map(|it| it.trim().strip_prefix(CLUSTER_MEMBER));
         reading.peers = self.peers(list);
         reading.trouble = trouble.map(Box::new);
-        Ok(Some((reading, log)))
+        Ok(Some((reading, Details { log, files: Listing::parse(printed, number_in)? })))
     }
 
     /// Runs the commands of `source`. Their processes carry `order`, by which they can be found.
@@ -206,7 +228,7 @@ impl FileAdapter {
         order: Option<&ProposalId>,
         deadline: Duration,
         stop: &CancellationToken,
-    ) -> Result<(Reading, Option<Log>), String> {
+    ) -> Result<(Reading, Details), String> {
         let values = &self.values();
         let run = |script: &Script| {
             let program = self.here.program(script, values);
@@ -261,7 +283,7 @@ impl FileAdapter {
         }
         let (mut reading, log) = reading_of(&found).map_err(|why| format!("[read]: {why}"))?;
         reading.peers = peers;
-        Ok((reading, log))
+        Ok((reading, Details { log, ..Details::default() }))
     }
 }
 

@@ -161,6 +161,30 @@ fn a_galera_position_may_be_followed_by_a_gtid() {
 }
 
 #[test]
+fn a_consul_disk_has_the_servers_id_only_if_its_log_or_newest_snapshot_lists_it() {
+    let file = SystemFile::load("consul").unwrap();
+    let Some(Source::Lines(script)) = &file.read.stopped else { panic!("it has one command") };
+    let data = tempfile::tempdir().unwrap();
+    for (name, text, id) in [
+        ("node-id", "a1", "none"),
+        ("raft/raft.db", "\0a1\0", "a1"),
+        ("raft/raft.db", "\0b2\0", "none"),
+        ("raft/snapshots/9-70-1/meta.json", "a1", "a1"),
+        ("raft/snapshots/11-90-1.tmp/meta.json", "", "a1"),
+        ("raft/snapshots/10-80-1/meta.json", "b2", "none"),
+        ("raft/wal/1.wal", "a1", "a1"),
+    ] {
+        let path = data.path().join(name);
+        std::fs::create_dir_all(path.parent().unwrap()).unwrap();
+        std::fs::create_dir_all(data.path().join("raft")).unwrap();
+        std::fs::write(path, text).unwrap();
+        let output = run(script, "consul() { :; }", Values::new("dc1", "n1"), data.path());
+        let printed = String::from_utf8_lossy(&output.stdout);
+        assert_eq!(printed.lines().next(), Some(&*format!("member_id={id}")), "{name}");
+    }
+}
+
+#[test]
 fn consul_has_data_in_either_of_its_log_stores() {
     let script = SystemFile::load("consul").unwrap().has_data.unwrap();
     for (name, has_data) in [("raft.db", true), ("wal/wal-meta.db", true), ("peers.info", false)] {
@@ -202,6 +226,43 @@ fn a_zookeeper_position_counts_only_finished_records_and_snapshots() {
             Some(position),
             "{name}"
         );
+    }
+}
+
+#[test]
+fn zookeeper_needs_both_epochs_and_the_configuration_that_its_unit_names() {
+    let file = SystemFile::load("zookeeper").unwrap();
+    let applies = |mark: &str, stub: &str, data: &Path| {
+        let limit = file.limits.iter().find(|it| it.when.text().contains(mark)).unwrap();
+        run(&limit.when, stub, Values::new("dc1", "n1"), data).status.success()
+    };
+    let data = tempfile::tempdir().unwrap();
+    let folder = data.path().join("version-2");
+    std::fs::create_dir(&folder).unwrap();
+    std::fs::write(folder.join("snapshot.200000007"), b"\0\0\0\x01/").unwrap();
+    for (name, epoch, is_old) in [
+        ("currentEpoch", "1", true),
+        ("currentEpoch", "2", false),
+        ("currentEpoch", "3", true),
+        ("acceptedEpoch", "2", true),
+        ("acceptedEpoch", "4", false),
+    ] {
+        std::fs::write(folder.join(name), epoch).unwrap();
+        assert_eq!(
+            applies("needs the epoch", "sed() { :; }", data.path()),
+            is_old,
+            "{name} {epoch}"
+        );
+    }
+    for (argument, is_other) in [
+        ("", false),
+        (" /etc/zookeeper/conf/zoo.cfg", false),
+        (" b.cfg", true),
+        (" /srv/zoo.cfg", true),
+    ] {
+        let unit =
+            format!("cat() {{ echo ExecStart=/bin/zkServer.sh start-foreground{argument}; }}");
+        assert_eq!(applies("it reads", &unit, data.path()), is_other, "{argument}");
     }
 }
 

@@ -83,6 +83,12 @@ fn a_member_with_the_data_of_another_cluster_is_not_started_and_its_rejoin_state
 }
 
 #[test]
+#[ignore = "restarts an agent, and rejoins a member; needs jq"]
+fn a_member_does_not_start_with_added_files_or_without_a_log() {
+    run("wrong_files");
+}
+
+#[test]
 fn a_cluster_whose_members_cannot_be_read_is_not_said_to_serve() {
     run("unread");
 }
