@@ -25,6 +25,7 @@ use quorate_proto::pb::v1::{
 };
 
 use self::review::{Comparison, ReviewedResult};
+pub(super) use self::shared::sign_and_pass_on;
 use crate::args::{Confirmation, Expect, Mutation};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -366,6 +367,9 @@ async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
     let read = files::read_amendment(&args.charter)?;
     let signer = Signer::open(&args.key)?;
     args.comparison.explain(&read.statement, env).await?;
+    if read.statement.previous.is_none() {
+        amendment::describe_parties(&read.statement).iter().for_each(|it| env.printer.explain(it));
+    }
     if read.statement.settlement().is_some_and(|it| !it.entries.is_empty()) {
         env.printer.explain(crate::view::settlement::ATTEST_ONE_WRITER);
     }

@@ -1,6 +1,7 @@
 //! `quorate join`: adds and replaces coordinators, agents, operators and clusters.
 
 pub(super) mod approve;
+mod consent;
 mod describe;
 pub(super) mod newcomer;
 
@@ -19,6 +20,8 @@ Examples:
   quorate join request /etc/quorate --network example.org/prod --coordinator 10.0.0.4
   quorate join request /etc/quorate --network q.org --coordinator b --agent n2=b:2379
   quorate join request ~/quorate --network example.org/prod --operator dana
+  quorate join request bot --network example.org/prod --validator bot --vote-only
+  quorate join request org1 --network q.org --party org1 --coordinator b --agent n1 --operator org1
 
 The keys stay in DIR/coordinator, DIR/agent and DIR/operator. Send only the request.")]
     Request(Box<newcomer::RequestArgs>),
@@ -27,9 +30,10 @@ The keys stay in DIR/coordinator, DIR/agent and DIR/operator. Send only the requ
 Examples:
   quorate join approve d.request --replace coordinator/3 --key ana.pem --key ben.pem
   quorate join approve b.request c.request --replace agent/n2,agent/n3 --key ana.pem --key ben.pem
+  quorate join approve --remove party/org4 --share
 
-If the keys are on different machines, use `join draft`, `charter sign`, `charter amend` and
-`join grant`.")]
+If the keys are on different machines, add --share; or use `join draft`, `charter sign`,
+`charter amend` and `join grant`.")]
     Approve(Box<approve::ApproveArgs>),
     /// Print the next charter with the keys of requests, for the operators to sign
     #[command(after_help = "\
@@ -45,11 +49,14 @@ Examples:
 
 Each grant is written beside its request, as NAME.grant. It holds no secret.")]
     Grant(approve::GrantArgs),
-    /// On the new host: complete the folders from a grant, with empty stores
+    /// On the new host: show a grant's settings, and complete the folders with empty stores
     #[command(after_help = "\
 Examples:
   quorate join accept new new/join.grant
-  quorate join accept /etc/quorate d.grant")]
+  quorate join accept /etc/quorate d.grant
+  quorate join accept org2 org2.grant --own own.toml --dry-run
+
+With parties it asks before it writes. A script passes the digest that --dry-run prints to --confirm.")]
     Accept(newcomer::AcceptArgs),
     /// Describe a guarded cluster, so that its agents can join
     #[command(after_help = "\
@@ -66,7 +73,8 @@ Examples:
   quorate join found prod requests/*.request --cluster kv --adapter etcd --members n1,n2,n3 --faults 1
   quorate join found prod requests/*.request --cluster kv --adapter etcd --members n1,n2,n3
 
-Unlike `init`, it generates no key but the authority's.")]
+Unlike `init`, it generates no key but the authority's. If the requests name parties, each party has
+its own authority, and it generates none.")]
     Found(Box<describe::FoundArgs>),
 }
 

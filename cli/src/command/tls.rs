@@ -57,7 +57,7 @@ Examples:
   quorate tls create-authority /etc/quorate/ca-next --network example.org/prod
   quorate tls create-authority new --network example.org/prod")]
     CreateAuthority(CreateAuthorityArgs),
-    /// Show the names and expiry of certificates
+    /// Show the names and expiry of certificates, and the digests of authorities' keys
     #[command(after_help = "\
 Examples:
   quorate tls show /etc/quorate/coordinator
@@ -306,13 +306,17 @@ fn show(args: &ShowArgs, env: &Env) -> Result<(), Failure> {
         let own = Some(path.join(tls::CERTIFICATE)).filter(|own| own.exists());
         own.into_iter().chain([path.join(tls::AUTHORITIES)]).collect()
     });
-    print(files, env)
+    let mut view = Certificates::default();
+    for file in files {
+        view.add(&file, &tls::inspect(&file)?, &tls::key_digests(&file).unwrap_or_default());
+    }
+    env.printer.print(&view)
 }
 
 fn print(files: impl IntoIterator<Item = PathBuf>, env: &Env) -> Result<(), Failure> {
     let mut view = Certificates::default();
     for file in files {
-        view.add(&file, &tls::inspect(&file)?);
+        view.add(&file, &tls::inspect(&file)?, &[]);
     }
     env.printer.print(&view)
 }

@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::SystemTime;
 
+use quorate_attest::id::Digest;
 use quorate_ops::tls::{CertificateInfo, Request};
 use serde::Serialize;
 
@@ -32,15 +33,18 @@ struct Certificate {
     expired: bool,
     days_left: u64,
     fingerprint: String,
+    /// For an authority, the digest by which a charter pins its key.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    key_digest: Option<String>,
 }
 
 impl Certificates {
-    /// Adds the certificates of one file.
-    pub(crate) fn add(&mut self, file: &Path, certificates: &[CertificateInfo]) {
+    /// Adds the certificates of one file. `keys` are the digests of their keys, if those are wanted.
+    pub(crate) fn add(&mut self, file: &Path, certificates: &[CertificateInfo], keys: &[Digest]) {
         let text = |time: SystemTime| {
             rfc3339(ms_of(time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default()))
         };
-        self.certificates.extend(certificates.iter().map(|one| {
+        self.certificates.extend(certificates.iter().enumerate().map(|(at, one)| {
             let left = one.not_after.duration_since(SystemTime::now()).ok();
             Certificate {
                 file: file.display().to_string(),
@@ -54,6 +58,7 @@ impl Certificates {
                 expired: left.is_none(),
                 days_left: left.unwrap_or_default().as_secs() / DAY_SECONDS,
                 fingerprint: data_encoding::HEXLOWER.encode(one.fingerprint.as_bytes()),
+                key_digest: keys.get(at).filter(|_| one.is_authority).map(ToString::to_string),
             }
         }));
     }
@@ -78,6 +83,11 @@ impl View for Certificates {
         };
         let rows = self.certificates.iter().map(row).collect();
         paper.table(&["FILE", "NAME", "HOSTS", "EXPIRES", "DAYS LEFT", "SHA-256"], rows);
+        for one in &self.certificates {
+            if let Some(digest) = &one.key_digest {
+                paper.line(format_args!("{}: the authority's key is {digest}", one.file));
+            }
+        }
     }
 
     fn items(&self) -> Option<Vec<serde_json::Value>> {

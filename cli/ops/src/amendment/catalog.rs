@@ -1,8 +1,9 @@
 //! The names of a charter's tunable values, and the position of each in the charter's text.
 
 use quorate_attest::charter::{BAN_CAP_FAULTS, Charter, ENFORCER_ROLE, ROLE_RULE_PREFIX};
-use quorate_attest::id::{ClusterId, MemberId, Word};
+use quorate_attest::id::{ClusterId, Digest, MemberId, Word};
 use quorate_attest::log_time::Span;
+use quorate_attest::operator_statement::Scope;
 
 use crate::names::last;
 
@@ -19,6 +20,8 @@ pub(super) enum Syntax {
     Member,
     /// One word, such as a URL.
     Address,
+    /// The digest of an authority's key.
+    KeyDigest,
     /// A label, or `none`.
     Domain,
     OneOf(&'static [&'static str]),
@@ -54,6 +57,7 @@ impl Syntax {
             Self::Label | Self::Domain => label(),
             Self::Member => value.parse::<MemberId>().ok().map(|member| member.to_string()),
             Self::Address => value.parse::<Word>().ok().map(|word| word.to_string()),
+            Self::KeyDigest => value.parse::<Digest>().ok().map(|digest| digest.to_string()),
             Self::OneOf(words) => words.contains(&value).then(|| value.to_owned()),
         }
     }
@@ -72,6 +76,7 @@ impl Syntax {
             | Self::Label
             | Self::Member
             | Self::Address
+            | Self::KeyDigest
             | Self::Domain
             | Self::OneOf(_) => Some(word.to_owned()),
         };
@@ -91,6 +96,9 @@ impl Syntax {
             Self::Member => "a member's name".to_owned(),
             Self::Address => {
                 "a short address in ASCII without spaces, such as mailto:ops@example.org".to_owned()
+            }
+            Self::KeyDigest => {
+                "sha256:…, as `quorate tls show` prints it for an authority".to_owned()
             }
             Self::OneOf(words) => words.join(" or "),
         }
@@ -127,7 +135,7 @@ const RETIRED: &[Field] = &[(
     Syntax::OneOf(&[quorate_attest::charter::RETIRED_OFF]),
     "member of a replaced host, until operators attest that it is powered off",
 )];
-const DOMAIN: &[Field] = &[("domain", Syntax::Domain, "failure domain")];
+const DOMAIN: &[Field] = &[("domain", Syntax::Domain, "failure domain; with parties, the owner")];
 const MODE: &[Field] =
     &[("agent", Syntax::OneOf(&["observer", "mute"]), "whether the member's agent votes")];
 const ROLE: &[Field] = &[(
@@ -135,6 +143,16 @@ const ROLE: &[Field] = &[(
     Syntax::OneOf(&[ENFORCER_ROLE]),
     "enforcer: applies bans, outside the quorum (version 3); unset: part of the quorum",
 )];
+
+const PARTIES: &[Field] =
+    &[("", Syntax::OneOf(&["on"]), "each failure domain is a party with one vote (version 4)")];
+
+/// The rules `PREFIX-ID` about parties and rights, whose settings are called `SUBJECT.ID.FIELD`.
+const PARTY_RULES: &[(&str, &str, &[Field])] = &[
+    ("party", "coordinator", &[("party", Syntax::Label, "party that owns the coordinator")]),
+    ("authority", "party", &[("authority", Syntax::KeyDigest, "key of the party's TLS authority")]),
+    ("rights", "operator", &[("rights", Syntax::OneOf(&["vote"]), "vote: the key may only vote")]),
+];
 
 /// The rules that may be set for all clusters or for one.
 const RULES: &[(&str, &[Field])] = &[
@@ -228,6 +246,21 @@ impl Line {
     }
 }
 
+/// Returns the line of a setting such as `party.NAME.authority`. The charter need not have its subject
+/// yet, because one amendment may add both.
+pub(super) fn party_line(name: &str) -> Option<Line> {
+    PARTY_RULES.iter().find_map(|(prefix, subject, fields)| {
+        let id = name.strip_prefix(subject)?.strip_prefix('.')?;
+        let id = id.strip_suffix(fields.first()?.0)?.strip_suffix('.')?;
+        id.parse::<MemberId>().ok()?;
+        Some(party_rule(prefix, subject, id, fields))
+    })
+}
+
+fn party_rule(prefix: &str, subject: &str, id: &str, fields: &'static [Field]) -> Line {
+    Line::new(format!("{subject}.{id}"), format!("rule * {prefix}-{id} "), fields).optional()
+}
+
 /// Lists every tunable line that `charter` has or could have.
 pub(super) fn lines(charter: &Charter) -> Vec<Line> {
     let budget =
@@ -257,6 +290,13 @@ pub(super) fn lines(charter: &Charter) -> Vec<Line> {
     for line in &charter.operator {
         let name = format!("operator.{}", last(line.key.name().as_str()));
         all.push(Line::new(name, "operator ", DOMAIN).ending(&line.key));
+    }
+    all.push(Line::new("parties", "rule * parties ", PARTIES).optional());
+    for (prefix, subject, fields) in PARTY_RULES {
+        let general = charter.rule.iter().filter(|line| line.scope == Scope::All);
+        let ids =
+            general.filter_map(|line| line.rule.as_str().strip_prefix(prefix)?.strip_prefix('-'));
+        all.extend(ids.map(|id| party_rule(prefix, subject, id, fields)));
     }
     for cluster in charter.cluster.iter().map(|line| &line.name) {
         all.push(Line::new(format!("{cluster}/"), format!("cluster {cluster} "), CLUSTER));

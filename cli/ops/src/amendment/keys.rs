@@ -4,7 +4,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::key::VerifierKey;
 
-use super::{finish, next};
+use super::{drop_unused_rules, finish, next};
 use crate::failure::Failure;
 
 /// Returns the next charter, in which `new` takes the place of the key `name`.
@@ -32,6 +32,17 @@ pub fn rotate_key(charter: &Charter, name: &str, new: &VerifierKey) -> Result<Ch
         Some(line) => line.key.clone_from(new),
         None => draft.rotate_agent(new),
     }
+    // The party is part of the operator's line, but the rights are a rule under the key's name.
+    if let Some(line) = draft.operator(new.name()).filter(|_| charter.only_votes(&name)).cloned() {
+        draft.set_only_votes(&line).map_err(|error| {
+            Failure::usage(format!(
+                "{} may only vote, and that rule's name is invalid: {error}",
+                new.name()
+            ))
+            .help("give the new key a shorter name")
+        })?;
+    }
+    drop_unused_rules(&mut draft);
     finish(&draft)
 }
 
@@ -52,6 +63,10 @@ pub fn revoke_key(charter: &Charter, name: &str) -> Result<Charter, Failure> {
         format!(
             "for another machine, use `quorate join request` there and `join approve --replace`; \
              for a new key on the same host: {rotate}"
+        )
+    } else if let Some(party) = charter.party_of(&name) {
+        format!(
+            "replace it with `{rotate}`, or remove its party: quorate join approve --remove party/{party}"
         )
     } else {
         format!("replace it in one step: {rotate}")

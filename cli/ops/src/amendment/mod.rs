@@ -6,16 +6,19 @@
 mod catalog;
 pub(crate) mod fleet;
 mod keys;
+mod parties;
 mod review;
 mod risk;
 mod settings;
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::text::Statement;
 
 pub use fleet::scale_global_budget;
 pub use keys::{revoke_key, rotate_key};
+#[doc(hidden)]
+pub use parties::describe_parties;
 pub use review::{Change, Review};
 pub use risk::{Risk, RiskKind, risks};
 pub(crate) use risk::{min_healthy, operators_to_declare, pinned_playbooks, storm_percent};
@@ -49,6 +52,14 @@ pub fn next(charter: &Charter) -> Result<Charter, Failure> {
 pub fn finish(draft: &Charter) -> Result<Charter, Failure> {
     let threshold = coordinator_threshold(draft.coordinators(), draft.faults.min(u32::MAX / 2));
     validated(&Charter { threshold, ..draft.clone() }.text())
+}
+
+/// Removes the lines about the parties and rights of keys that a draft no longer has. Before rules
+/// version 4, lines with such names mean nothing to Quorate, and stay.
+pub(crate) fn drop_unused_rules(draft: &mut Charter) {
+    if draft.version() >= Version::V4 {
+        draft.drop_unused_party_rules();
+    }
 }
 
 fn validated(text: &str) -> Result<Charter, Failure> {

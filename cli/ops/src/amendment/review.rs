@@ -9,7 +9,7 @@ use quorate_node::playbook::Playbook;
 use serde::Serialize;
 
 use super::risk::{Risk, RiskKind, risks};
-use super::settings;
+use super::{parties, settings};
 use crate::names::last;
 
 /// One value that differs between two charters.
@@ -65,6 +65,7 @@ impl Review {
         let added = risks(new, playbooks).into_iter().filter(is_new);
         let mut warnings: Vec<String> =
             added.map(|risk| format!("{}; {}", risk.message, risk.fix)).collect();
+        warnings.extend(parties::warnings(old, new));
         if new.version() > old.version() {
             warnings.push(format!(
                 "rules version {} cannot be undone; upgrade every coordinator and agent first",

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_attest::charter::Charter;
+use quorate_attest::charter::{Charter, Version};
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::quorum::coordinator_threshold;
 use quorate_attest::text::Statement;
@@ -59,7 +59,9 @@ pub(super) fn split(charter: &Charter) -> (Vec<Setting>, BTreeSet<String>) {
 /// # Errors
 /// A name is unknown or repeated, a value is malformed, or the result is not a valid charter.
 pub fn set(charter: &mut Charter, assignments: &[impl AsRef<str>]) -> Result<(), Failure> {
-    let lines = catalog::lines(charter);
+    let mut lines = catalog::lines(charter);
+    let names = assignments.iter().filter_map(|it| Some(it.as_ref().split_once('=')?.0.trim()));
+    lines.extend(names.filter_map(catalog::party_line));
     let mut edits: BTreeMap<usize, Edit> = BTreeMap::new();
     for assignment in assignments {
         let assignment = assignment.as_ref();
@@ -88,8 +90,22 @@ fn check_effect(old: &Charter, new: &Charter) -> Result<(), Failure> {
         let version = old.version();
         return Err(Failure::usage(format!("cannot set version: {version} can only be raised")));
     }
+    let mut effective = new.clone();
+    effective.drop_unused_party_rules();
     for line in new.rule.iter().filter(|line| !old.rule.contains(line)) {
         let (rule, value) = (line.rule.as_str(), line.value.as_str());
+        if (rule == "parties" || rule.starts_with("rights-")) && new.version() < Version::V4 {
+            return Err(Failure::usage(format!("cannot set {rule} before rules version 4"))
+                .help("upgrade every coordinator and agent, then add version=4"));
+        }
+        if !effective.rule.contains(line) {
+            return Err(Failure::usage(format!(
+                "cannot set {rule}: the charter has no such coordinator, party or operator"
+            ))
+            .help(
+                "check the name; a party exists with parties=on and operator.NAME.domain=PARTY",
+            ));
+        }
         let is_host = rule.starts_with("host-");
         if (is_host || rule == "quorum") && !new.is_v2() {
             return Err(Failure::usage(format!("cannot set {rule} under rules version 1"))
@@ -117,7 +133,8 @@ fn check_effect(old: &Charter, new: &Charter) -> Result<(), Failure> {
 fn locate(lines: &[Line], name: &str, value: &str) -> Result<(usize, Option<usize>), Failure> {
     for (at, line) in lines.iter().enumerate() {
         let field = line.fields.iter().position(|field| line.name_of(field) == name);
-        if value == UNSET && line.is_optional && line.name == name {
+        let is_whole = line.name == name || (field.is_some() && line.fields.len() == 1);
+        if value == UNSET && line.is_optional && is_whole {
             return Ok((at, None));
         }
         if field.is_some() && value == UNSET {

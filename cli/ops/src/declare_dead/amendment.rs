@@ -20,6 +20,10 @@ pub fn changes_only_hosts(
     let is_kept = |id: &str| {
         [old, new].iter().all(|charter| charter.node_ids().any(|it| it.to_string() == id))
     };
+    let owns_dead = |party: &str| {
+        let mut dead = old.members(cluster).filter(|line| is_dead(line.member.as_str()));
+        dead.any(|line| line.domain.as_ref().is_some_and(|owner| owner.as_str() == party))
+    };
     let may_change = |line: &RuleLine, comes: bool| {
         let is_own = matches!(&line.scope, Scope::Cluster(of) if of == cluster);
         let names_dead = |member: &str| is_own && is_dead(member);
@@ -28,6 +32,7 @@ pub fn changes_only_hosts(
         match line.rule.as_str().split_once('-') {
             Some(("member" | "probe", of)) => names_dead(of) || (!comes && is_unlisted(of)),
             Some(("coordinator", id)) => !is_kept(id),
+            Some(("party", id)) => !is_kept(id) && (!comes || owns_dead(line.value.as_str())),
             Some(("host", id)) => names_dead(line.value.as_str()) || (!comes && !is_kept(id)),
             // The line's other value, that a former host is off, is an attestation of its own.
             Some(("retired", _)) => comes && names_dead(line.value.as_str()),

@@ -11,7 +11,6 @@ use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::CharterId;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::mutant;
-use quorate_attest::signed::Signed;
 use quorate_attest::watch::HostMode;
 use quorate_coordinator::Coordinator;
 use quorate_node::Agent;
@@ -24,13 +23,14 @@ use quorate_proto::key_file;
 use super::draft::{id_of, listed};
 use super::grant::{Grant, Part};
 use super::keys::key_name;
+use super::party_folder::OwnAuthority;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::{files, tls};
 
 /// The name of the main configuration file until the folder is complete.
 const UNFINISHED: &str = ".unfinished.toml";
 
-/// The result of [`accept`].
+/// The result of [`accept`](super::accept()).
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct Accepted {
@@ -54,23 +54,21 @@ pub struct Joined {
     pub is_certified: bool,
 }
 
-/// Completes the folders in `directory` that [`request`](super::request) began. Complete ones are
-/// left unchanged.
-///
-/// # Errors
-/// The grant is for other keys or is damaged, or a key has had a store before.
-pub fn accept(directory: &Path, grant: &Grant) -> Result<Accepted, Failure> {
-    let charter = Signed::<Charter>::parse(grant.charter.as_bytes());
-    let charter = charter.map_err(|error| damaged(&chain(&error)))?.statement;
-    let folders = grant.roles.iter().map(|part| Folder::check(directory, part, &charter));
-    let folders = folders.collect::<Result<Vec<_>, _>>()?;
+/// Completes the folders in `directory` from `grant`. Complete ones are left unchanged.
+pub(super) fn complete(
+    directory: &Path,
+    grant: &Grant,
+    charter: &Charter,
+    authority: Option<&OwnAuthority>,
+) -> Result<Accepted, Failure> {
+    let folders = Folder::all(directory, grant, charter)?;
     // Two runs may have waited for the same grant. The second then finds complete folders.
     let _lock = fs::File::open(directory).inspect(|folder| drop(folder.lock()));
     let mut accepted = Accepted { charter: charter.id(), roles: Vec::new(), warnings: Vec::new() };
     for folder in folders {
         let config = folder.path.join(folder.main);
-        if !config.exists() {
-            folder.complete(grant, &charter)?;
+        if !folder.is_complete() {
+            folder.complete(grant, charter, authority)?;
         }
         let is_certified = folder.path.join(tls::CERTIFICATE).exists();
         if is_certified {
@@ -100,16 +98,37 @@ pub fn create_store(config: &Path) -> Result<(), Failure> {
 }
 
 /// A role's folder, whose key the grant was checked against.
-struct Folder<'a> {
-    path: PathBuf,
+pub(super) struct Folder<'a> {
+    pub(super) path: PathBuf,
     part: &'a Part,
-    identity: Identity,
-    key: VerifierKey,
+    pub(super) identity: Identity,
+    pub(super) key: VerifierKey,
     /// The name of the main configuration file.
     main: &'static str,
 }
 
 impl<'a> Folder<'a> {
+    /// Checks the folder of each role of `grant`, in the grant's order.
+    pub(super) fn all(
+        directory: &Path,
+        grant: &'a Grant,
+        charter: &Charter,
+    ) -> Result<Vec<Self>, Failure> {
+        let mut folders: Vec<Self> = Vec::new();
+        for part in &grant.roles {
+            let folder = Self::check(directory, part, charter)?;
+            if folders.iter().any(|earlier| earlier.path == folder.path) {
+                return Err(damaged("it has a role twice"));
+            }
+            folders.push(folder);
+        }
+        Ok(folders)
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.path.join(self.main).exists()
+    }
+
     fn check(directory: &Path, part: &'a Part, charter: &Charter) -> Result<Self, Failure> {
         let role: Role = part.role.parse().map_err(|error| damaged(&chain(&error)))?;
         let path = directory.join(role.as_str());
@@ -138,7 +157,12 @@ impl<'a> Folder<'a> {
         Ok(Self { path, part, identity, key, main })
     }
 
-    fn complete(&self, grant: &Grant, charter: &Charter) -> Result<(), Failure> {
+    fn complete(
+        &self,
+        grant: &Grant,
+        charter: &Charter,
+        authority: Option<&OwnAuthority>,
+    ) -> Result<(), Failure> {
         let role = self.identity.role();
         let key_path = self.path.join(key_name(role));
         let (data, unfinished) = (self.path.join("data"), self.path.join(UNFINISHED));
@@ -147,10 +171,7 @@ impl<'a> Folder<'a> {
         if role != Role::Operator && !is_unused && !has_files(&data) {
             return Err(used(&key_path));
         }
-        match &self.part.certificate {
-            Some(pem) => drop(tls::install(&self.path, pem, Some(&grant.authorities))?),
-            None => drop(tls::request(&self.path, Some(&self.identity), &self.part.hosts, false)?),
-        }
+        self.certify(grant, charter, authority)?;
         write(&key_file::vkey_path(&key_path), &format!("{}\n", self.key))?;
         write(&self.path.join("charter.leaf"), &grant.charter)?;
         if charter.agent(self.key.name()).is_some_and(|line| charter.is_watched(&line.cluster)) {
@@ -174,6 +195,28 @@ impl<'a> Folder<'a> {
         fs::rename(&unfinished, &main).map_err(|error| Failure::file(&main, error))?;
         Failpoint::FileRenamed.reach();
         file::sync_directory(&self.path).map_err(|error| Failure::file(&self.path, error))
+    }
+
+    /// Installs a certificate from the party's own authority or from the grant, or else requests one.
+    fn certify(
+        &self,
+        grant: &Grant,
+        charter: &Charter,
+        authority: Option<&OwnAuthority>,
+    ) -> Result<(), Failure> {
+        let request = || tls::request(&self.path, Some(&self.identity), &self.part.hosts, false);
+        let certificate =
+            match (authority.and_then(|own| own.issuer.as_ref()), &self.part.certificate) {
+                (Some(issuer), _) => tls::issue(issuer, &request()?, tls::VALIDITY_DEFAULT)?,
+                (None, Some(granted)) => granted.clone(),
+                (None, None) => return request().map(drop),
+            };
+        let own = authority.map(|own| tls::certificate_pem(&own.certificate)).unwrap_or_default();
+        let mut trusted = own + &grant.authorities;
+        if tls::has_pins(charter) {
+            trusted = tls::pinned(charter, &trusted);
+        }
+        tls::install(&self.path, &certificate, Some(&trusted)).map(drop)
     }
 
     fn create_journal(&self, key: &Path, data: &Path, charter: &Charter) -> Result<(), Failure> {
@@ -234,6 +277,6 @@ fn used(key: &Path) -> Failure {
         .help("join with a new key: `quorate join request --help`")
 }
 
-fn damaged(why: &str) -> Failure {
+pub(super) fn damaged(why: &str) -> Failure {
     Failure::unverified(format!("the grant is damaged: {why}")).help("copy it again")
 }

@@ -1,14 +1,16 @@
 //! Turns requests and removals into the next charter, or into the first one.
 
+mod parties;
+mod removal;
+
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt::{self, Display};
+use std::fmt::Display;
 use std::net::IpAddr;
-use std::str::FromStr;
 
 use quorate_attest::charter::{
     AgentLine, AgentMode, BAN_CAP_FAULTS, Charter, ClusterLine, CoordinatorAddress, Gate,
-    HOST_RULE_PREFIX, MemberAddress, MemberLine, OperatorLine, QuorumKind, RETIRED_OFF,
-    ROLE_RULE_PREFIX, RuleLine, Version,
+    HOST_RULE_PREFIX, MemberAddress, MemberLine, OperatorLine, QuorumKind, RETIRED_OFF, RuleLine,
+    Version,
 };
 use quorate_attest::id::{ClusterId, KeyName, MemberId, NetworkName, Origin};
 use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
@@ -17,44 +19,12 @@ use quorate_attest::operator_statement::Scope;
 use quorate_attest::shell;
 use quorate_proto::identity::Role;
 
+pub use self::removal::Removal;
 use super::cluster::{Cluster, Describe, Place, Query};
-use super::request::{AgentRole, CoordinatorRole, Keys, MemberName, Request};
+use super::request::{AgentRole, CoordinatorRole, Keys, Request};
 use crate::deployment::{self, HostPort, faults_default};
 use crate::failure::Failure;
 use crate::{amendment, files};
-
-/// A coordinator, agent, operator or member that leaves the charter, written as `ROLE/ID`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct Removal {
-    /// `None` for a member, which has no key of its own.
-    role: Option<Role>,
-    id: String,
-}
-
-impl FromStr for Removal {
-    type Err = &'static str;
-
-    fn from_str(text: &str) -> Result<Self, Self::Err> {
-        let expected = "expected coordinator/ID, agent/NAME, operator/NAME or member/NAME";
-        let (role, id) = text.split_once('/').ok_or(expected)?;
-        match role.parse() {
-            Ok(role @ (Role::Coordinator | Role::Agent | Role::Operator)) => {
-                Ok(Self { role: Some(role), id: id.to_owned() })
-            }
-            Err(_) if role == "member" => Ok(Self { role: None, id: id.to_owned() }),
-            Ok(Role::Reader | Role::Alertmanager) | Err(_) => Err(expected),
-        }
-    }
-}
-
-impl Display for Removal {
-    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.role {
-            Some(role) => write!(out, "{role}/{}", self.id),
-            None => write!(out, "member/{}", self.id),
-        }
-    }
-}
 
 /// The state of a running deployment, as far as joining needs it.
 #[derive(Debug, Clone)]
@@ -113,12 +83,10 @@ impl Standing {
         let member = request.agent().map(|role| &role.member.member);
         let mut removals = Vec::new();
         for line in self.charter.agents(cluster).filter(|line| Some(&line.member) == member) {
-            removals.push(Removal { role: Some(Role::Agent), id: id_of(&line.key).to_owned() });
+            removals.push(Removal::of_key(Role::Agent, id_of(&line.key)));
             let host =
                 self.charter.host_of(line.key.name()).filter(|_| request.coordinator.is_some());
-            removals.extend(
-                host.map(|id| Removal { role: Some(Role::Coordinator), id: id.to_string() }),
-            );
+            removals.extend(host.map(|id| Removal::of_key(Role::Coordinator, id)));
         }
         removals
     }
@@ -172,11 +140,17 @@ impl Draft {
         }
         removals.iter().try_for_each(|removal| editor.remove(removal))?;
         editor.add(requests, describe)?;
+        parties::assign(&mut editor.charter, old, requests)?;
+        editor.finish_removals()?;
         let Editor { mut charter, warnings, .. } = editor;
-        charter.faults = charter.faults.min(charter.coordinators().saturating_sub(1) / 3);
+        let most = faults_max(&charter);
+        let has_same_parties = charter.parties() == old.parties();
+        charter.faults = if has_same_parties { charter.faults.min(most) } else { most };
         charter.drop_unlisted_addresses();
+        amendment::drop_unused_rules(&mut charter);
+        parties::check_operators(&charter)?;
         check_addresses(&charter, standing.coordinators.clone())?;
-        Ok(Self { charter: amendment::finish(&charter)?, warnings })
+        Ok(Self { charter: finish(&charter)?, warnings })
     }
 
     /// Drafts the first charter of a deployment, with the settings of `init`.
@@ -225,11 +199,36 @@ impl Draft {
                 "a deployment needs requests of coordinators and operators",
             ));
         }
+        if parties::are_named(requests)? {
+            charter.set_parties();
+        }
+        parties::assign(&mut charter, &empty, requests)?;
+        parties::check_operators(&charter)?;
         let count = u16::try_from(charter.coordinator.len()).unwrap_or(u16::MAX);
-        charter.faults = faults.unwrap_or_else(|| faults_default(count));
+        // A dishonest party runs a dishonest coordinator, so five do not trade that for a second crash.
+        let default =
+            if charter.has_parties() { faults_max(&charter) } else { faults_default(count) };
+        charter.faults = faults.unwrap_or(default);
         check_addresses(&charter, BTreeMap::new())?;
-        Ok(Self { charter: amendment::finish(&charter)?, warnings })
+        Ok(Self { charter: finish(&charter)?, warnings })
     }
+}
+
+/// Returns the most Byzantine coordinators that `charter` can tolerate.
+fn faults_max(charter: &Charter) -> u32 {
+    charter.coordinators().saturating_sub(1) / 3
+}
+
+/// Validates a draft. With parties, the number of coordinators often follows theirs by accident.
+fn finish(charter: &Charter) -> Result<Charter, Failure> {
+    amendment::finish(charter).map_err(|failure| match charter.coordinators() {
+        0..3 if charter.has_parties() => failure
+            .help("add a request for another coordinator; any of the parties may run a second one"),
+        8.. if charter.has_parties() => failure.help(
+            "a party needs no coordinator of its own: make its request without --coordinator",
+        ),
+        _ => failure,
+    })
 }
 
 /// Returns the charter's key of `role` with this public key.
@@ -265,49 +264,6 @@ struct Editor<'a> {
 }
 
 impl Editor<'_> {
-    /// Removes a member with its agent, its role and its place on a coordinator's host.
-    fn remove_member(&mut self, name: &str) -> Result<(), Failure> {
-        let unknown = || {
-            Failure::usage(format!("the charter has no member/{name} to remove"))
-                .help("`quorate charter show` lists the names")
-        };
-        let name: MemberName = name.parse().map_err(|_| unknown())?;
-        let (cluster, member) = (name.cluster_in(self.old)?, name.member);
-        let charter = &mut self.charter;
-        charter.member(&cluster, &member).ok_or_else(unknown)?;
-        charter.member.retain(|line| line.cluster != cluster || line.member != member);
-        charter.agent.retain(|line| line.cluster != cluster || line.member != member);
-        let (scope, role) = (Scope::Cluster(cluster), format!("{ROLE_RULE_PREFIX}{member}"));
-        charter.rule.retain(|line| {
-            let (rule, value) = (line.rule.as_str(), line.value.as_str());
-            let is_host = rule.starts_with(HOST_RULE_PREFIX) && value == member.as_str();
-            line.scope != scope || !(is_host || rule == role)
-        });
-        self.warnings.push(format!(
-            "no later recovery stops {member} or asks about it. Make sure that its system has \
-             removed it, and stop it and its agent for good"
-        ));
-        Ok(())
-    }
-
-    fn remove(&mut self, removal: &Removal) -> Result<(), Failure> {
-        if removal.role.is_none() {
-            return self.remove_member(&removal.id);
-        }
-        let name = format!("{}/{removal}", self.charter.origin.network);
-        let stays = |key: &VerifierKey| key.name().as_str() != name;
-        let Charter { coordinator, agent, operator, .. } = &mut self.charter;
-        let before = coordinator.len() + agent.len() + operator.len();
-        coordinator.retain(stays);
-        agent.retain(|line| stays(&line.key));
-        operator.retain(|line| stays(&line.key));
-        if coordinator.len() + agent.len() + operator.len() == before {
-            return Err(Failure::usage(format!("the charter has no {removal} to remove"))
-                .help("`quorate charter show` lists the names"));
-        }
-        Ok(())
-    }
-
     fn add(&mut self, requests: &[Request], describe: Describe<'_>) -> Result<(), Failure> {
         let network = self.charter.origin.network.clone();
         if let Some(other) = requests.iter().find(|request| request.network != network) {

@@ -8,6 +8,7 @@ use quorate_attest::id::Digest;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::redact;
 use quorate_attest::signed::Signed;
+use quorate_node::playbook::Playbook;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::identity::{Identity, Role};
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,7 @@ use crate::failure::{Failure, chain};
 use crate::tls::{self, Authority};
 
 const FORMAT: &str = "quorate-join-grant/v1";
+const SIGNED_FORMAT: &str = "quorate-signed-grant/v1";
 /// The largest grant: a charter, and the configuration of an agent with its playbooks.
 const BYTES_MAX: u64 = 8 << 20;
 
@@ -37,7 +39,7 @@ pub struct Issuer<'a> {
     pub describe: Describe<'a>,
 }
 
-/// `quorate-join-grant/v1`.
+/// `quorate-join-grant/v1`, or with an operator's signature `quorate-signed-grant/v1`.
 #[derive(Debug, Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Grant {
@@ -47,6 +49,33 @@ pub struct Grant {
     /// The trusted authorities in PEM; empty if there are no certificates.
     pub(super) authorities: String,
     pub(super) roles: Vec<Part>,
+    /// An operator's note on the rest, which an [`Envelope`] carries.
+    #[serde(skip)]
+    pub(super) approval: Option<String>,
+}
+
+/// A signed grant, as it is stored and sent.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct Envelope {
+    format: String,
+    pub(super) approval: String,
+    pub(super) grant: Grant,
+}
+
+impl Envelope {
+    pub(super) fn new(approval: String, grant: Grant) -> Self {
+        Self { format: SIGNED_FORMAT.to_owned(), approval, grant }
+    }
+
+    /// Parses a signed grant. Its signature is not verified.
+    pub(super) fn open(bytes: &[u8]) -> Result<Grant, String> {
+        let envelope = serde_json::from_slice::<Self>(bytes).ok();
+        let Self { approval, grant, .. } = envelope
+            .filter(|it| it.format == SIGNED_FORMAT && it.grant.format == FORMAT)
+            .ok_or_else(|| format!("it is no {SIGNED_FORMAT}"))?;
+        Ok(Grant { approval: Some(approval), ..grant })
+    }
 }
 
 /// One role's share of a grant.
@@ -107,11 +136,17 @@ impl Grant {
             own if issuer.trusted.contains(own.trim()) => issuer.trusted.to_owned(),
             own => [own, issuer.trusted].join("\n"),
         });
+        let authorities = if tls::has_pins(charter) {
+            Some(tls::pinned(charter, authorities.as_deref().unwrap_or(issuer.trusted)))
+        } else {
+            authorities
+        };
         let grant = Self {
             format: FORMAT.to_owned(),
             charter: String::from_utf8_lossy(&issuer.charter.to_bytes()).into_owned(),
             authorities: authorities.unwrap_or_default(),
             roles,
+            approval: None,
         };
         Ok((grant, warnings))
     }
@@ -130,21 +165,29 @@ impl Grant {
             file::read_edited(path, BYTES_MAX).map_err(|error| Failure::file(path, error))?;
         let parsed = |error| refused(redact::parser_message(&error));
         let value: serde_json::Value = serde_json::from_str(&text).map_err(parsed)?;
+        if value["format"] == SIGNED_FORMAT {
+            return Envelope::open(text.as_bytes()).map_err(refused);
+        }
         if value["format"] != FORMAT {
-            return Err(refused(format!("this release reads only the format {FORMAT}")));
+            let formats = format!("{FORMAT} and {SIGNED_FORMAT}");
+            return Err(refused(format!("this release reads only the formats {formats}")));
         }
         serde_json::from_value(value).map_err(parsed)
     }
 
     /// Writes the grant, replacing an earlier one.
     pub fn write(&self, path: &Path) -> Result<(), Failure> {
-        file::replace(path, self.text().as_bytes(), Replace::DURABLE)
+        let text = match &self.approval {
+            Some(approval) => json(&Envelope::new(approval.clone(), self.clone())),
+            None => json(self),
+        };
+        file::replace(path, text.as_bytes(), Replace::DURABLE)
             .map_err(|error| Failure::file(path, error))
     }
 
     /// Returns the digest by which the newcomer and the operators compare the grant.
     pub fn fingerprint(&self) -> Digest {
-        Digest::of(self.text().as_bytes())
+        Digest::of(json(self).as_bytes())
     }
 
     /// Returns whether its charter lists the keys of `request`, unlike a grant for an earlier host.
@@ -159,10 +202,28 @@ impl Grant {
         self.roles.iter().map(name).collect()
     }
 
-    fn text(&self) -> String {
-        // Strings, lists and maps with string keys always serialise.
-        serde_json::to_string_pretty(self).unwrap_or_default() + "\n"
+    /// Returns the path and the settings of each file. Adapters take commands from many keys, so only
+    /// comments and the playbooks of `charter`, which hold no command, are left out.
+    pub(super) fn settings(&self, charter: &Charter) -> Vec<(String, String)> {
+        let mut shown = Vec::new();
+        for part in &self.roles {
+            for (name, text) in &part.files {
+                let is_pinned = |playbook: Playbook| playbook.check_pinned(charter).is_ok();
+                if name.starts_with("playbooks/") && Playbook::parse(text).is_ok_and(is_pinned) {
+                    continue;
+                }
+                let table = text.parse::<toml::Table>().ok().filter(|_| name.ends_with(".toml"));
+                let text = table.map_or_else(|| text.clone(), |table| table.to_string());
+                shown.push((format!("{}/{name}", part.role), text));
+            }
+        }
+        shown
     }
+}
+
+fn json(value: &impl Serialize) -> String {
+    // Strings, lists and maps with string keys always serialise.
+    serde_json::to_string_pretty(value).unwrap_or_default() + "\n"
 }
 
 impl<'a> Issuer<'a> {
@@ -188,11 +249,12 @@ impl<'a> Issuer<'a> {
         let request = tls::parse_request(&keys.pem())?.renamed(identity, &hosts);
         let request = request.map_err(|error| Failure::usage(chain(&error)))?;
         let issue = |authority| tls::issue(authority, &request, tls::VALIDITY_DEFAULT);
+        let may_issue = |own: &&Authority| tls::may_issue(charter, own.certificate(), key.name());
         let part = Part {
             role: role.to_string(),
             key: key.to_string(),
             hosts,
-            certificate: self.authority.map(issue).transpose()?,
+            certificate: self.authority.filter(may_issue).map(issue).transpose()?,
             journal: None,
             files: BTreeMap::new(),
         };

@@ -3,16 +3,17 @@
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
 
-use quorate_attest::id::{MemberId, NetworkName};
+use quorate_attest::id::{Domain, MemberId, NetworkName};
 use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
-use quorate_attest::text::Statement as _;
+use quorate_attest::text::Statement;
 use quorate_proto::file::{self, Replace};
 use quorate_proto::identity::{Identity, Role};
 use quorate_proto::key_file;
 
-use super::request::{AgentRole, CoordinatorRole, Keys, Request};
+use super::party_folder::{OwnAuthority, record_party};
+use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request, RequestV2};
 use crate::failure::{Failure, LocalReason};
 use crate::signing::Signer;
 use crate::{clock, files, tls};
@@ -29,6 +30,12 @@ pub struct Roles {
     pub ssh_key: Option<PathBuf>,
     /// Whether existing folders of these roles are renamed instead of refused.
     pub move_aside: bool,
+    /// The organisation that owns the keys, in a deployment with parties.
+    pub party: Option<Domain>,
+    /// The folder of that party's TLS authority. Without it, `DIRECTORY/authority` is used or created.
+    pub authority: Option<PathBuf>,
+    /// Whether the operator's key may only vote.
+    pub only_votes: bool,
 }
 
 /// Returns the file name of a role's signing key.
@@ -42,7 +49,10 @@ pub(super) const fn key_name(role: Role) -> &'static str {
 
 /// Returns whether `path` holds something that a new request must not replace.
 pub(crate) fn is_other_file(path: &Path) -> bool {
-    let is_request = |bytes: Vec<u8>| bytes.starts_with(Request::FIRST_LINE.as_bytes());
+    let is_request = |bytes: Vec<u8>| {
+        let mut first_lines = [Request::FIRST_LINE, RequestV2::FIRST_LINE].into_iter();
+        first_lines.any(|line| bytes.starts_with(line.as_bytes()))
+    };
     path.exists() && !files::read_note(path).is_ok_and(is_request)
 }
 
@@ -69,10 +79,14 @@ pub fn request(
         return Err(Failure::local(LocalReason::FileExists, message).help("choose another --out"));
     }
     let moved = make_room(&folders, roles.move_aside)?;
-    let made = generate(directory, network, roles).and_then(|signed| {
-        let written = file::replace(out, &signed.to_bytes(), Replace::DURABLE);
-        written.map_err(|error| Failure::file(out, error))?;
-        Ok((signed.statement, moved))
+    let made = generate(directory, network, roles).and_then(|request| {
+        let note = if request.needs_v2() {
+            sign(directory, &request, &RequestV2(request.clone()))?
+        } else {
+            sign(directory, &request, &request)?
+        };
+        file::replace(out, &note, Replace::DURABLE).map_err(|error| Failure::file(out, error))?;
+        Ok((request, moved))
     });
     if made.is_err() {
         // These keys are known nowhere. Report the original failure, even if this fails too.
@@ -91,6 +105,9 @@ pub fn replacement_steps(config: &quorate_coordinator::Config) -> String {
     let beside = charter.as_ref().map(|charter| charter.agents_on_host(config.id));
     if let Some(agent) = beside.as_ref().and_then(|agents| agents.first()) {
         request = request.option("--beside", format!("{}/{}", agent.cluster, agent.member));
+    }
+    if let Some(party) = charter.as_ref().and_then(|it| it.party_of_coordinator(config.id)) {
+        request = request.option("--party", party).option("--authority", "DIR");
     }
     let approve = shell::quorate("join approve").argument("new/join.request");
     let approve = approve.option("--replace", format!("coordinator/{}", config.id));
@@ -137,20 +154,28 @@ pub(super) fn is_in_use(folder: &Path) -> bool {
     files.any(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)))
 }
 
-fn generate(
-    directory: &Path,
-    network: &NetworkName,
-    roles: &Roles,
-) -> Result<Signed<Request>, Failure> {
+fn generate(directory: &Path, network: &NetworkName, roles: &Roles) -> Result<Request, Failure> {
     fs::create_dir_all(directory).map_err(|error| Failure::file(directory, error))?;
     let keys = |role: Role, id: &str| {
         let identity = Identity::new(network.clone(), role, id)
             .map_err(|error| Failure::usage(format!("{role} {id}: {error}")))?;
         let ssh_key = roles.ssh_key.as_deref().filter(|_| role == Role::Operator);
-        generate_keys(&directory.join(role.as_str()), &identity, ssh_key)
+        let folder = directory.join(role.as_str());
+        let keys = generate_keys(&folder, &identity, ssh_key)?;
+        roles.party.iter().try_for_each(|party| record_party(&folder, party)).map(|()| keys)
     };
-    let mut request =
-        Request { network: network.clone(), coordinator: None, agent: None, operator: None };
+    let mut request = Request {
+        network: network.clone(),
+        coordinator: None,
+        agent: None,
+        operator: None,
+        party: None,
+        only_votes: roles.only_votes,
+    };
+    if let Some(name) = &roles.party {
+        let own = OwnAuthority::prepare(directory, roles.authority.as_deref(), network)?;
+        request.party = Some(PartyRole { name: name.clone(), authority: own.certificate });
+    }
     if let Some(role) = &roles.coordinator {
         // The operators assign the id.
         request.coordinator = Some((role.clone(), keys(Role::Coordinator, "1")?));
@@ -161,18 +186,27 @@ fn generate(
     if let Some(name) = &roles.operator {
         request.operator = Some((name.clone(), keys(Role::Operator, name.as_str())?));
     }
-    request.check().map_err(|error| Failure::usage(format!("invalid request: {error}")))?;
+    Ok(request)
+}
+
+/// Signs `statement`, the text of `request`, with each of its keys, and returns the note.
+fn sign<S: Statement + Clone>(
+    directory: &Path,
+    request: &Request,
+    statement: &S,
+) -> Result<Vec<u8>, Failure> {
+    statement.check().map_err(|error| Failure::usage(format!("invalid request: {error}")))?;
     let mut lines = Vec::new();
     for (role, keys) in request.keys() {
         let path = directory.join(role.as_str()).join(key_name(role));
         if role == Role::Operator {
-            lines.extend(Signer::open(&path)?.try_sign(request.clone())?.lines);
+            lines.extend(Signer::open(&path)?.try_sign(statement.clone())?.lines);
         } else {
             let signer = NoteSigner::new(keys.signing.name().clone(), key_file::load(&path)?);
-            lines.push(signer.sign(&request));
+            lines.push(signer.sign(statement));
         }
     }
-    Ok(Signed::new(request, lines))
+    Ok(Signed::new(statement.clone(), lines).to_bytes())
 }
 
 fn generate_keys(

@@ -9,6 +9,9 @@ use crate::session::Context;
 /// The TLS authority's key, which is the only secret among them.
 pub const AUTHORITY_KEY: &str = "ca.key";
 
+/// The folder with a party's own authority, beside the folders of its roles.
+pub const AUTHORITY_FOLDER: &str = "authority";
+
 /// Returns the name of the file that describes `cluster`.
 pub fn record(cluster: &ClusterId) -> String {
     format!("cluster-{cluster}.toml")

@@ -3,7 +3,8 @@
 //! 1. [`request`] generates the keys on the newcomer's host and writes a public [`Request`].
 //! 2. [`Draft`] turns requests into one amendment, or into the first charter, for operators to sign.
 //! 3. [`Grant::issue`] adds the certificates and configuration to the signed charter. It is public.
-//! 4. [`accept`] completes the newcomer's folders, with empty stores.
+//! 4. [`accept()`] completes the newcomer's folders, with empty stores. With parties, the grant is
+//!    signed, and the host's owner first agrees to its settings (`offer`).
 //!
 //! Without files, the request is one line (`line`), and the host fetches (`fetch`) a grant that an
 //! operator has signed (`signed_grant`).
@@ -18,12 +19,15 @@ pub(crate) mod launch;
 mod line;
 #[doc(hidden)]
 pub mod materials;
+mod offer;
+mod own_settings;
+mod party_folder;
 mod remote;
 mod request;
 pub(crate) mod signed_grant;
 pub(crate) mod sinks;
 
-pub use accept::{Accepted, Joined, accept, create_store};
+pub use accept::{Accepted, Joined, create_store};
 pub use cluster::{Cluster, Describe, Place, Query};
 pub use draft::{Draft, Removal, Standing};
 pub use grant::{Grant, Issuer};
@@ -31,5 +35,8 @@ pub(crate) use keys::is_other_file;
 pub use keys::{Roles, replacement_steps, request};
 #[doc(hidden)]
 pub use line::{NamedHost, RequestLine};
+#[doc(hidden)]
+pub use offer::Offer;
+pub use offer::accept;
 pub use remote::{check_successor, enrol, signed_charter, standing};
 pub use request::{AgentRole, CoordinatorRole, MemberName, Request};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_attest::charter::{Charter, CoordinatorAddress};
+use quorate_attest::charter::{AgentLine, Charter, CoordinatorAddress};
 use quorate_attest::history::verify_amendment;
 use quorate_attest::mutant;
 use quorate_attest::operator_statement::{Act, ActKind};
@@ -121,6 +121,8 @@ fn untrusted(pinned: &Path, why: &str) -> Failure {
 /// Has the coordinators accept the journal that the agent of `request` will create. They still know
 /// the journal of an agent that it replaces.
 ///
+/// It does nothing for another party's agent, which only that party may enrol.
+///
 /// # Errors
 /// The coordinators refuse the act, or do not answer.
 pub async fn enrol(
@@ -131,7 +133,9 @@ pub async fn enrol(
 ) -> Result<(), Failure> {
     let Some((_, keys)) = &request.agent else { return Ok(()) };
     let line = charter.agent.iter().find(|line| line.key.public() == keys.signing.public());
-    let Some(line) = line else { return Ok(()) };
+    let is_own =
+        |line: &&AgentLine| charter.party_of(line.key.name()) == charter.party_of(signer.name());
+    let Some(line) = line.filter(is_own) else { return Ok(()) };
     let subject = format!("{}+{}", line.key.name(), request.journal());
     let act = Act {
         origin: charter.origin.clone(),

@@ -6,15 +6,20 @@ use std::str::FromStr;
 
 use base64ct::{Base64, Encoding as _};
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{ClusterId, Digest, JournalInstance, MemberId, NetworkName};
+use quorate_attest::id::{ClusterId, Digest, Domain, JournalInstance, MemberId, NetworkName};
 use quorate_attest::key::VerifierKey;
+use quorate_attest::note::SignatureLine;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
 use quorate_proto::identity::Role;
 
 use crate::deployment::HostPort;
 use crate::failure::{Failure, chain};
-use crate::files;
+use crate::{files, tls};
+
+/// The bytes of a certificate in one `authority` line, as in PEM.
+const AUTHORITY_LINE_BYTES: usize = 48;
+const AUTHORITY_LINES_MAX: usize = 64;
 
 /// A member, as `MEMBER` or `CLUSTER/MEMBER`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,13 +99,43 @@ pub(super) struct Keys {
     pub(super) tls: String,
 }
 
-/// `quorate-join-request/v1`.
+/// The party that owns a request's keys.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct PartyRole {
+    pub(super) name: Domain,
+    /// The certificate of its TLS authority, in DER.
+    pub(super) authority: Vec<u8>,
+}
+
+/// `quorate-join-request/v1`, or `/v2` if it names a party or limits the operator's rights.
+///
+/// Its [`Statement`] is the text of version 1, which has neither.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Request {
     pub(super) network: NetworkName,
     pub(super) coordinator: Option<(CoordinatorRole, Keys)>,
     pub(super) agent: Option<(AgentRole, Keys)>,
     pub(super) operator: Option<(MemberId, Keys)>,
+    pub(super) party: Option<PartyRole>,
+    /// Whether the operator's key may only vote.
+    pub(super) only_votes: bool,
+}
+
+/// A request as the text of version 2.
+#[derive(Clone)]
+pub(super) struct RequestV2(pub(super) Request);
+
+/// Verifies that each key of `request` has signed `signed`.
+fn check_signers<S: Statement>(signed: &Signed<S>, request: &Request) -> Result<Request, String> {
+    let keys: Vec<_> = request.keys().map(|(_, keys)| &keys.signing).collect();
+    let signers = signed.verify_strict(Signatures::Verify, |line: &SignatureLine| {
+        let mut keys = keys.iter().copied();
+        keys.find(|key| key.id() == line.key_id && key.name().as_str() == line.name)
+    });
+    if signers.map_err(|error| chain(&error))?.len() != keys.len() {
+        return Err("one of its keys has not signed it".to_owned());
+    }
+    Ok(request.clone())
 }
 
 impl Request {
@@ -118,21 +153,34 @@ impl Request {
 
     /// Parses a note, and verifies that each of its keys signed it.
     pub(super) fn verified(note: &[u8]) -> Result<Self, String> {
-        let signed = Signed::<Self>::parse(note).map_err(|error| chain(&error))?;
-        let keys: Vec<_> = signed.statement.keys().map(|(_, keys)| &keys.signing).collect();
-        let signers = signed.verify_strict(Signatures::Verify, |line| {
-            let mut keys = keys.iter().copied();
-            keys.find(|key| key.id() == line.key_id && key.name().as_str() == line.name)
-        });
-        if signers.map_err(|error| chain(&error))?.len() != keys.len() {
-            return Err("one of its keys has not signed it".to_owned());
+        if note.starts_with(RequestV2::FIRST_LINE.as_bytes()) {
+            let signed = Signed::<RequestV2>::parse(note).map_err(|error| chain(&error))?;
+            return check_signers(&signed, &signed.statement.0);
         }
-        Ok(signed.statement.clone())
+        let signed = Signed::<Self>::parse(note).map_err(|error| chain(&error))?;
+        check_signers(&signed, &signed.statement)
     }
 
     /// Returns the digest by which the newcomer and the operators compare the request.
     pub fn fingerprint(&self) -> Digest {
-        self.digest()
+        if self.needs_v2() { RequestV2(self.clone()).digest() } else { self.digest() }
+    }
+
+    /// Returns whether version 1, which older releases read, cannot express it.
+    pub(super) fn needs_v2(&self) -> bool {
+        self.party.is_some() || self.only_votes
+    }
+
+    /// Returns the party that it names.
+    #[doc(hidden)]
+    pub fn party(&self) -> Option<&Domain> {
+        self.party.as_ref().map(|role| &role.name)
+    }
+
+    /// Returns the certificate of its party's TLS authority, in PEM.
+    #[doc(hidden)]
+    pub fn authority_pem(&self) -> Option<String> {
+        self.party.as_ref().map(|role| tls::certificate_pem(&role.authority))
     }
 
     /// Returns the network that it asks to join.
@@ -165,13 +213,15 @@ impl Request {
             Some(address) => format!("agent of {} at {address}", role.member),
             None => format!("agent of {}", role.member),
         });
-        let operator = self.operator.iter().map(|(name, _)| format!("operator {name}"));
-        coordinator.chain(agent).chain(operator).collect()
+        let rights = if self.only_votes { ", who may only vote" } else { "" };
+        let operator = self.operator.iter().map(|(name, _)| format!("operator {name}{rights}"));
+        let party = self.party().map(|name| format!("party {name}"));
+        coordinator.chain(agent).chain(operator).chain(party).collect()
     }
 
     /// Returns the instance of the new agent's journal, so that operators can enrol it in advance.
     pub(super) fn journal(&self) -> JournalInstance {
-        let digest = self.digest();
+        let digest = self.fingerprint();
         JournalInstance::from_bytes(std::array::from_fn(|at| digest.as_bytes()[at]))
     }
 
@@ -221,7 +271,37 @@ impl Statement for Request {
             Some(AgentRole { member: member.parse().ok()?, address, port, program })
         })?;
         let operator = with_keys(reader, "operator", |line| line.parse().ok())?;
-        Ok(Self { network, coordinator, agent, operator })
+        Ok(Self { network, coordinator, agent, operator, party: None, only_votes: false })
+    }
+}
+
+impl Statement for RequestV2 {
+    const FIRST_LINE: &'static str = "quorate-join-request/v2";
+
+    fn write(&self, writer: &mut TextWriter) {
+        self.0.write(writer);
+        if self.0.only_votes {
+            writer.line("rights", "vote");
+        }
+        if let Some(PartyRole { name, authority }) = &self.0.party {
+            writer.line("party", name);
+            for line in authority.chunks(AUTHORITY_LINE_BYTES) {
+                writer.line("authority", Base64::encode_string(line));
+            }
+        }
+    }
+
+    fn read(reader: &mut TextReader<'_>) -> Result<Self, TextError> {
+        let mut request = Request::read(reader)?;
+        request.only_votes =
+            reader.optional_with("rights", |word| (word == "vote").then_some(()))?.is_some();
+        if let Some(name) = reader.optional_with("party", |word| word.parse().ok())? {
+            let lines: Vec<String> = reader.ordered("authority", AUTHORITY_LINES_MAX)?;
+            // Lines that are not base64 fail the comparison with the canonical text.
+            let authority = Base64::decode_vec(&lines.concat()).unwrap_or_default();
+            request.party = Some(PartyRole { name, authority });
+        }
+        Ok(Self(request))
     }
 }
 

@@ -7,16 +7,12 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
-use quorate_node::playbook::Playbook;
-use serde::{Deserialize, Serialize};
 
-use super::grant::Grant;
+use super::grant::{Envelope, Grant};
 use super::remote::has_enough_signers;
 use super::request::Request;
 use crate::failure::{Failure, chain};
 use crate::signing::Signer;
-
-const FORMAT: &str = "quorate-signed-grant/v1";
 
 /// Returns the digest that names a deployment to a new host. Amendments for hosts do not change it.
 pub(crate) fn pin(charter: &Charter) -> Digest {
@@ -24,6 +20,12 @@ pub(crate) fn pin(charter: &Charter) -> Digest {
     writer.line("origin", &charter.origin);
     for line in &charter.operator {
         writer.line("operator", &line.key);
+        if let Some(party) = charter.party_of(line.key.name()) {
+            writer.line("party", party);
+        }
+        if charter.only_votes(line.key.name()) {
+            writer.line("rights", "vote");
+        }
     }
     // The charter that a host receives must not choose how many signatures it needs.
     for line in charter.text().lines().filter_map(|it| it.strip_prefix("class * charter ")) {
@@ -57,21 +59,46 @@ impl Statement for Approval {
     }
 }
 
-#[derive(Serialize, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Envelope {
-    format: String,
-    approval: String,
-    grant: Grant,
+impl Grant {
+    /// Signs the grant as the answer to `request`.
+    #[doc(hidden)]
+    pub fn sign(&mut self, request: &Request, signer: &Signer) -> Result<(), Failure> {
+        self.approval = Some(approve(self, request, signer)?);
+        Ok(())
+    }
 }
 
-/// Signs `grant` as the answer to `request`.
+fn approve(grant: &Grant, request: &Request, signer: &Signer) -> Result<String, Failure> {
+    let note = signer.try_sign(Approval::of(request, grant))?.to_bytes();
+    Ok(String::from_utf8_lossy(&note).into_owned())
+}
+
+/// Signs `grant` as the answer to `request`, for a mailbox.
 pub(crate) fn sign(grant: Grant, request: &Request, signer: &Signer) -> Result<Vec<u8>, Failure> {
-    let note = signer.try_sign(Approval::of(request, &grant))?.to_bytes();
-    let approval = String::from_utf8_lossy(&note).into_owned();
-    let envelope = Envelope { format: FORMAT.to_owned(), approval, grant };
+    let envelope = Envelope::new(approve(&grant, request, signer)?, grant);
     // Strings, lists and maps with string keys always serialise.
     Ok(serde_json::to_vec(&envelope).unwrap_or_default())
+}
+
+/// Returns the operator who has signed `grant`, if enough operators have signed its `charter`.
+pub(super) fn signer(grant: &Grant, charter: &Signed<Charter>) -> Result<KeyName, String> {
+    if !has_enough_signers(&charter.statement, charter)? {
+        return Err("too few operators have signed its charter".to_owned());
+    }
+    approval(grant, &charter.statement).map(|(signer, _)| signer)
+}
+
+/// Returns the operator who has signed `grant`, and the fingerprint of the request that it answers.
+fn approval(grant: &Grant, charter: &Charter) -> Result<(KeyName, Digest), String> {
+    let note = grant.approval.as_deref().ok_or("it is not signed")?;
+    let approval = Signed::<Approval>::parse(note.as_bytes()).map_err(|why| chain(&why))?;
+    let signers = approval.verify_strict(Signatures::Verify, |line| {
+        charter.operator_of_line(line).filter(|key| !charter.only_votes(key.name()))
+    });
+    let signer = signers.ok().and_then(|keys| Some(keys.first()?.name().clone()));
+    let signer = signer.filter(|_| approval.statement.grant == grant.fingerprint());
+    let signer = signer.ok_or("no operator has signed it as it is")?;
+    Ok((signer, approval.statement.request))
 }
 
 /// A grant whose signatures hold.
@@ -83,8 +110,7 @@ pub(crate) struct Verified {
 
 /// Verifies that the operators of `pinned` have answered `request` with `bytes`.
 pub(crate) fn verify(bytes: &[u8], request: &Request, pinned: Digest) -> Result<Verified, String> {
-    let envelope = serde_json::from_slice::<Envelope>(bytes).ok().filter(|it| it.format == FORMAT);
-    let Envelope { approval, grant, .. } = envelope.ok_or_else(|| format!("it is no {FORMAT}"))?;
+    let grant = Envelope::open(bytes)?;
     let signed = Signed::<Charter>::parse(grant.charter.as_bytes()).map_err(|why| chain(&why))?;
     let charter = signed.statement.clone();
     if pin(&charter) != pinned {
@@ -93,31 +119,17 @@ pub(crate) fn verify(bytes: &[u8], request: &Request, pinned: Digest) -> Result<
     if !has_enough_signers(&charter, &signed)? || !request.is_listed_in(&charter) {
         return Err("too few operators have signed a charter with this host's keys".to_owned());
     }
-    let approval = Signed::<Approval>::parse(approval.as_bytes()).map_err(|why| chain(&why))?;
-    let signers = approval.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line));
-    let signer = signers.ok().and_then(|keys| Some(keys.first()?.name().clone()));
-    let signer = signer.filter(|_| approval.statement == Approval::of(request, &grant));
-    let signer = signer.ok_or("no operator has signed it for this request")?;
+    let (signer, answered) = approval(&grant, &charter)?;
+    if answered != request.fingerprint() {
+        return Err("no operator has signed it for this request".to_owned());
+    }
     Ok(Verified { grant, signer, charter })
 }
 
 impl Verified {
-    /// Returns the path and the settings of each file. Adapters take commands from many keys, so only
-    /// comments and the charter's playbooks, which hold no command, are left out.
+    /// Returns the path and the settings of each file.
     pub(crate) fn settings(&self) -> Vec<(String, String)> {
-        let mut shown = Vec::new();
-        for part in &self.grant.roles {
-            for (name, text) in &part.files {
-                let is_pinned = |playbook: Playbook| playbook.check_pinned(&self.charter).is_ok();
-                if name.starts_with("playbooks/") && Playbook::parse(text).is_ok_and(is_pinned) {
-                    continue;
-                }
-                let table = text.parse::<toml::Table>().ok().filter(|_| name.ends_with(".toml"));
-                let text = table.map_or_else(|| text.clone(), |table| table.to_string());
-                shown.push((format!("{}/{name}", part.role), text));
-            }
-        }
-        shown
+        self.grant.settings(&self.charter)
     }
 }
 

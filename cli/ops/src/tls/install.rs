@@ -187,7 +187,7 @@ fn adopt(next: &Path, key: &Path) -> std::io::Result<()> {
 }
 
 /// Encodes certificates anew, so that nothing else in the source, such as a key, is copied.
-fn pem(certificates: &[CertificateDer<'_>]) -> String {
+pub(super) fn pem(certificates: &[CertificateDer<'_>]) -> String {
     let mut text = String::new();
     for certificate in certificates {
         text += "-----BEGIN CERTIFICATE-----\n";

@@ -6,6 +6,7 @@
 
 mod authority;
 mod install;
+mod pins;
 mod request;
 
 use std::fs::{self, Permissions};
@@ -21,6 +22,9 @@ use quorate_proto::tls::{TlsError, certificates};
 
 pub use self::authority::{authority, create_authority, issue};
 pub use self::install::{install, trust};
+pub(crate) use self::pins::{authority_certificate, certificate_pem, may_issue, pinned};
+#[doc(hidden)]
+pub use self::pins::{has_pins, key_digests};
 pub use self::request::{parse_request, request};
 use crate::failure::{Failure, LocalReason, chain};
 

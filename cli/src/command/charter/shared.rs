@@ -47,7 +47,7 @@ pub(super) async fn post(signed: &Signed<Charter>, env: &Env) -> CommandResult {
 
 /// Shows the changes from `old` to `next` and asks. Only then does it sign with `keys`, or else with the
 /// identity's key. It submits the amendment if that has enough signatures, and otherwise posts it.
-pub(super) async fn sign_and_pass_on(
+pub(in crate::command) async fn sign_and_pass_on(
     old: &Charter,
     next: Signed<Charter>,
     keys: &[PathBuf],

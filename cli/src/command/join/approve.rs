@@ -11,20 +11,23 @@ use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement as _;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::join::{
-    self, Cluster, Draft, Grant, Issuer, Query, Removal, Request, Standing, materials,
+    self, Cluster, Draft, Grant, Issuer, Offer, Query, Removal, Request, Standing, materials,
 };
 use quorate_ops::session::Session;
 use quorate_ops::signing::Signer;
 use quorate_ops::{files, tls};
-use quorate_proto::shell;
+use quorate_proto::{file, shell};
 use serde::Serialize;
 
-use super::draw_advice;
+use super::{consent, draw_advice};
 use crate::command::charter::{self, Submission};
 use crate::command::init::record::Record;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
+
+/// The draft that `join found` writes.
+pub(super) const FIRST_CHARTER: &str = "first.charter";
 
 /// The option that names the deployment's directory.
 #[derive(Debug, Args)]
@@ -72,7 +75,8 @@ pub(crate) struct DraftArgs {
     /// Requests from `join request`; new coordinators get unused ids in this order
     #[arg(required_unless_present = "removals", value_name = "REQUEST")]
     requests: Vec<PathBuf>,
-    /// Remove coordinator/ID, agent/NAME, operator/NAME or member/NAME in the same amendment
+    /// Remove coordinator/ID, agent/NAME, operator/NAME or member/NAME in the same amendment, or with
+    /// party/NAME all that a party owns
     #[arg(
         long = "replace",
         visible_alias = "remove",
@@ -90,8 +94,12 @@ pub(crate) struct ApproveArgs {
     #[command(flatten)]
     draft: DraftArgs,
     /// An operator's key; repeat it for as many operators as an amendment needs
-    #[arg(long = "key", value_name = "FILE", required = true)]
+    #[arg(long = "key", value_name = "FILE", required_unless_present = "share")]
     keys: Vec<PathBuf>,
+    /// Sign with your own key, and leave the amendment with the coordinators for `charter approve`;
+    /// `join grant` then writes the grants
+    #[arg(long)]
+    share: bool,
     /// Issue no certificates; the newcomers get theirs from your own authority
     #[arg(long)]
     own_ca: bool,
@@ -110,8 +118,9 @@ pub(crate) struct GrantArgs {
     /// Signed notes of the first charter, from `join found`; no coordinator is asked
     #[arg(long = "note", value_name = "FILE")]
     notes: Vec<PathBuf>,
-    /// The key that enrols new agents' journals [default: key.pem of the identity]
-    #[arg(long, value_name = "FILE", conflicts_with = "notes")]
+    /// The key that enrols new agents' journals, and with parties signs the grants. With --note, it
+    /// also signs the first charter [default: key.pem of the identity]
+    #[arg(long, value_name = "FILE")]
     key: Option<PathBuf>,
     /// Issue no certificates; the newcomers get theirs from your own authority
     #[arg(long)]
@@ -205,16 +214,29 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
     let in_force = join::signed_charter(&session, 0).await?;
     let standing = join::standing(&session, &in_force).await?;
     let is_approved = !requests.is_empty() && standing.lists(&requests);
+    let key = args.keys.first().map(PathBuf::as_path);
     let (signed, warnings) = if is_approved {
         env.printer.say("The charter lists these keys already, and is left unchanged.");
         (in_force, Vec::new())
+    } else if args.share {
+        let next = Signed::new(amend(&args.draft, &standing, &requests, env)?.charter, Vec::new());
+        // A trial: a failure after the amendment would leave coordinators that cannot start.
+        let granting = GrantInputs { deployment, own_ca: args.own_ca, signed: &next, env };
+        granting.issue_unsigned(&requests, &standing.coordinators, Some(&session))?;
+        let (old, keys) = (&standing.charter, &args.keys);
+        let exit =
+            Box::pin(charter::sign_and_pass_on(old, next, keys, &args.submission, env)).await?;
+        if !requests.is_empty() {
+            env.printer.say("Once it is in force, `quorate join grant` with the same requests writes the grants.");
+        }
+        return Ok(exit);
     } else {
         let draft = amend(&args.draft, &standing, &requests, env)?;
         (charter::signed_by(draft.charter, &args.keys)?, draft.warnings)
     };
     // Issue first: a failure after the amendment would leave coordinators that cannot start.
     let granting = GrantInputs { deployment, own_ca: args.own_ca, signed: &signed, env };
-    let grants = granting.issue(&requests, &standing.coordinators, Some(&session))?;
+    let grants = granting.issue_as(key, &requests, &standing.coordinators, Some(&session))?;
     let is_dry_run = args.submission.mutation.dry_run;
     if !is_approved {
         let answer = charter::send(&signed, &args.submission, None, env).await?;
@@ -227,7 +249,6 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
     }
     let mut view = granting.write(paths, grants)?;
     view.warnings.extend(warnings);
-    let key = args.keys.first().map(PathBuf::as_path);
     enrol(&session, &signed.statement, &requests, key).await?;
     env.printer.print(&view)?;
     Ok(Exit::Ok)
@@ -243,12 +264,25 @@ pub(super) async fn grant(args: &GrantArgs, env: &Env) -> CommandResult {
             let standing = join::standing(session, &signed).await?;
             (signed, standing.coordinators)
         }
-        None => (founding(&args.notes)?, BTreeMap::new()),
+        None => (founding(args, env)?, BTreeMap::new()),
     };
     let granting =
         GrantInputs { deployment: &args.deployment, own_ca: args.own_ca, signed: &signed, env };
-    let grants = granting.issue(&requests, &coordinators, session.as_ref())?;
-    let view = granting.write(&args.requests, grants)?;
+    let grants =
+        granting.issue_as(args.key.as_deref(), &requests, &coordinators, session.as_ref())?;
+    // The founder's own grant needs no second reading.
+    let own = args.key.as_deref().filter(|_| signed.statement.has_parties());
+    let own = own.map(|key| file::parent(file::parent(key))).and_then(|directory| {
+        grants.iter().zip(&args.requests).enumerate().find_map(|(at, ((grant, _), request))| {
+            let offer = Offer::new(directory, grant, None).ok().filter(|it| !it.is_complete())?;
+            consent::show(&offer, env);
+            Some((at, consent::command(&offer, directory, &request.with_extension("grant"), None)))
+        })
+    });
+    let mut view = granting.write(&args.requests, grants)?;
+    if let Some((at, command)) = own {
+        view.next_steps[at] = format!("{command}  # your own, with the settings above");
+    }
     if let Some(session) = &session {
         enrol(session, &signed.statement, &requests, args.key.as_deref()).await?;
     }
@@ -256,12 +290,26 @@ pub(super) async fn grant(args: &GrantArgs, env: &Env) -> CommandResult {
     Ok(Exit::Ok)
 }
 
-/// Combines the notes of a first charter, and verifies that enough operators signed it.
-fn founding(notes: &[PathBuf]) -> Result<Signed<Charter>, Failure> {
-    let signed = charter::combine(notes)?;
+/// Combines the notes of a first charter with the founder's own signature, and verifies that enough
+/// operators signed it.
+fn founding(args: &GrantArgs, env: &Env) -> Result<Signed<Charter>, Failure> {
+    let mut signed = charter::combine(&args.notes)?;
     if signed.statement.previous.is_some() {
         return Err(Failure::usage("--note takes only the first charter of a deployment")
             .help("submit an amendment with `quorate charter amend`, then leave out --note"));
+    }
+    if let Some(key) = &args.key {
+        // The notes come from others, and the founder has read only the draft.
+        let draft = args.deployment.directory(env)?.join(FIRST_CHARTER);
+        if files::read_amendment(&draft)?.statement != signed.statement {
+            let message = format!("the notes sign another charter than {}", draft.display());
+            return Err(Failure::unverified(message).help("have the operators sign that file"));
+        }
+        let own = Signer::open(key)?.try_sign(signed.statement)?;
+        signed = Signed::new(own.statement, [signed.lines, own.lines].concat());
+    } else if signed.statement.has_parties() {
+        return Err(Failure::usage("the charter has parties, so its grants must be signed")
+            .help("add --key with your operator's key, such as DIR/operator/key.pem"));
     }
     History::found(&Leaf::Charter(signed.clone()), Signatures::Verify).map_err(|error| {
         Failure::unverified(format!("the first charter is refused: {}", chain(&error)))
@@ -303,8 +351,39 @@ pub(in crate::command) struct GrantInputs<'a> {
 }
 
 impl GrantInputs<'_> {
-    /// Returns the grant of each request, with its warnings.
+    /// Returns the grant of each request, with its warnings. With parties, the identity's key signs them.
     pub(in crate::command) fn issue(
+        &self,
+        requests: &[Request],
+        coordinators: &BTreeMap<u64, CoordinatorAddress>,
+        session: Option<&Session>,
+    ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
+        self.issue_as(None, requests, coordinators, session)
+    }
+
+    /// Works like [`Self::issue`], and signs with `key` if there is one.
+    fn issue_as(
+        &self,
+        key: Option<&Path>,
+        requests: &[Request],
+        coordinators: &BTreeMap<u64, CoordinatorAddress>,
+        session: Option<&Session>,
+    ) -> Result<Vec<(Grant, Vec<String>)>, Failure> {
+        let mut grants = self.issue_unsigned(requests, coordinators, session)?;
+        // Hosts of earlier releases read only unsigned grants, and never join parties.
+        if self.signed.statement.has_parties() && !grants.is_empty() {
+            let signer = match key {
+                Some(key) => Signer::open(key)?,
+                None => Signer::of(None, &self.env.context()?)?,
+            };
+            for ((grant, _), request) in grants.iter_mut().zip(requests) {
+                grant.sign(request, &signer)?;
+            }
+        }
+        Ok(grants)
+    }
+
+    fn issue_unsigned(
         &self,
         requests: &[Request],
         coordinators: &BTreeMap<u64, CoordinatorAddress>,
@@ -318,11 +397,25 @@ impl GrantInputs<'_> {
                 },
             )
         };
-        let authority = (!self.own_ca && !requests.is_empty()).then(open).transpose()?;
-        // While the authority is being replaced, the operator trusts both.
         let identity = session.and_then(|session| session.context.identity.as_ref());
+        let authority = if self.own_ca || requests.is_empty() {
+            None
+        } else if tls::has_pins(&self.signed.statement) {
+            // The operator's own authority, which certifies only hosts of the same party.
+            let folder = identity.map(|it| it.join("..").join(materials::AUTHORITY_FOLDER));
+            let folder = folder.and_then(|it| it.canonicalize().ok());
+            let folder = folder.filter(|it| it.join(materials::AUTHORITY_KEY).exists());
+            folder.map(|it| tls::authority(&it)).transpose()?
+        } else {
+            Some(open()?)
+        };
+        // While the authority is being replaced, the operator trusts both.
         let trusted = identity.map(|folder| files::read_edited(&folder.join(tls::AUTHORITIES)));
-        let trusted = trusted.transpose()?.unwrap_or_default();
+        let mut trusted = trusted.transpose()?.unwrap_or_default();
+        if tls::has_pins(&self.signed.statement) {
+            trusted.push('\n');
+            trusted.extend(requests.iter().filter_map(Request::authority_pem));
+        }
         let issuer = Issuer {
             charter: self.signed,
             coordinators,

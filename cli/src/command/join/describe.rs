@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use quorate_attest::text::Statement as _;
+use quorate_ops::amendment::describe_parties;
 use quorate_ops::deployment::{PORT_DEFAULT, warning_lines};
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::join::{Draft, Query};
@@ -12,7 +13,7 @@ use quorate_ops::{files, tls};
 use quorate_proto::shell;
 use serde::Serialize;
 
-use super::approve::{DeploymentArg, read_requests};
+use super::approve::{DeploymentArg, FIRST_CHARTER, read_requests};
 use super::draw_advice;
 use crate::command::init::cluster::ClusterArgs;
 use crate::command::init::record::Record;
@@ -39,12 +40,13 @@ pub(crate) struct DescribeArgs {
 /// Arguments of `join found`.
 #[derive(Debug, Args)]
 pub(crate) struct FoundArgs {
-    /// The directory to create, for the authority, the cluster's description and the draft
+    /// The directory to create, for the cluster's description, the draft and, without parties, the authority
     dir: PathBuf,
     /// The requests of all coordinators, agents and operators; coordinators get ids in this order
     #[arg(required = true, value_name = "REQUEST")]
     requests: Vec<PathBuf>,
-    /// Number of Byzantine coordinators to tolerate [default: 0 of 3, 1 of 4, 0 of 5, 2 of 7]
+    /// Number of Byzantine coordinators to tolerate [default: 0 of 3, 1 of 4, 0 of 5, 2 of 7; with
+    /// parties, as many as possible]
     #[arg(long, value_name = "F")]
     faults: Option<u32>,
     /// The first agent's port for the other agents; the rest count up
@@ -60,6 +62,9 @@ struct WrittenView {
     file: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     charter: Option<String>,
+    /// What each party owns, and how many dishonest ones are tolerated.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    parties: Vec<String>,
     warnings: Vec<String>,
     next_steps: Vec<String>,
 }
@@ -69,6 +74,7 @@ impl View for WrittenView {
         let mut facts = vec![("file", self.file.display().to_string())];
         facts.extend(self.charter.clone().map(|id| ("charter", id)));
         paper.facts(&facts);
+        self.parties.iter().for_each(|line| paper.line(line));
         draw_advice(paper, &self.warnings, "Next", &self.next_steps);
     }
 }
@@ -86,7 +92,13 @@ pub(super) fn cluster(args: &DescribeArgs, env: &Env) -> CommandResult {
         "quorate join approve REQUEST... --key KEY --key KEY".to_owned(),
     ];
     let file = record.write(&directory)?;
-    env.printer.print(&WrittenView { file, charter: None, warnings, next_steps })?;
+    env.printer.print(&WrittenView {
+        file,
+        charter: None,
+        parties: Vec::new(),
+        warnings,
+        next_steps,
+    })?;
     Ok(Exit::Ok)
 }
 
@@ -123,20 +135,31 @@ pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
     let draft = Draft::founding(network, cluster, &requests, args.faults, &describe)?;
     warnings.extend(warning_lines(&draft.charter.warnings()));
     warnings.extend(draft.warnings);
-    tls::create_authority(&args.dir, network)?;
+    let parties = describe_parties(&draft.charter);
+    if parties.is_empty() {
+        tls::create_authority(&args.dir, network)?;
+    } else {
+        fs::create_dir_all(&args.dir).map_err(|error| Failure::file(&args.dir, error))?;
+    }
     record.write(&args.dir)?;
-    let file = args.dir.join("first.charter");
+    let file = args.dir.join(FIRST_CHARTER);
     files::create(&file, draft.charter.text().as_bytes())?;
     let sign = shell::quorate("charter sign").argument(file.display());
     let grant = args
         .requests
         .iter()
         .fold(shell::quorate("join grant"), |it, one| it.argument(one.display()));
+    let (signers, key) = if parties.is_empty() {
+        ("each operator", "")
+    } else {
+        ("each other party", " --key DIR/operator/key.pem")
+    };
+    let grant = grant.option("--deployment", args.dir.display());
     let next_steps = vec![
-        format!("{sign} --key DIR/operator/key.pem > NAME.note  # each operator"),
-        format!("{} --note NOTE --note NOTE", grant.option("--deployment", args.dir.display())),
+        format!("{sign} --key DIR/operator/key.pem > NAME.note  # {signers}"),
+        format!("{grant} --note NOTE --note NOTE{key}"),
     ];
     let charter = Some(draft.charter.id().to_string());
-    env.printer.print(&WrittenView { file, charter, warnings, next_steps })?;
+    env.printer.print(&WrittenView { file, charter, parties, warnings, next_steps })?;
     Ok(Exit::Ok)
 }

@@ -3,19 +3,24 @@
 use std::path::{Path, PathBuf};
 
 use clap::{ArgGroup, Args};
-use quorate_attest::id::{Digest, MemberId, NetworkName};
+use quorate_attest::id::{Digest, Domain, MemberId, NetworkName};
 use quorate_ops::deployment::{HostPort, PORT_DEFAULT, parse_host};
 use quorate_ops::failure::Failure;
-use quorate_ops::join::{self, Grant, Joined, MemberName};
+use quorate_ops::join::{self, Grant, Joined, MemberName, Offer};
 use quorate_ops::runner::newcomer::{carry_over, roles};
 use quorate_proto::identity::Role;
 use quorate_proto::{file, shell};
 use serde::Serialize;
 
+use super::consent::{self, OfferView};
 use super::draw_advice;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{Paper, View};
+
+/// Parties share no secrets, so a coordinator does not copy the others' sinks.
+const OWN_SINKS: &str = "A new coordinator pages nobody until you add your own sinks to its \
+                         coordinator.toml, which has examples.";
 
 /// Arguments of `join request`.
 #[derive(Debug, Args)]
@@ -46,6 +51,17 @@ pub(crate) struct RequestArgs {
     /// Use this OpenSSH Ed25519 public key for the operator; ssh-agent must hold its private key
     #[arg(long, requires = "operator", value_name = "FILE")]
     ssh_key: Option<PathBuf>,
+    /// Let the operator's key only vote: it cannot veto, pause or amend. Recommended for a program
+    #[arg(long, requires = "operator")]
+    vote_only: bool,
+    /// The organisation that owns these keys, if organisations that do not trust each other share the
+    /// deployment. It also creates the party's TLS authority in DIR/authority
+    #[arg(long, value_name = "NAME")]
+    party: Option<Domain>,
+    /// Use the party's existing authority: a folder with its ca.pem, and with ca.key if that is on
+    /// this host
+    #[arg(long, requires = "party", value_name = "DIR")]
+    authority: Option<PathBuf>,
     /// Rename existing folders of these roles; stop their daemons and members first
     #[arg(long)]
     move_aside: bool,
@@ -64,6 +80,16 @@ pub(crate) struct AcceptArgs {
     /// Refuse a grant with another fingerprint than this one, which the operator saw
     #[arg(long, value_name = "DIGEST")]
     fingerprint: Option<Digest>,
+    /// Your own settings for the agent, such as its member's start command; they replace the grant's
+    #[arg(long, value_name = "FILE")]
+    own: Option<PathBuf>,
+    /// Show the settings and their digest, and write nothing
+    #[arg(long, conflicts_with = "confirm")]
+    dry_run: bool,
+    /// Agree to the settings with this digest, which --dry-run prints, instead of at a prompt. Only a
+    /// deployment with parties asks
+    #[arg(long, value_name = "DIGEST")]
+    confirm: Option<Digest>,
 }
 
 pub(in crate::command) fn parse_coordinator(text: &str) -> Result<HostPort, String> {
@@ -93,6 +119,8 @@ struct RequestView {
     roles: Vec<String>,
     moved_aside: Vec<PathBuf>,
     next_steps: Vec<String>,
+    #[serde(skip)]
+    heading: &'static str,
 }
 
 impl View for RequestView {
@@ -104,12 +132,7 @@ impl View for RequestView {
         facts.extend(self.roles.iter().map(|role| ("role", role.clone())));
         facts.extend(self.moved_aside.iter().map(|it| ("moved aside", it.display().to_string())));
         paper.facts(&facts);
-        draw_advice(
-            paper,
-            &[],
-            "Next, send the request to an operator, who runs",
-            &self.next_steps,
-        );
+        draw_advice(paper, &[], self.heading, &self.next_steps);
     }
 }
 
@@ -118,17 +141,29 @@ pub(super) fn request(args: RequestArgs, env: &Env) -> CommandResult {
     let mut roles = roles((args.coordinator, args.beside), (args.agent, args.agent_port))?;
     (roles.operator, roles.ssh_key, roles.move_aside) =
         (args.operator, args.ssh_key, args.move_aside);
+    (roles.party, roles.authority, roles.only_votes) = (args.party, args.authority, args.vote_only);
     let out = args.out.unwrap_or_else(|| args.dir.join("join.request"));
     let (request, moved_aside) = join::request(&args.dir, &args.network, &roles, &out)?;
     let name = Path::new(out.file_name().unwrap_or_default()).display();
-    let approve = shell::quorate("join approve").argument(name);
+    let approve = shell::quorate("join approve").argument(&name);
+    let (heading, next_steps) = if roles.party.is_some() {
+        let found = shell::quorate("join found").argument("DIR").argument(&name);
+        let steps = vec![
+            format!("{found} …  # for a new deployment, with all parties' requests"),
+            format!("{approve} --share  # for one that runs"),
+        ];
+        ("Next, send the request to the founder or an operator, who runs one of", steps)
+    } else {
+        let step =
+            format!("{approve} --key KEY --key KEY  # and --replace ROLE/ID, if it replaces one");
+        ("Next, send the request to an operator, who runs", vec![step])
+    };
     env.printer.print(&RequestView {
         fingerprint: request.fingerprint().to_string(),
         roles: request.roles(),
         moved_aside,
-        next_steps: vec![format!(
-            "{approve} --key KEY --key KEY  # and --replace ROLE/ID, if it replaces one"
-        )],
+        next_steps,
+        heading,
         request: out,
     })?;
     Ok(Exit::Ok)
@@ -160,7 +195,7 @@ impl View for AcceptView {
     }
 }
 
-/// Completes the folders.
+/// Shows the settings, and completes the folders.
 pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
     let grant = Grant::read(&args.grant)?;
     let fingerprint = grant.fingerprint();
@@ -171,12 +206,24 @@ pub(super) fn accept(args: &AcceptArgs, env: &Env) -> CommandResult {
         ))
         .help("copy the grant again; each run of `quorate join grant` writes a new one"));
     }
-    let accepted = join::accept(&args.dir, &grant)?;
+    let offer = Offer::new(&args.dir, &grant, args.own.as_deref())?;
+    if args.dry_run {
+        let accept = consent::command(&offer, &args.dir, &args.grant, args.own.as_deref());
+        env.printer.print(&OfferView::of(&offer, vec![accept]))?;
+        return Ok(Exit::Ok);
+    }
+    if !offer.is_complete() {
+        consent::take(&offer, args.confirm, env)?;
+    }
+    let accepted = offer.accept()?;
     let joined = |one: &Joined| JoinedView {
         name: one.identity.key_name().to_string(),
         config: one.config.clone(),
     };
-    let sinks = carry_over(&accepted.roles);
+    let mut sinks = carry_over(&accepted.roles);
+    if offer.has_parties() {
+        sinks = sinks.map(|_| OWN_SINKS.to_owned());
+    }
     env.printer.print(&AcceptView {
         fingerprint: fingerprint.to_string(),
         charter: accepted.charter.to_string(),

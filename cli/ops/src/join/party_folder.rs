@@ -1,0 +1,100 @@
+//! What a host keeps about its party between `join request` and `join accept`.
+//!
+//! ```text
+//! authority/     the party's TLS authority, or a link to it; only one host needs its ca.key
+//! ROLE/party     the party that this role's key has asked to belong to
+//! ```
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{Domain, KeyName, NetworkName};
+
+use super::materials::{AUTHORITY_FOLDER, AUTHORITY_KEY};
+use crate::failure::{Failure, LocalReason};
+use crate::files;
+use crate::tls::{self, Authority};
+
+const PARTY_FILE: &str = "party";
+
+/// The TLS authority of this host's party.
+pub(super) struct OwnAuthority {
+    /// Its certificate, in DER.
+    pub(super) certificate: Vec<u8>,
+    /// The authority, if its key is on this host.
+    pub(super) issuer: Option<Authority>,
+}
+
+impl OwnAuthority {
+    /// Opens the authority in `directory`, after it has created one or linked the `existing` one.
+    pub(super) fn prepare(
+        directory: &Path,
+        existing: Option<&Path>,
+        network: &NetworkName,
+    ) -> Result<Self, Failure> {
+        let folder = directory.join(AUTHORITY_FOLDER);
+        let Some(existing) = existing else {
+            if !folder.join(tls::AUTHORITIES).exists() {
+                tls::create_authority(&folder, network)?;
+            }
+            return Self::open(&folder, network);
+        };
+        let given = Self::open(existing, network)?;
+        if !folder.exists() {
+            symlink(resolved(existing)?, &folder).map_err(|error| Failure::file(&folder, error))?;
+        } else if tls::authority_certificate(&folder)? != given.certificate {
+            let message = format!("{}: holds another authority than --authority", folder.display());
+            return Err(Failure::local(LocalReason::FileExists, message)
+                .help("move it aside, or choose another directory"));
+        }
+        Ok(given)
+    }
+
+    /// Opens the authority in `directory`, if there is one.
+    pub(super) fn find(directory: &Path, network: &NetworkName) -> Result<Option<Self>, Failure> {
+        let folder = directory.join(AUTHORITY_FOLDER);
+        folder.exists().then(|| Self::open(&folder, network)).transpose()
+    }
+
+    fn open(folder: &Path, network: &NetworkName) -> Result<Self, Failure> {
+        let folder = resolved(folder)?;
+        let certificate = tls::authority_certificate(&folder)?;
+        let has_key = folder.join(AUTHORITY_KEY).exists();
+        let issuer = has_key.then(|| tls::authority(&folder)).transpose()?;
+        if let Some(other) = issuer.as_ref().filter(|it| it.network() != network.as_str()) {
+            let why = format!("is the authority of {}, not of {network}", other.network());
+            return Err(Failure::file(&folder, why).help("choose another directory"));
+        }
+        Ok(Self { certificate, issuer })
+    }
+}
+
+fn resolved(folder: &Path) -> Result<PathBuf, Failure> {
+    fs::canonicalize(folder).map_err(|error| Failure::file(folder, error))
+}
+
+/// Records in a role's `folder` that its key asks to belong to `party`.
+pub(super) fn record_party(folder: &Path, party: &Domain) -> Result<(), Failure> {
+    files::create(&folder.join(PARTY_FILE), format!("{party}\n").as_bytes())
+}
+
+/// Refuses a charter that does not give `name` the party that its `folder` has asked for. A charter
+/// without parties would otherwise avoid the owner's consent.
+pub(super) fn check_party(folder: &Path, charter: &Charter, name: &KeyName) -> Result<(), Failure> {
+    let path = folder.join(PARTY_FILE);
+    if !path.exists() {
+        return Ok(());
+    }
+    let text = files::read_edited(&path)?;
+    let (asked, given) = (text.trim(), charter.party_of(name));
+    if given.as_ref().is_some_and(|party| party.as_str() == asked) {
+        return Ok(());
+    }
+    let given = given.map_or_else(|| "no party".to_owned(), |party| format!("the party {party}"));
+    Err(Failure::unverified(format!(
+        "the grant's charter gives {name} to {given}, but the request asked for the party {asked}"
+    ))
+    .help("ask for a charter that was drafted from your request, and for its grant"))
+}
