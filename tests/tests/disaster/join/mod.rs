@@ -53,3 +53,14 @@ fn a_second_cluster_is_added() {
 fn a_deployment_is_founded_without_a_private_key_leaving_its_host() {
     run("found");
 }
+
+#[test]
+fn parties_are_founded_and_a_host_takes_only_the_settings_that_its_owner_has_seen() {
+    run("parties");
+}
+
+#[test]
+#[ignore = "half a minute"]
+fn a_deployment_adopts_parties_and_a_replaced_host_keeps_its_party() {
+    run("adopt");
+}

@@ -2,6 +2,7 @@
 
 mod ban;
 mod chain;
+mod consortium;
 mod double_sign;
 mod floors;
 mod guides;

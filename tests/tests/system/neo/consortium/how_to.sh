@@ -1,0 +1,42 @@
+# shellcheck shell=bash
+# A fifth party joins and leaves, and then the party whose coordinator leads is expelled.
+
+# Fails if the charter still has a line about party $1, its member or its coordinator.
+is_gone() {
+    quorate charter show --text > charter.text
+    ! grep -E "org$1|[ /-]n$1\b|(coordinator/|coordinator-|host-|party-)$1\b" charter.text
+}
+
+step 'Found the deployment' 'quorate status'
+says 'faults 1 threshold 3' quorate charter show --text
+
+follow run-a-consortium 'Add a party'
+accept_and_start 5
+eventually voters 1 2 3 4 5
+says 'faults 1 threshold 4' by 5 charter show --text
+eventually reports n5 ''
+# The founders' operators have never seen the authority of the new leader.
+eventually by 5 quorum transfer-leader --to 5
+eventually says 'party-5 org5' by 2 charter show --text
+
+says 'quorate charter approve' step Leave 'join approve'
+id=$(grep -oE 'charter approve sha256:[0-9a-f]+' said)
+step Leave 'charter approve' "s/ID/${id##* }/"
+eventually voters 1 2 3 4
+is_gone 5
+stop org5/coordinator org5/agent
+
+eventually quorate quorum transfer-leader --to 4
+eventually holds '.coordinators[] | select(.role | test("LEADER")) | .id | tostring == "4"' quorum list
+says 'n4 leaves the charter, but not chain itself' step 'Expel a party' 'join draft'
+step 'Expel a party' 'charter sign'
+refused 'signed|threshold' quorate charter amend --note org1.note --note org2.note "--confirm=$NETWORK"
+step 'Expel a party' 'charter amend|quorum list'
+# The daemons of org4 still run.
+eventually voters 1 2 3
+is_gone 4
+says 'faults 0 threshold 2' quorate charter show --text
+refused . by 4 charter show --endpoints 1=10.0.0.1:7700 --timeout 3s
+follows_the_log org3/agent org1/operator/key.pem org2/operator/key.pem
+eventually healthy 3
+echo passed
