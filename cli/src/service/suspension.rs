@@ -43,8 +43,15 @@ pub(super) async fn ended(config: &Config, notify: &Settings) {
     let resumed = async {
         while is_suspended(data_dir) {
             let Some(order) = order(data_dir).map(|it| it.statement) else {
-                tokio::time::sleep(POLL).await;
-                continue;
+                let changed = async {
+                    while is_suspended(data_dir) && order(data_dir).is_none() {
+                        tokio::time::sleep(POLL).await;
+                    }
+                };
+                tokio::select! {
+                    () = changed => continue,
+                    never = suspended::watch_old_quorum(config.clone(), notify.clone()) => match never {},
+                }
             };
             let steps = Arc::new(daemon::Steps { config: config.clone(), nonce: order.nonce });
             if let Err(why) = suspended::run(config.clone(), notify.clone(), order, steps).await {

@@ -1,7 +1,7 @@
-//! A coordinator that an operator's order has suspended. Its store is closed, and it serves only the
-//! mailbox and its host's state.
+//! A suspended coordinator. Its store is closed, and it listens for the old quorum. After an operator's
+//! order, it also serves the mailbox and its host's state.
 
-use std::{sync::Arc, time::Duration};
+use std::{convert::Infallible, sync::Arc, thread, time::Duration};
 
 use futures::{
     TryStreamExt as _,
@@ -11,7 +11,7 @@ use quorate_attest::{charter::Charter, host_order::HostOrder};
 use quorate_proto::{
     client::{Client, ClientOptions, Endpoint, Transport},
     error_code::ErrorCode,
-    hosts::Wait,
+    hosts::{HostFile, Wait},
     pb::v1::{
         self as pb,
         hosts_server::{Hosts, HostsServer},
@@ -20,7 +20,7 @@ use quorate_proto::{
     tls::{ClientAuth, TlsMaterial},
     uptime::Uptime,
 };
-use tokio::{sync::watch, time::sleep};
+use tokio::{runtime, sync::watch, time::sleep};
 use tonic::{Request, Response, Status, service::Routes};
 
 use super::{StartError, bind, io_error, serve};
@@ -33,7 +33,7 @@ use crate::{
     notify::{Settings, old_quorum},
     runtime::{config::Config, environment::Environment},
     storage::suspension,
-    tasks::suspension::{Progress, RecoverySteps, Suspension, abort_command},
+    tasks::suspension::{Progress, RecoverySteps, Suspension, abort_command, running_quorum},
     transport::accept::{Authentication, Limits, accept},
 };
 
@@ -43,6 +43,9 @@ pub const IS_SUSPENDED: &str = "is suspended for a recovery";
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 /// The time for the last answers.
 const DRAIN: Duration = Duration::from_millis(200);
+/// The time that the other coordinators get to answer on new connections, and the pause between two
+/// such rounds.
+const ASK_WITHIN: Duration = Duration::from_secs(2);
 
 /// Serves until the suspension by `order` has ended.
 pub fn run(
@@ -77,7 +80,11 @@ pub fn run(
             }
             drop(work.turn.lock().await);
         };
-        let paging = old_quorum::page(&work, &notify, &clock);
+        let paging = async {
+            work.until(Progress::hears_old_quorum).await;
+            old_quorum::page(&config, (&work.order.origin, work.order.nonce), &notify, &clock)
+                .await;
+        };
         tokio::select! {
             () = ended => {}
             _never = Box::pin(join3(work.collect(), paging, work.listen())) => {}
@@ -85,6 +92,50 @@ pub fn run(
         clients.end(DRAIN).await;
         Ok(())
     })
+}
+
+/// Pages once a coordinator that `recover collect` has suspended hears the old quorum.
+pub fn watch_old_quorum(config: Config, notify: Settings) -> BoxFuture<'static, Infallible> {
+    Box::pin(async move {
+        loop {
+            sleep(ASK_WITHIN).await;
+            let Ok(Some(record)) = HostFile::new(&config.data_dir).read() else { continue };
+            // Until `collect` has read the log, the charter may be that of an earlier suspension.
+            if let Some(nonce) = record.open_suspension()
+                && let Ok(charter) = suspension::charter(&config.data_dir)
+                && charter.origin == record.origin
+                && ask_for_quorum(&config, &charter).await
+            {
+                let clock = Environment::machine().clock;
+                old_quorum::page(&config, (&charter.origin, nonce), &notify, &clock).await;
+                return std::future::pending().await;
+            }
+        }
+    })
+}
+
+/// Returns whether a quorum of the coordinators of `charter` answers the host of `config`. It blocks,
+/// and needs no running coordinator there.
+pub fn hears_old_quorum(config: &Config, charter: &Charter) -> bool {
+    let ask = || {
+        let runtime = runtime::Builder::new_current_thread().enable_all().build().ok()?;
+        let is_heard = runtime.block_on(Box::pin(ask_for_quorum(config, charter)));
+        // A name lookup may still be under way.
+        runtime.shutdown_background();
+        Some(is_heard)
+    };
+    // The caller's thread may belong to another runtime.
+    thread::scope(|scope| scope.spawn(ask).join()).ok().flatten().unwrap_or(false)
+}
+
+/// Asks the coordinators of `charter` once. A host without a usable certificate hears nobody, like one
+/// that is cut off; it must still be able to recover.
+async fn ask_for_quorum(config: &Config, charter: &Charter) -> bool {
+    let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca);
+    let Some(client) = tls.ok().and_then(|tls| client(config, charter, &tls).ok()) else {
+        return false;
+    };
+    !running_quorum(&client, charter, ASK_WITHIN).await.is_empty()
 }
 
 /// Builds a client of the charter's coordinators.
@@ -134,7 +185,7 @@ fn closed(id: u64) -> Problem {
     let what = format!(
         "coordinator {id} {IS_SUSPENDED}; go on with `quorate declare-dead`, or cancel \
          with `{}`",
-        abort_command(id)
+        abort_command(id, true)
     );
     Problem::new(ErrorCode::NoQuorum, what)
 }

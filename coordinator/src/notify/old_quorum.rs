@@ -4,7 +4,11 @@
 use std::{io, path::Path, time::Duration};
 
 use futures::future::join_all;
-use quorate_attest::{id::Origin, ladder::Severity, shell};
+use quorate_attest::{
+    id::{Nonce, Origin},
+    ladder::Severity,
+    shell,
+};
 use quorate_core::notify::{Event, OutboxChange, Queued};
 
 use super::{
@@ -14,27 +18,31 @@ use super::{
     sink::{Retry, Sink},
 };
 use crate::{
-    runtime::clock::Clock,
-    storage::pages,
-    tasks::suspension::{Suspension, abort_command, old_quorum_is_back},
+    runtime::{clock::Clock, config::Config},
+    storage::{pages, suspension},
+    tasks::suspension::{abort_command, old_quorum_is_back},
 };
 
 /// The least pause after a failed attempt.
 const AGAIN_AFTER: Duration = Duration::from_secs(10);
 
-/// Pages once, as soon as the old quorum is heard.
-pub(crate) async fn page(suspension: &Suspension, settings: &Settings, clock: &Clock) {
-    suspension.until(|it| it.old_quorum.as_ref().is_some_and(|heard| !heard.is_empty())).await;
-    let (order, now) = (&suspension.order, clock.now());
-    let (origin, id) = (&order.origin, order.coordinator);
-    let message = old_quorum_is_back(id);
+/// Pages that the coordinator hears the quorum of `origin` during the suspension `nonce`.
+pub(crate) async fn page(
+    config: &Config,
+    (origin, nonce): (&Origin, Nonce),
+    settings: &Settings,
+    clock: &Clock,
+) {
+    let (id, now) = (config.id, clock.now());
+    let is_ordered = suspension::order(&config.data_dir).is_some();
+    let message = old_quorum_is_back(id, is_ordered);
     tracing::error!("{message}");
     let (name, cluster) = (format!("alarm/old-quorum/{id}"), origin.network.to_string());
     let topic = Topic { origin, name, cluster, since: now, severity: Severity::P1 };
     let build = |kind: &str, summary: &str, command: String| {
-        event::finish(topic.event((kind, &order.nonce), now, summary, command))
+        event::finish(topic.event((kind, &nonce), now, summary, command))
     };
-    let raised = build(event::ALARM_RAISED, &message, abort_command(id));
+    let raised = build(event::ALARM_RAISED, &message, abort_command(id, is_ordered));
     let ended = format!("the suspension of coordinator {id} has ended");
     let closed = build(event::ALARM_CLOSED, &ended, shell::quorate("status").into());
     let (mut sinks, mut deliveries) = (Vec::new(), Vec::new());
@@ -42,7 +50,7 @@ pub(crate) async fn page(suspension: &Suspension, settings: &Settings, clock: &C
         sinks.push(sink.name.clone());
         deliveries.push(deliver(sink, origin, &raised, clock));
     }
-    if let Err(why) = leave(&suspension.data_dir, Queued { event: closed, sinks, is_open: false }) {
+    if let Err(why) = leave(&config.data_dir, Queued { event: closed, sinks, is_open: false }) {
         tracing::warn!(%why, "cannot save the file `pages`; resolve this page by hand");
     }
     join_all(deliveries).await;

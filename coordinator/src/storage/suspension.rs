@@ -3,7 +3,6 @@
 use std::{
     fs, io,
     path::{Path, PathBuf},
-    time::Duration,
 };
 
 use quorate_attest::{
@@ -12,19 +11,14 @@ use quorate_attest::{
 use quorate_proto::{
     file::{self, Replace},
     hosts::HostFile,
-    pace,
 };
 
 /// The host's own collection.
 pub const COLLECTION: &str = "recovery.collection";
 /// The operator's order, if one began the suspension.
 const ORDER: &str = "recovery.order";
-/// The newest charter at that time. It lists the callers while the store is closed.
+/// The newest charter at the start of the suspension. It stands in for the closed store.
 const CHARTER: &str = "recovery.charter";
-/// An empty file that the coordinator renews while it hears the old quorum.
-const HEARD: &str = "recovery.heard";
-/// The age at which that file counts as left behind by a coordinator that has stopped.
-const HEARD_FOR: Duration = Duration::from_secs(10);
 /// The start of the name of a signed abort.
 const ABORT: &str = "abort-";
 /// The most aborts that operators are sent.
@@ -36,7 +30,7 @@ pub(crate) fn begin(
     order: &Signed<HostOrder>,
     charter: &Charter,
 ) -> io::Result<()> {
-    file::replace(&data_dir.join(CHARTER), charter.text().as_bytes(), Replace::DURABLE)?;
+    save_charter(data_dir, charter)?;
     file::replace(&data_dir.join(ORDER), &order.to_bytes(), Replace::DURABLE)?;
     HostFile::new(data_dir).suspend(&order.statement.origin, order.statement.nonce)
 }
@@ -48,7 +42,15 @@ pub fn order(data_dir: &Path) -> Option<Signed<HostOrder>> {
     Signed::<HostOrder>::parse(&note).ok().filter(|it| it.statement.nonce == nonce)
 }
 
-/// Returns the charter under which the order was taken.
+/// Saves the charter of a suspension, unless an order has done so.
+pub fn save_charter(data_dir: &Path, charter: &Charter) -> io::Result<()> {
+    if order(data_dir).is_some() {
+        return Ok(());
+    }
+    file::replace(&data_dir.join(CHARTER), charter.text().as_bytes(), Replace::PRIVATE)
+}
+
+/// Returns the charter of the last suspension.
 pub(crate) fn charter(data_dir: &Path) -> io::Result<Charter> {
     let text = file::read_text(data_dir.join(CHARTER), file::TEXT_BYTES_MAX)?;
     Charter::parse(&text).map_err(io::Error::other)
@@ -73,21 +75,4 @@ pub(crate) fn aborts(data_dir: &Path) -> Vec<Vec<u8>> {
     let mut dated: Vec<_> = dated.collect();
     dated.sort_unstable();
     dated.iter().rev().take(ABORTS_MAX).filter_map(|(_, nonce)| abort(data_dir, *nonce)).collect()
-}
-
-/// Records whether the suspended coordinator hears the old quorum.
-pub(crate) fn note_old_quorum(data_dir: &Path, is_heard: bool) -> io::Result<()> {
-    let path = data_dir.join(HEARD);
-    if is_heard {
-        return file::replace(&path, &[], Replace::CACHE);
-    }
-    if path.exists() { fs::remove_file(path) } else { Ok(()) }
-}
-
-/// Returns whether the suspended coordinator hears the old quorum.
-pub fn hears_old_quorum(data_dir: &Path) -> bool {
-    let renewed = fs::metadata(data_dir.join(HEARD)).and_then(|it| it.modified());
-    let is_fresh =
-        renewed.is_ok_and(|at| at.elapsed().is_ok_and(|it| it < pace::extend(HEARD_FOR)));
-    is_fresh && order(data_dir).is_some()
 }

@@ -27,8 +27,6 @@ use tokio::{
     time::{Instant, sleep},
 };
 
-use crate::storage::suspension;
-
 /// The time that the other coordinators get to answer, and the pause between two such rounds.
 const HEAR_WITHIN: Duration = Duration::from_secs(1);
 const HEAR_PAUSE: Duration = Duration::from_millis(250);
@@ -48,8 +46,14 @@ pub trait RecoverySteps: Send + Sync {
     fn is_collected(&self) -> bool;
     /// Writes the collection. All of `agents` are suspended.
     fn collect(&self, agents: &AgentReports) -> Result<(), String>;
-    /// Verifies and applies a plan, with the kept log from `log` or else from the own collection.
-    fn apply(&self, plan: &Path, log: Option<&Path>) -> Result<(), String>;
+    /// Verifies and applies a plan, with the kept log from `log` or else from the own collection. It
+    /// asks `hears_old_quorum` just before the point of no return.
+    fn apply(
+        &self,
+        plan: &Path,
+        log: Option<&Path>,
+        hears_old_quorum: &dyn Fn() -> bool,
+    ) -> Result<(), String>;
     /// Ends the suspension, and signs its abort.
     fn abort(&self) -> Result<(), String>;
 }
@@ -65,6 +69,12 @@ pub(crate) struct Progress {
     pub(crate) old_quorum: Option<Vec<u64>>,
 }
 
+impl Progress {
+    pub(crate) fn hears_old_quorum(&self) -> bool {
+        self.old_quorum.as_ref().is_some_and(|it| !it.is_empty())
+    }
+}
+
 /// One ordered suspension.
 pub(crate) struct Suspension {
     pub(crate) order: HostOrder,
@@ -78,18 +88,42 @@ pub(crate) struct Suspension {
     pub(crate) progress: watch::Sender<Progress>,
 }
 
-/// Returns the command that aborts the suspension of coordinator `id`.
-pub(crate) fn abort_command(id: u64) -> String {
-    shell::quorate("recover abort").option("--coordinator", id).into()
+/// Returns the command that aborts the suspension of coordinator `id`. Without an order, the
+/// coordinator serves no mailbox, so the command must run on its host.
+pub(crate) fn abort_command(id: u64, is_ordered: bool) -> String {
+    let abort = shell::quorate("recover abort");
+    if is_ordered { abort.option("--coordinator", id).into() } else { abort.into() }
 }
 
 /// Says that the suspended coordinator `id` hears the old quorum, with both ways on.
-pub fn old_quorum_is_back(id: u64) -> String {
+pub fn old_quorum_is_back(id: u64, is_ordered: bool) -> String {
     format!(
         "coordinator {id} is suspended for a recovery, but a quorum of the other coordinators is \
-         running. To go on with them, run `{}`. To recover without them, power their hosts off",
-        abort_command(id)
+         running. To go on with them, run `{}`{}. To recover without them, power their hosts off",
+        abort_command(id, is_ordered),
+        if is_ordered { "" } else { " on its host" }
     )
+}
+
+/// Returns the coordinators that run the incarnation of `charter`, if they are a quorum. `client` calls
+/// that charter's coordinators, and each gets the time `within`.
+pub(crate) async fn running_quorum(
+    client: &Client,
+    charter: &Charter,
+    within: Duration,
+) -> Vec<u64> {
+    let origin = charter.origin.to_string();
+    let running = [HostStatus::NotShared, HostStatus::Confirmed, HostStatus::Waiting];
+    let mut heard = Vec::new();
+    for (id, report) in client.clone().with_deadline(pace::extend(within)).inspect_hosts().await {
+        if report.is_ok_and(|it| it.origin == origin && running.contains(&it.status())) {
+            heard.push(id);
+        }
+    }
+    if heard.len() * 2 <= charter.coordinator.len() {
+        heard.clear();
+    }
+    heard
 }
 
 impl Suspension {
@@ -116,15 +150,11 @@ impl Suspension {
         known.find(|it| it.incarnation > self.order.origin.incarnation)
     }
 
-    fn hears_old_quorum(&self) -> bool {
-        self.progress.borrow().old_quorum.as_ref().is_some_and(|it| !it.is_empty())
-    }
-
     /// Says what holds the recovery up, with the next step.
     pub(crate) fn obstacle(&self) -> Option<String> {
         let id = self.order.coordinator;
-        if self.hears_old_quorum() {
-            return Some(old_quorum_is_back(id));
+        if self.progress.borrow().hears_old_quorum() {
+            return Some(old_quorum_is_back(id, true));
         }
         if self.progress.borrow().is_collected {
             return None;
@@ -173,22 +203,8 @@ impl Suspension {
 
     /// Asks the other coordinators again and again whether they run the old incarnation.
     pub(crate) async fn listen(&self) -> Infallible {
-        let origin = self.order.origin.to_string();
-        let running = [HostStatus::NotShared, HostStatus::Confirmed, HostStatus::Waiting];
         loop {
-            let client = self.client.clone().with_deadline(pace::extend(HEAR_WITHIN));
-            let mut heard = Vec::new();
-            for (id, report) in client.inspect_hosts().await {
-                if report.is_ok_and(|it| it.origin == origin && running.contains(&it.status())) {
-                    heard.push(id);
-                }
-            }
-            if heard.len() * 2 <= self.charter.coordinator.len() {
-                heard.clear();
-            }
-            if let Err(why) = suspension::note_old_quorum(&self.data_dir, !heard.is_empty()) {
-                tracing::warn!(%why, "cannot record whether the old quorum is heard");
-            }
+            let heard = running_quorum(&self.client, &self.charter, HEAR_WITHIN).await;
             self.progress.send_modify(|it| it.old_quorum = Some(heard));
             sleep(HEAR_PAUSE).await;
         }
@@ -203,7 +219,7 @@ impl Suspension {
     /// Applies a plan, with the log in the collection of coordinator `source`, or in the own for 0.
     pub(crate) async fn apply(&self, plan: Vec<u8>, source: u64) -> Result<(), String> {
         self.until(|it| it.old_quorum.is_some()).await;
-        if self.hears_old_quorum() || !self.progress.borrow().is_collected {
+        if self.progress.borrow().hears_old_quorum() || !self.progress.borrow().is_collected {
             return Err(self.obstacle().unwrap_or_else(|| "wait for the collection".to_owned()));
         }
         let mut log = None;
@@ -218,12 +234,15 @@ impl Suspension {
         }
         let [plan_path, log_path] =
             ["recovery.received-plan", "recovery.received-log"].map(|it| self.data_dir.join(it));
+        let progress = self.progress.subscribe();
         let applying = self.step(move |steps| {
             let log = fs::write(&plan_path, plan)
                 .and_then(|()| log.map(|log| fs::write(&log_path, log)).transpose())
                 .map_err(|why| format!("cannot write to the data directory: {why}"));
-            let applied =
-                log.and_then(|log| steps.apply(&plan_path, log.map(|()| log_path.as_path())));
+            let hears_old_quorum = || progress.borrow().hears_old_quorum();
+            let applied = log.and_then(|log| {
+                steps.apply(&plan_path, log.map(|()| log_path.as_path()), &hears_old_quorum)
+            });
             drop([plan_path, log_path].map(fs::remove_file));
             applied
         });

@@ -4,8 +4,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
+use quorate_coordinator::app::suspended;
 use quorate_coordinator::storage::recovered::{self, Builder};
-use quorate_coordinator::storage::suspension::hears_old_quorum;
+use quorate_coordinator::storage::suspension;
 use quorate_coordinator::tasks::suspension::old_quorum_is_back;
 use quorate_proto::shell;
 use serde::Serialize;
@@ -38,12 +39,21 @@ pub struct Applied {
 /// be repeated after a crash at any point. `log` holds the kept log if this host's collection does not.
 ///
 /// # Errors
-/// Signatures are missing, the plan does not name this host's suspension, or the disk failed.
+/// Signatures are missing, the plan does not name this host's suspension, a quorum of the old
+/// coordinators answers, or the disk failed.
 pub fn apply(plan: &Plan, log: Option<&Path>, config: &Path) -> Result<Applied, Failure> {
-    apply_to(&Host::open(config, false)?, plan, log)
+    let host = Host::open(config, false)?;
+    apply_to(&host, plan, log, &|| {
+        suspended::hears_old_quorum(&host.config, plan.previous_charter())
+    })
 }
 
-pub(super) fn apply_to(host: &Host, plan: &Plan, log: Option<&Path>) -> Result<Applied, Failure> {
+pub(super) fn apply_to(
+    host: &Host,
+    plan: &Plan,
+    log: Option<&Path>,
+    hears_old_quorum: &dyn Fn() -> bool,
+) -> Result<Applied, Failure> {
     let statement = plan.incarnation();
     let committed = recovered::incarnation(&host.config).map_err(|why| host.failed(why))?;
     let committed = committed.filter(|signed| signed.statement == *statement);
@@ -57,7 +67,7 @@ pub(super) fn apply_to(host: &Host, plan: &Plan, log: Option<&Path>) -> Result<A
     };
     if committed.is_none() {
         check(plan, host)?;
-        commit(plan, host, log.unwrap_or(&host.collection()))?;
+        commit(plan, host, log.unwrap_or(&host.collection()), hears_old_quorum)?;
     }
     install(host, committed.as_ref().unwrap_or(plan.signed().0))?;
     Ok(applied)
@@ -108,7 +118,12 @@ fn check(plan: &Plan, host: &Host) -> Result<(), Failure> {
     .help("collect and plan again; operators sign the new plan with `--abort FILE`"))
 }
 
-fn commit(plan: &Plan, host: &Host, log: &Path) -> Result<(), Failure> {
+fn commit(
+    plan: &Plan,
+    host: &Host,
+    log: &Path,
+    hears_old_quorum: &dyn Fn() -> bool,
+) -> Result<(), Failure> {
     // Holds the old store's lock. A restored host has no store.
     let _old = when_released(host)?;
     let failed = |why| {
@@ -143,8 +158,9 @@ fn commit(plan: &Plan, host: &Host, log: &Path) -> Result<(), Failure> {
         .help("use the unchanged file from `quorate recover plan`"));
     }
     // Last, because a long log takes its time.
-    if hears_old_quorum(&host.config.data_dir) {
-        return Err(refused(old_quorum_is_back(host.config.id)));
+    if hears_old_quorum() {
+        let is_ordered = suspension::order(&host.config.data_dir).is_some();
+        return Err(refused(old_quorum_is_back(host.config.id, is_ordered)));
     }
     // A new key gets this store, and no empty one later.
     quorate_proto::key_file::take_unused(&host.config.cosign_key)?;

@@ -15,6 +15,7 @@ use quorate_attest::proof::TlogProof;
 use quorate_coordinator::storage::{
     positions, readings, recovered,
     survivor::{Survey, Survivor},
+    suspension::save_charter,
 };
 use quorate_node::Config as AgentConfig;
 use quorate_node::gate::GateState;
@@ -86,7 +87,7 @@ pub fn collect(request: &Collect) -> Result<Collection, Failure> {
                     let other = source.and_then(|(_, log)| log.collection);
                     // The charter in force may put more agents on this host than the configured one.
                     from_store(&host, (&survivor, &survey), other, |charter| {
-                        suspend(&host, &charter.origin, &find_agents(request, &host, charter)?)
+                        suspend_under(&host, charter, &find_agents(request, &host, charter)?)
                     })?
                 }
             }
@@ -173,7 +174,7 @@ fn from_file(
         applied: other.map(|it| it.applied.clone()).unwrap_or_default(),
         // Only the suspension of one of the log's own coordinators keeps the old hosts waiting.
         restored: own.is_none() || !history.charter().coordinator.contains(host.signer.vkey()),
-        ..suspend(host, history.origin(), &agents)?
+        ..suspend_under(host, history.charter(), &agents)?
     };
     if collection.restored {
         collection.warnings.push(
@@ -240,6 +241,17 @@ fn suspend(host: &Host, origin: &Origin, agents: &[AgentConfig]) -> Result<Colle
         replaced_by: successor.map(|origin| origin.to_string()),
         ..identity(host, origin, suspension)
     })
+}
+
+/// Like [`suspend`], for the log's last charter. The coordinator then listens for that charter's quorum.
+fn suspend_under(
+    host: &Host,
+    charter: &Charter,
+    agents: &[AgentConfig],
+) -> Result<Collection, Failure> {
+    let collection = suspend(host, &charter.origin, agents)?;
+    save_charter(&host.config.data_dir, charter).map_err(|why| host.failed(why))?;
+    Ok(collection)
 }
 
 /// Returns a summary that only names the coordinator and its suspension.

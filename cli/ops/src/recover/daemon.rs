@@ -81,8 +81,13 @@ impl RecoverySteps for Steps {
         })
     }
 
-    fn apply(&self, plan: &Path, log: Option<&Path>) -> Result<(), String> {
-        self.on_host(|host| apply::apply_to(host, &Plan::read(plan)?, log))
+    fn apply(
+        &self,
+        plan: &Path,
+        log: Option<&Path>,
+        hears_old_quorum: &dyn Fn() -> bool,
+    ) -> Result<(), String> {
+        self.on_host(|host| apply::apply_to(host, &Plan::read(plan)?, log, hears_old_quorum))
     }
 
     fn abort(&self) -> Result<(), String> {

@@ -2,7 +2,6 @@
 
 use std::fmt::Debug;
 use std::fs;
-use std::io::Write as _;
 use std::time::Duration;
 
 use quorate_attest::host_order::{HostAction, HostOrder};
@@ -153,6 +152,13 @@ fn letters_need_no_quorum_outlast_a_restart_and_are_limited() {
             ana.run(futures::future::join_all(burst)).into_iter().filter_map(Result::err);
         errors.any(|it| it.to_string().contains("5 writes a second"))
     });
+    let hasty = agent.client.clone().with_deadline(Duration::from_millis(400));
+    site.until("a burst of fetches is limited", || {
+        let burst = (0..60).map(|_| hasty.fetch_grant(1, b"other".to_vec()));
+        let mut errors =
+            agent.run(futures::future::join_all(burst)).into_iter().filter_map(Result::err);
+        errors.any(|it| it.to_string().contains("20 requests for a grant"))
+    });
 }
 
 #[test]
@@ -201,15 +207,10 @@ fn an_order_counts_once_without_a_quorum_and_the_collection_waits_for_the_agent(
 #[ignore = "restarts real daemons several times"]
 fn a_survivor_that_hears_the_old_quorum_pages_and_refuses_the_plan() {
     let (mut site, ana) = signed_recovery();
-    let (config, pages) =
-        (site.0.root.join("coordinator-1/coordinator.toml"), site.0.root.join("events"));
-    let sink =
-        "[notify.sinks.script]\ntype = 'exec'\ncommand = ['/bin/sh', '-c', 'cat >> ../events']";
-    writeln!(fs::File::options().append(true).open(config).unwrap(), "\n{sink}").unwrap();
+    site.add_sink();
     reboot(&mut site);
     site.boot(&[2, 3]);
-    let is_paged = |words: &str| fs::read_to_string(&pages).is_ok_and(|it| it.contains(words));
-    site.until("the page", || is_paged(ABORT));
+    site.until_paged(ABORT);
     refused(ana.apply(&site, 1, 0), ABORT);
     site.fails(1, "recover apply @plan --config @coordinator-1/coordinator.toml", REFUSED, ABORT);
     site.is_blocked([2, 3], "waiting for the host of coordinator 1");
@@ -217,7 +218,7 @@ fn a_survivor_that_hears_the_old_quorum_pages_and_refuses_the_plan() {
     site.good(3, ABORT);
     site.until_open(&[1, 2, 3]);
     site.certifies(1);
-    site.until("the page ends", || is_paged("the suspension of coordinator 1 has ended"));
+    site.until_paged("the suspension of coordinator 1 has ended");
     refused(ana.apply(&site, 1, 0), "is not suspended");
 }
 

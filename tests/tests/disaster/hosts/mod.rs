@@ -6,6 +6,8 @@ mod mailbox;
 mod restarts;
 mod returning;
 
+use std::fs;
+use std::io::Write as _;
 use std::process::Output;
 use std::time::Duration;
 
@@ -61,6 +63,21 @@ impl Site {
             self.coordinator(*id).kill();
             self.agent(*id).kill();
         }
+    }
+
+    /// Gives coordinator 1 a sink from its next start on.
+    fn add_sink(&self) {
+        let config = self.0.root.join("coordinator-1/coordinator.toml");
+        let mut config = fs::File::options().append(true).open(config).expect("a configuration");
+        let command = "['/bin/sh', '-c', 'cat >> ../events']";
+        writeln!(config, "\n[notify.sinks.script]\ntype = 'exec'\ncommand = {command}")
+            .expect("a sink");
+    }
+
+    /// Waits until that sink has received these words.
+    fn until_paged(&self, words: &str) {
+        let events = self.0.root.join("events");
+        self.until(words, || fs::read_to_string(&events).is_ok_and(|it| it.contains(words)));
     }
 
     /// Runs a command as the operator `oID`. A word that begins with `@` names a file of the deployment.

@@ -4,6 +4,7 @@ use super::{REFUSED, Site, agent, gate};
 
 const SURVIVOR: &str = "--config @coordinator-1/coordinator.toml";
 const WAITING_FOR_1: &str = "waiting for the host of coordinator 1";
+const ABORT_THERE: &str = "run `quorate recover abort` on its host";
 const SIGNED: &str = "this key signed the incarnation";
 
 /// Loses two hosts, collects the third, and has the operators `o1` and `o2` sign the plan.
@@ -64,15 +65,22 @@ fn the_old_hosts_stay_blocked_without_a_route_and_retire_with_one() {
 
 #[test]
 #[ignore = "restarts real daemons several times"]
-fn a_suspended_host_confirms_nothing_until_it_aborts() {
+fn a_suspended_host_pages_refuses_the_plan_and_confirms_nothing_until_it_aborts() {
     let mut site = signed_recovery();
+    site.coordinator(1).kill();
     site.boot(&[2, 3]);
     site.until_coordinators(&[2, 3], "WAITING", &["2", "3"]);
+    // The command asks the old quorum itself, so it needs no running coordinator.
+    site.fails(1, &format!("recover apply @plan {SURVIVOR}"), REFUSED, ABORT_THERE);
+    site.add_sink();
+    site.coordinator(1).start();
+    site.until_paged(ABORT_THERE);
     assert_eq!(site.agent_report(1)["status"], "HOST_STATUS_SUSPENDED");
     site.is_blocked([2, 3], WAITING_FOR_1);
     site.good(1, &format!("recover abort {SURVIVOR} --out @abort"));
     site.until_open(&[1, 2, 3]);
     site.certifies(2);
+    site.until_paged("the suspension of coordinator 1 has ended");
     site.fails(1, &format!("recover apply @plan {SURVIVOR}"), REFUSED, "");
 
     // Later, host 1 does not return from a power loss. The signers' guards need its abort.
