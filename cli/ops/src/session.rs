@@ -156,7 +156,7 @@ impl Context {
     }
 
     /// Loads the caller's TLS identity, if there is one.
-    fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
+    pub(crate) fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
         let Some(folder) = &self.identity else { return Ok(None) };
         let name = |file: &str| folder.join(file);
         check_expiry(folder)?;

@@ -130,8 +130,11 @@ pub(crate) struct Args {
     into: Option<PathBuf>,
     /// Fetch the grant from this coordinator instead of a file, then install and start the daemons
     #[arg(long, value_name = "ID=HOST:PORT", value_parser = parse_endpoint,
-        requires_all = ["join", "pin"], help_heading = "New host")]
+        requires_all = ["join", "server_key", "pin"], help_heading = "New host")]
     from: Vec<Endpoint>,
+    /// Trust only a coordinator whose TLS key has this digest, which the operator's run prints
+    #[arg(long, value_name = "DIGEST", requires = "from", help_heading = "New host")]
+    server_key: Vec<Digest>,
     /// Accept only a grant from the deployment with this digest, which the operator's run prints
     #[arg(long, value_name = "DIGEST", requires = "from", help_heading = "New host")]
     pin: Option<Digest>,
@@ -175,6 +178,7 @@ pub(crate) async fn run(args: &Args, env: &Env) -> CommandResult {
         growth: GrowthOptions {
             approve: args.approve.clone(),
             from: args.from.clone(),
+            server_keys: args.server_key.clone(),
             pin: args.pin,
             no_install: args.no_install,
             is_scripted: env.printer.format() != Format::Table,

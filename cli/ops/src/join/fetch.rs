@@ -1,7 +1,10 @@
 //! The connection of a new host that has neither a certificate nor the deployment's authority.
 //!
-//! Anybody could answer on it. It therefore carries only the grant, which is signed and no secret.
+//! Its command pins the coordinator's TLS key, so that nobody else learns its ticket or its grant. The
+//! coordinator vouches for nothing: the host verifies the operators' signatures on the grant.
 
+use std::io;
+use std::net::{TcpStream, ToSocketAddrs as _};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,15 +12,18 @@ use std::time::Duration;
 use quorate_attest::id::{Digest, NetworkName};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::identity::Role;
-use quorate_proto::key_file;
+use quorate_proto::tls::coordinator_server_name;
+use quorate_proto::{blocking, key_file, pace};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
+use rustls::server::ParsedCertificate;
+use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, Error, SignatureScheme};
 use zeroize::Zeroizing;
 
 use super::keys::key_name;
 use crate::failure::{Failure, chain};
+use crate::session::Session;
 
 const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 
@@ -28,10 +34,53 @@ pub(crate) fn ticket(directory: &Path) -> Result<Vec<u8>, Failure> {
     Ok(Digest::of(text.as_bytes()).as_bytes().to_vec())
 }
 
-/// Returns a client of `endpoints` that shows no certificate and knows no authority.
-pub(crate) fn anonymous(endpoints: &[Endpoint], network: &NetworkName) -> Result<Client, Failure> {
+/// Returns the digest of the public key in a certificate. A renewal keeps it.
+fn key_of(certificate: &CertificateDer<'_>) -> Result<Digest, Error> {
+    Ok(Digest::of(ParsedCertificate::try_from(certificate)?.subject_public_key_info().as_ref()))
+}
+
+/// Returns the digest of a coordinator's TLS key, which the operator's authorities have certified.
+pub(crate) async fn server_key(session: &Session, endpoint: &Endpoint) -> Result<Digest, Failure> {
+    let failed = |why: String| {
+        Failure::unverified(format!(
+            "cannot read the TLS key of coordinator {}: {why}",
+            endpoint.id
+        ))
+    };
+    let material = session.context.material()?.ok_or_else(|| failed("it has none".to_owned()))?;
+    let config = material.client_config().map_err(|why| failed(chain(&why)))?;
+    let endpoint = endpoint.clone();
+    let read = blocking::run(move || handshake(config, &endpoint)).await;
+    read.unwrap_or_else(|why| Err(why.into())).map_err(|why| failed(chain(&why)))
+}
+
+/// Connects to `endpoint`, and returns the key of the certificate that `config` has accepted.
+fn handshake(config: Arc<ClientConfig>, endpoint: &Endpoint) -> io::Result<Digest> {
+    let limit = pace::extend(ANSWER_WITHIN);
+    let mut connected = Err(io::Error::other("its name has no address"));
+    for address in endpoint.address.to_socket_addrs()? {
+        connected = connected.or_else(|_| TcpStream::connect_timeout(&address, limit));
+    }
+    let mut stream = connected?;
+    stream.set_read_timeout(Some(limit))?;
+    let name = coordinator_server_name(endpoint.id);
+    let mut connection = ClientConnection::new(config, name).map_err(io::Error::other)?;
+    while connection.is_handshaking() {
+        connection.complete_io(&mut stream)?;
+    }
+    let certificate = connection.peer_certificates().and_then(<[_]>::first);
+    certificate.map_or(Err(Error::NoCertificatesPresented), key_of).map_err(io::Error::other)
+}
+
+/// Returns a client of `endpoints` that shows no certificate, and trusts only the TLS keys `keys`.
+pub(crate) fn anonymous(
+    endpoints: &[Endpoint],
+    keys: &[Digest],
+    network: &NetworkName,
+) -> Result<Client, Failure> {
     let provider = Arc::new(ring::default_provider());
-    let verifier = AnyAuthority(provider.signature_verification_algorithms);
+    let algorithms = provider.signature_verification_algorithms;
+    let verifier = PinnedKeys { keys: keys.to_vec(), algorithms };
     let mut config = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .map_err(|error| Failure::usage(chain(&error)))?
@@ -50,17 +99,23 @@ pub(super) fn client(endpoints: &[Endpoint], transport: &Transport) -> Result<Cl
 }
 
 #[derive(Debug)]
-struct AnyAuthority(WebPkiSupportedAlgorithms);
+struct PinnedKeys {
+    keys: Vec<Digest>,
+    algorithms: WebPkiSupportedAlgorithms,
+}
 
-impl ServerCertVerifier for AnyAuthority {
+impl ServerCertVerifier for PinnedKeys {
     fn verify_server_cert(
         &self,
-        _: &CertificateDer<'_>,
+        certificate: &CertificateDer<'_>,
         _: &[CertificateDer<'_>],
         _: &ServerName<'_>,
         _: &[u8],
         _: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if !self.keys.contains(&key_of(certificate)?) {
+            return Err(Error::General("its TLS key is not that of --server-key".to_owned()));
+        }
         Ok(ServerCertVerified::assertion())
     }
 
@@ -79,10 +134,10 @@ impl ServerCertVerifier for AnyAuthority {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.0)
+        verify_tls13_signature(message, certificate, signature, &self.algorithms)
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.0.supported_schemes()
+        self.algorithms.supported_schemes()
     }
 }

@@ -92,6 +92,23 @@ fn mailboxes_pass_on_an_amendment_and_a_plan_for_two_survivors() {
     on_own_machines("two_survivors");
 }
 
+#[test]
+#[ignore = "a minute; needs curl"]
+fn each_party_suspends_only_its_own_host_and_keeps_its_sinks() {
+    on_own_machines("parties");
+}
+
+/// Like [`on_own_machines`], for a script that grows back.
+fn with_new_hosts(script: &str) {
+    let [machines, new_hosts, script] =
+        ["machines", "new_hosts", script].map(|name| format!("disaster/declare_dead/{name}"));
+    manual::run_script(
+        &["disaster/recover/shared/hosts", &machines, &new_hosts, &script],
+        "",
+        "15m",
+    );
+}
+
 /// Runs a script on etcd with a FAKE fence device.
 fn with_device(script: &str) {
     let script = format!("disaster/declare_dead/{script}");
@@ -150,7 +167,13 @@ fn shared_hosts_grow_back_to_three_members_in_twelve_printed_commands() {
 #[test]
 #[ignore = "three minutes; needs etcd, etcdctl and jq"]
 fn new_hosts_join_with_one_command_each_and_page_like_the_old_ones() {
-    on_own_machines("regrow");
+    with_new_hosts("regrow");
+}
+
+#[test]
+#[ignore = "three minutes; needs etcd, etcdctl and jq"]
+fn new_hosts_join_although_the_tls_authority_is_kept_elsewhere() {
+    with_new_hosts("own_ca");
 }
 
 #[test]

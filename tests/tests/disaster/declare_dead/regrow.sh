@@ -2,12 +2,6 @@
 # Two of three shared hosts are lost, and the deployment grows back without a copied file. Each machine
 # is a directory with only its own keys. Only ben has the TLS authority's key, and chen is away.
 
-end_new_hosts() {
-    local file
-    for file in new?/quorate-n?/{*.pid,agent/data/member.pid}; do end_process "$file" KILL || true; done
-}
-trap 'stop_all; end_new_hosts' EXIT
-
 # shellcheck disable=SC2119 # It takes the charter of `init` as it is.
 install_hosts
 (umask 077 && echo "http://$(at 39)/secret" > chat.url)
@@ -33,23 +27,9 @@ holds 'any(.notes[]; test("regrowth.*operator needs ca.key"))' doctor
 holds 'any(.notes[]; test("regrowth.*this machine can issue"))' doctor --client-config ben/config.toml
 sleep 5
 
-power_off host2 host3
-rm -r host2 host3
-eventually exits 4 quorate status
-RECOVER=(quorate declare-dead kv --suspend --stays-off 'n2,n3' --confirm=kv --wait=3m)
-begin ana "${RECOVER[@]}"
-eventually grep -q "On ben's machine" ana.log
-begin ben "${RECOVER[@]}"
-finish ana ben
-write 1 after
-cp ana.log printed
+lose_and_recover
 eventually says 'To grow back, run .quorate declare-dead kv' quorate status
 
-# Prints the command for the new host of member number $1, at a new address.
-host_command() {
-    grep -E "^ +quorate declare-dead kv --join n$1=" printed |
-        sed "s/HOST:PORT/$(address $(($1 + 2)))/; s/HOST/$(at $((26 + 2 * $1)))/; s/\$/ --no-install --wait=3m/"
-}
 read -ra JOIN2 < <(host_command 2)
 read -ra JOIN3 < <(host_command 3)
 mkdir new2 new3
@@ -78,6 +58,9 @@ begin ben "${GROW[@]}" --approve "$FINGERPRINTS"
 
 read -ra OTHER < <(host_command 3 | sed -E "s/--pin \S+/--pin ${FINGERPRINTS%,*}/")
 refused 'not those of --pin' on_machine new3 "${OTHER[@]}" --confirm
+# A server with another TLS key gets no ticket, so the grant that awaits this host is not fetched.
+read -ra OTHER < <(host_command 3 | sed -E "s/--server-key \S+/--server-key ${FINGERPRINTS%,*}/")
+says 'not that of --server-key.*This host asks for' on_machine new3 "${OTHER[@]}" --confirm --no-wait
 exits 6 on_machine new3 "${JOIN3[@]}"
 has 'command = .*"etcd".*ben has signed its configuration'
 test ! -e new3/quorate-n3/agent/agent.toml

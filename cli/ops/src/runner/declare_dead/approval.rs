@@ -19,7 +19,7 @@ use super::{Guide, names};
 use crate::clock;
 use crate::declare_dead::changes_only_hosts;
 use crate::failure::Failure;
-use crate::join::{self, Request, RequestLine, Standing, materials, signed_grant};
+use crate::join::{self, Request, RequestLine, Standing, fetch, materials, signed_grant};
 use crate::names::last;
 use crate::runner::exit::Exit;
 use crate::runner::report::{Next, Place};
@@ -55,11 +55,26 @@ impl Guide<'_> {
         format!("join/{}/requests", self.cluster)
     }
 
-    /// Returns the values of `--from` and `--pin` for a new host, if there is a mailbox.
-    pub(super) fn source(&self, charter: &Charter) -> Option<(String, Digest)> {
-        let id = self.memory.growth.mailbox?;
-        let endpoint = self.session.client.endpoints().find(|it| it.id == id)?;
-        Some((format!("{id}={}", endpoint.address), signed_grant::pin(charter)))
+    /// Returns the options with which a new host finds and verifies its grant, if there is a mailbox.
+    pub(super) async fn source(
+        &mut self,
+        charter: &Charter,
+    ) -> Option<[(&'static str, String); 3]> {
+        let (id, session) = (self.find_mailbox(charter).await?, self.session);
+        let endpoint = session.client.endpoints().find(|it| it.id == id)?;
+        let key = match self.memory.growth.server_key.filter(|(of, _)| *of == id) {
+            Some((_, key)) => key,
+            None => {
+                let read = fetch::server_key(session, endpoint).await;
+                read.map_err(|why| self.reporter.note(format!("warning: {}", why.message))).ok()?
+            }
+        };
+        self.memory.growth.server_key = Some((id, key));
+        Some([
+            ("--from", format!("{id}={}", endpoint.address)),
+            ("--server-key", key.to_string()),
+            ("--pin", signed_grant::pin(charter).to_string()),
+        ])
     }
 
     /// Takes the next step for the hosts of `--approve`. They come before any rejoin, because they may
@@ -344,10 +359,10 @@ impl Guide<'_> {
                 return self.await_issuer("start-hosts").await;
             }
         }
-        let (from, pin) =
-            self.source(charter).map(|(from, pin)| (from, pin.to_string())).unwrap_or_default();
+        let source = self.source(charter).await.into_iter().flatten();
+        let source = Vec::from_iter(source.map(|(flag, it)| format!("{flag} {it}"))).join(" ");
         let summary = format!(
-            "The new hosts of {} are approved. Their commands (--from {from} --pin {pin}) now fetch the \
+            "The new hosts of {} are approved. Their commands ({source}) now fetch the \
              grants and ask before they start; repeat any that has stopped. If a new host keeps \
              waiting, or you replace it, give its line to --approve again.",
             Vec::from_iter(lines.iter().map(RequestLine::member)).join(", ")

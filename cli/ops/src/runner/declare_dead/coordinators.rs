@@ -11,7 +11,7 @@ use quorate_proto::planner::Agenda;
 use super::attested::Attested;
 use super::reporter::{Turn, more};
 use super::survivor::{START_THEM, follows};
-use super::{Guide, here, remote};
+use super::{Guide, here, remote, unsigned};
 use crate::clock::now_ms;
 use crate::declare_dead::Quorum;
 use crate::failure::{Failure, LocalReason};
@@ -30,13 +30,6 @@ use crate::runner::report::{Next, Place};
 fn is_overtaken(plan: &Plan, charter: &Charter) -> bool {
     let planned = &plan.charter().origin;
     planned.network == charter.origin.network && planned.incarnation <= charter.origin.incarnation
-}
-
-/// Returns the operators who have not signed `plan`.
-fn unsigned(plan: &Plan) -> Vec<&str> {
-    let signers = plan.signers();
-    let operators = plan.charter().operator.iter().map(|line| line.key.name());
-    operators.filter(|it| !signers.contains(*it)).map(|it| it.as_str()).collect()
 }
 
 /// Words the way past a key's earlier signature for an operator who has no files.
@@ -324,7 +317,8 @@ impl Guide<'_> {
         let (missing, hosts) = (plan.missing_signatures() as usize, Attested::by_signing(plan));
         let answers = hosts.answers(Some(self.name_for(plan).as_str()));
         let why = hosts.introduce("This shows it, and signs:".to_owned());
-        let steps = self.by_each(&unsigned(plan), missing, &why).into_iter();
+        let names = unsigned(plan.charter(), |name| plan.signers().contains(name));
+        let steps = self.by_each(&names, missing, &why).into_iter();
         let steps = steps.map(|it| it.with_files(files.to_vec()).answered(answers.clone()));
         let needed = more(missing, "signature");
         let summary = match files.first() {

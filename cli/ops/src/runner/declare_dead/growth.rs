@@ -19,7 +19,7 @@ use super::attested::Attested;
 use super::decisions::one_vote;
 use super::new_host::{grant_file, request_file};
 use super::reporter::Turn;
-use super::{Guide, Outlook, here, names};
+use super::{Guide, Outlook, here, names, unsigned};
 use crate::declare_dead::{Quorum, changes_only_hosts};
 use crate::failure::{Failure, chain};
 use crate::files::{self, AGENT_CONFIG};
@@ -43,6 +43,7 @@ const AMENDMENT: &str = "join.charter";
 pub struct GrowthOptions {
     pub approve: Vec<NamedHost>,
     pub from: Vec<Endpoint>,
+    pub server_keys: Vec<Digest>,
     pub pin: Option<Digest>,
     pub no_install: bool,
     /// Whether a script reads the reports. It may know only the steps with files.
@@ -54,6 +55,8 @@ pub struct GrowthOptions {
 pub(super) struct Progress {
     /// The coordinator that passes the letters.
     pub(super) mailbox: Option<u64>,
+    /// That coordinator's id, with the digest of its TLS key.
+    pub(super) server_key: Option<(u64, Digest)>,
     pub(super) has_posted: bool,
     /// Whether another operator wrote the recovery plan, and gets the same steps for new hosts.
     pub(super) follows_author: bool,
@@ -264,8 +267,7 @@ impl Guide<'_> {
         old: &Charter,
     ) -> Vec<Next> {
         let signers = signers(signed, old);
-        let names = old.operator.iter().map(|line| line.key.name().as_str());
-        let names = Vec::from_iter(names.filter(|name| signers.iter().all(|it| it != name)));
+        let names = unsigned(old, |name| signers.iter().any(|it| it == name.as_str()));
         let why = "This shows it and signs, and then votes on the rejoins:";
         self.memory.has_second = true;
         self.by_each(&names, 1, why)
@@ -508,7 +510,7 @@ impl Guide<'_> {
         Outlook { agenda, renderer, .. }: &Outlook,
         budget: &str,
     ) -> Result<Turn, Failure> {
-        self.find_mailbox(charter).await;
+        let source = self.source(charter).await;
         let (mut next, mut online) = (Vec::new(), Vec::new());
         for member in &agenda.lost {
             let agent = charter.agents(&self.cluster).find(|line| line.member == *member);
@@ -528,9 +530,10 @@ impl Guide<'_> {
                     .with_placeholders(&["HOST", "PORT"])
             };
             next.push(step("This makes its keys and a request:", &line));
-            if let Some((from, pin)) = self.source(charter) {
+            if let Some(source) = &source {
                 let what = "As root, this prints a request, and installs and starts the host once that is approved:";
-                online.push(step(what, &line.option("--from", from).option("--pin", pin)));
+                let line = source.iter().fold(line, |line, (flag, it)| line.option(flag, it));
+                online.push(step(what, &line));
             }
         }
         let uses_files = online.is_empty() || self.args.growth.is_scripted;

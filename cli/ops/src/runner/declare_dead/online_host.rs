@@ -11,7 +11,7 @@ use quorate_proto::identity::Role;
 
 use super::attested::Attested;
 use super::reporter::{Reporter, Turn};
-use super::{Options, new_host};
+use super::{GrowthOptions, Options, new_host};
 use crate::deployment::HostPort;
 use crate::failure::Failure;
 use crate::files;
@@ -134,8 +134,8 @@ impl NewHost<'_> {
         if agreed.exists() {
             return Ok(Some(verify(&files::read_bytes(&agreed)?)?.grant));
         }
-        let endpoints = &self.args.growth.from;
-        let client = fetch::anonymous(endpoints, line.request.network())?;
+        let GrowthOptions { from: endpoints, server_keys, .. } = &self.args.growth;
+        let client = fetch::anonymous(endpoints, server_keys, line.request.network())?;
         loop {
             let mut causes = Vec::new();
             for endpoint in endpoints {
@@ -152,8 +152,10 @@ impl NewHost<'_> {
                 }
             }
             if causes.len() == endpoints.len() {
-                reporter
-                    .note(format!("warning: check --from and --network: {}", causes.join("; ")));
+                reporter.note(format!(
+                    "warning: check --from, --server-key and --network: {}",
+                    causes.join("; ")
+                ));
             }
             let summary = format!(
                 "This host asks for: {}. Its fingerprint is {}.\nSend this line to the operators. It \
