@@ -5,14 +5,14 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_proto::client::Client;
+use quorate_proto::client::{CallError, Client};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{InspectRecoveryResponse, Letter};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock::timestamp_ms;
-use crate::failure::Failure;
+use crate::failure::{Failure, FailureKind, LocalReason};
 use crate::session::Session;
 
 /// The time for the first answer.
@@ -20,29 +20,47 @@ const ANSWER_WITHIN: Duration = Duration::from_secs(5);
 /// The further time that the others get at least. A host without power never answers.
 const STRAGGLERS: Duration = Duration::from_millis(500);
 
+/// The outcome of one question to several coordinators.
+pub(crate) struct Gathered<T> {
+    pub(crate) answers: BTreeMap<u64, T>,
+    pub(crate) refusals: BTreeMap<u64, Failure>,
+    /// The coordinators that have not answered in time, or have no mailbox.
+    pub(crate) silent: Vec<u64>,
+}
+
 /// Asks the coordinators `ids` at once, and returns the answers that arrive soon after the first.
-pub(crate) async fn gather<T, E, F>(
+pub(crate) async fn gather<T, F>(
     ids: impl IntoIterator<Item = u64>,
     ask: impl Fn(u64) -> F,
-) -> BTreeMap<u64, T>
+) -> Gathered<T>
 where
     T: Send + 'static,
-    F: Future<Output = Result<T, E>> + Send + 'static,
+    F: Future<Output = Result<T, CallError>> + Send + 'static,
 {
-    let mut calls = JoinSet::new();
-    for id in ids {
+    let (mut calls, mut silent) = (JoinSet::new(), Vec::from_iter(ids));
+    for id in silent.iter().copied() {
         let call = ask(id);
-        calls.spawn(async move { (id, call.await.ok()) });
+        calls.spawn(async move { (id, call.await) });
     }
-    let (began, mut answers) = (Instant::now(), BTreeMap::new());
+    let (began, mut answers, mut refusals) = (Instant::now(), BTreeMap::new(), BTreeMap::new());
     let mut end = began + ANSWER_WITHIN;
     while let Ok(Some(call)) = timeout_at(end, calls.join_next()).await {
-        if let Ok((id, Some(answer))) = call {
-            answers.insert(id, answer);
-            end = Instant::now() + STRAGGLERS.max(began.elapsed());
+        match call {
+            Ok((id, Ok(answer))) => {
+                answers.insert(id, answer);
+                end = Instant::now() + STRAGGLERS.max(began.elapsed());
+            }
+            Ok((id, Err(error))) => {
+                let failure = Failure::from(error);
+                let is_silent = failure.kind == FailureKind::NoQuorum
+                    || failure.reason == LocalReason::NotServed.word();
+                refusals.extend((!is_silent).then_some((id, failure)));
+            }
+            Err(_) => {}
         }
     }
-    answers
+    silent.retain(|id| !answers.contains_key(id) && !refusals.contains_key(id));
+    Gathered { answers, refusals, silent }
 }
 
 /// The mailboxes that have answered.
@@ -50,6 +68,8 @@ pub struct Mailboxes {
     client: Client,
     /// The state of each one's host, by the coordinator's id.
     pub hosts: BTreeMap<u64, InspectRecoveryResponse>,
+    /// The reason why the first of the others has refused.
+    refusal: Option<Failure>,
 }
 
 impl Mailboxes {
@@ -64,15 +84,25 @@ impl Mailboxes {
             let client = session.client.clone();
             async move { client.inspect_recovery(id).await }
         };
-        Self { client: session.client.clone(), hosts: gather(ids, inspect).await }
+        let Gathered { answers, refusals, .. } = gather(ids, inspect).await;
+        let refusal = refusals.into_values().next();
+        Self { client: session.client.clone(), hosts: answers, refusal }
+    }
+
+    /// Fails unless a mailbox has answered.
+    pub fn check_any(&self) -> Result<(), Failure> {
+        if !self.hosts.is_empty() {
+            return Ok(());
+        }
+        Err(self.refusal.clone().unwrap_or_else(|| {
+            Failure::known(ErrorCode::NoQuorum, "no coordinator's mailbox answers")
+                .help("start or upgrade a coordinator, or pass the signatures on in files")
+        }))
     }
 
     /// Replaces the caller's letter on `topic` in each mailbox.
     pub async fn post(&self, topic: &str, body: &[u8]) -> Result<(), Failure> {
-        if self.hosts.is_empty() {
-            return Err(Failure::known(ErrorCode::NoQuorum, "no coordinator's mailbox answers")
-                .help("start or upgrade a coordinator, or pass the signatures on in files"));
-        }
+        self.check_any()?;
         for id in self.hosts.keys() {
             self.client.post_letter(*id, topic, body.to_vec()).await?;
         }

@@ -1,4 +1,4 @@
-//! Emergency permits: two operators let one member start without a fresh head. Works offline.
+//! Emergency permits: operators let one member start without a fresh head. Works offline.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -15,10 +15,11 @@ use quorate_node::config::Config;
 use quorate_node::gate::GateState;
 use quorate_node::log::trust::Anchor;
 use quorate_node::offline::PermitFiles;
+use quorate_proto::error_code::ErrorCode;
 
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files;
-use crate::mailbox::gather;
+use crate::mailbox::{Gathered, gather};
 use crate::session::{Options, Session};
 
 /// The time a waiting gate has to take a permit: two rounds with peers that do not answer.
@@ -74,8 +75,8 @@ pub async fn apply_shared(
         let (client, topic) = (client.clone(), topic(&config.cluster, &config.member));
         async move { client.read_letters(id, &topic).await }
     };
-    let mut letters =
-        Vec::from_iter(gather(endpoints.into_keys(), read).await.into_values().flatten());
+    let gathered = gather(endpoints.into_keys(), read).await;
+    let mut letters = Vec::from_iter(gathered.answers.values().flatten());
     letters.sort_by_key(|letter| crate::clock::timestamp_ms(letter.post_time.as_ref()));
     let notes = letters.iter().rev().filter_map(|it| Signed::<Override>::parse(&it.body).ok());
     let notes = Vec::from_iter(notes.filter(|note| {
@@ -84,13 +85,8 @@ pub async fn apply_shared(
                 .verify_strict(Signatures::Verify, |it| charter.full_operator_of_line(it))
                 .is_ok()
     }));
-    let newest = notes.first().map(|note| note.statement.clone()).ok_or_else(|| {
-        Failure::usage(format!("no coordinator that answers holds a permit for {}", config.member))
-            .help(format!(
-                "{} run `quorate permit sign` with --share; or name their notes' files",
-                signers_needed(&charter)
-            ))
-    })?;
+    let newest = notes.first().map(|note| note.statement.clone());
+    let newest = newest.ok_or_else(|| not_found(&config.member, &charter, &gathered))?;
     let lines = notes.into_iter().filter(|note| note.statement == newest).flat_map(|it| it.lines);
     let lines = BTreeMap::from_iter(lines.map(|line| (line.name.clone(), line)));
     offer(config, Signed::new(newest, lines.into_values().collect()))
@@ -103,6 +99,29 @@ fn signers_needed(charter: &Charter) -> String {
     } else {
         "two operators".to_owned()
     }
+}
+
+/// Explains why the mailboxes have given no permit for `member`.
+fn not_found<T>(member: &MemberId, charter: &Charter, gathered: &Gathered<T>) -> Failure {
+    let Gathered { answers, refusals, silent } = gathered;
+    let empty = answers.keys().map(|id| format!("coordinator {id} holds none"));
+    let refused =
+        refusals.iter().map(|(id, it)| format!("coordinator {id} refuses: {}", it.message));
+    let silent = silent.iter().map(|id| format!("the mailbox of coordinator {id} does not answer"));
+    let causes = Vec::from_iter(empty.chain(refused).chain(silent)).join("; ");
+    let message = format!("no permit for {member} was found: {causes}");
+    let signers = signers_needed(charter);
+    if !answers.is_empty() {
+        return Failure::usage(message).help(format!(
+            "{signers} run `quorate permit sign` with --share; or name their notes' files"
+        ));
+    }
+    let refusal = refusals.values().next().cloned();
+    let mut failure = refusal.unwrap_or_else(|| Failure::known(ErrorCode::NoQuorum, ""));
+    failure.message = message;
+    failure.help(format!(
+        "{signers} save the output of `quorate permit sign`; copy those files here, and name them"
+    ))
 }
 
 /// Returns the log that this host's agent has verified.

@@ -91,7 +91,9 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
         env.printer.say("This amendment is in force already.");
         return Ok(Exit::Ok);
     }
-    let letters = Mailboxes::find(&session).await.read(&topic(args.id)).await?;
+    let mailboxes = Mailboxes::find(&session).await;
+    mailboxes.check_any()?;
+    let letters = mailboxes.read(&topic(args.id)).await?;
     let notes = letters.iter().filter_map(|letter| Signed::<Charter>::parse(&letter.body).ok());
     let notes = Vec::from_iter(notes.filter(|note| {
         (note.statement.id(), note.statement.previous) == (args.id, Some(old.id()))
