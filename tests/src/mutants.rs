@@ -446,6 +446,8 @@ pub const ALL: &[Mutant] = &[
         "the abort of an earlier suspension resumes a survivor's agent"),
     mutant("order-replaces-suspension", "sign-once", "old-majority",
         "a suspended agent takes an earlier order, whose abort then resumes it"),
+    mutant("order-from-any-party", "consent", "foreign-orders",
+        "another party's operator suspends a host"),
     mutant("one-operator-ends-host-wait", "sign-once", "old-majority",
         "one operator's permit replaces a missing host"),
     mutant("host-permit-unguarded", "sign-once", "old-majority",

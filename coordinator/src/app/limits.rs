@@ -406,6 +406,11 @@ fn mailbox() -> Section {
             mailbox::WRITES_PER_SECOND,
             "`CALLER_LIMITED`; the client waits",
         ),
+        row(
+            "calls of `FetchGrant` from one address in a second",
+            mailbox::FETCHES_PER_SECOND,
+            "`CALLER_LIMITED`; the client waits",
+        ),
         row("a request of `Mailbox`", bytes(grpc::ANSWER_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("a request of `Grants`", bytes(mailbox::GRANTS_BYTES_MAX), "`OUT_OF_RANGE`"),
         row("aborts that are served", suspension::ABORTS_MAX, "older ones stay on the host"),

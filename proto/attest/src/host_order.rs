@@ -1,7 +1,8 @@
 //! An operator's order that suspends a coordinator's host for a recovery, or aborts that suspension.
 
 use crate::charter::Charter;
-use crate::id::{Nonce, Origin};
+use crate::id::{KeyName, Nonce, Origin};
+use crate::mutant;
 use crate::signed::{LinesRefused, Signatures, Signed};
 use crate::text::{Statement, TextError, TextReader, TextWriter};
 use crate::word::words;
@@ -52,12 +53,51 @@ impl Statement for HostOrder {
     }
 }
 
+/// The reason why a host takes no order from a key.
+#[derive(Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum OrderRefused {
+    /// A signature is invalid, or not an operator's.
+    #[error(transparent)]
+    Signature(#[from] LinesRefused),
+    /// The key is limited to votes.
+    #[error("{0} may only vote, and gives no orders; ask an operator")]
+    OnlyVotes(KeyName),
+    /// The key belongs to another party than the host.
+    #[error("coordinator {0} takes orders only from an operator of its own party; ask one of them")]
+    OtherParty(u64),
+}
+
+impl HostOrder {
+    /// Checks that `operator` may give orders to the host of `coordinator`.
+    ///
+    /// # Errors
+    /// Its key may only vote, or belongs to another party.
+    pub fn check_right(
+        charter: &Charter,
+        operator: &KeyName,
+        coordinator: u64,
+    ) -> Result<(), OrderRefused> {
+        if charter.only_votes(operator) {
+            return Err(OrderRefused::OnlyVotes(operator.clone()));
+        }
+        if charter.party_of(operator) != charter.party_of_coordinator(coordinator)
+            && !mutant::is("order-from-any-party")
+        {
+            return Err(OrderRefused::OtherParty(coordinator));
+        }
+        Ok(())
+    }
+}
+
 impl Signed<HostOrder> {
     /// Checks that the signer may give orders to this host.
     ///
     /// # Errors
-    /// A signature is invalid, or not that of an operator of `charter`.
-    pub fn check_signer(&self, charter: &Charter) -> Result<(), LinesRefused> {
-        self.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line)).map(drop)
+    /// A signature is invalid, or not that of an operator with that right.
+    pub fn check_signer(&self, charter: &Charter) -> Result<(), OrderRefused> {
+        let keys = self.verify_strict(Signatures::Verify, |line| charter.operator_of_line(line))?;
+        let coordinator = self.statement.coordinator;
+        keys.iter().try_for_each(|key| HostOrder::check_right(charter, key.name(), coordinator))
     }
 }

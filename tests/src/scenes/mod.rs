@@ -37,6 +37,7 @@ mod false_exemptions;
 mod fast_clocks;
 mod fence;
 mod flood;
+mod foreign_orders;
 mod forgery;
 mod former_host;
 mod gates;
@@ -206,6 +207,7 @@ pub const ALL: &[Scene] = &[
         "a declaration fails before or after its survivor's permission is used", whole_cluster::failed_declarations),
     scene("interrupted", "the coordinators are recovered while a declaration waits", interrupted::play),
     scene("wrong-data-advice", "operators ask about members with emptied or foreign data", wrong_data_advice::play),
+    scene("foreign-orders", "each party's operator orders one party's host to suspend", foreign_orders::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("vote-reversal", "a validator changes its mind after a restart", vote_reversal::play),
 ];

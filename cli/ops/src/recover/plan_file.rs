@@ -277,6 +277,10 @@ impl Plan {
 
     /// Checks that `signer` is an operator of the charter.
     pub fn check_signer(&self, signer: &Signer) -> Result<(), Failure> {
+        if self.previous.only_votes(signer.name()) {
+            let message = format!("{} may only vote, and signs no recovery", signer.name());
+            return Err(Failure::usage(message).help("sign with an operator's key: --key FILE"));
+        }
         let mut operators = self.previous.operator.iter().chain(&self.charter().operator);
         if operators.any(|line| line.key == *signer.inner().vkey()) {
             return Ok(());

@@ -213,6 +213,8 @@ impl Caller {
             (_, CharterStatus::Removed) if method.ends_with("/ReissueAction") => {
                 Some("ROLE_NOT_ALLOWED")
             }
+            // An agent whose key is revoked needs a permit for every start.
+            _ if method.ends_with("/ReadLetters") && self.role == Role::Agent => None,
             (_, CharterStatus::Removed) => Some("UNKNOWN_VALIDATOR"),
             // These name no cluster.
             (Listed(_), _) => None,

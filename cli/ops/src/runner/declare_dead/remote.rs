@@ -5,6 +5,7 @@
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
+use quorate_attest::host_order::HostOrder;
 use quorate_attest::incarnation::{Abort, Suspension};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
@@ -17,10 +18,12 @@ use super::survivor::START_THEM;
 use crate::clock::now_ms;
 use crate::failure::{Failure, FailureKind, LocalReason};
 use crate::mailbox::Mailboxes;
+use crate::names::last;
 use crate::recover::{Exchange, Fetched, Log, Plan, collection_name, remote};
 use crate::runner::console::Aside;
 use crate::runner::exit::Exit;
 use crate::runner::recovery_plan;
+use crate::runner::report::{Next, Place};
 use crate::session::Session;
 use crate::signing::Signer;
 
@@ -185,6 +188,14 @@ impl Guide<'_> {
         if 2 * survivors.len() > charter.coordinator.len() {
             return Err(have_returned(&running, mailboxes));
         }
+        // A caller without a key still learns the next steps.
+        let name = self.keys().ok().map(|mut keys| keys.swap_remove(0).1);
+        let (running, others): (Vec<u64>, Vec<u64>) = running.iter().partition(|id| {
+            name.as_ref().is_none_or(|name| HostOrder::check_right(&charter, name, **id).is_ok())
+        });
+        if running.is_empty() {
+            return self.await_owners(&charter, &others).await;
+        }
         let lost = host_names(&charter, charter.node_ids().filter(|id| !survivors.contains(id)));
         let kept = host_names(&charter, survivors.iter().copied());
         let clusters = Vec::from_iter(charter.cluster.iter().map(|line| &line.name));
@@ -217,6 +228,23 @@ impl Guide<'_> {
         Ok(Turn::Again)
     }
 
+    /// Hands over to the operators who may suspend the coordinators `ids`, which the caller may not.
+    async fn await_owners(&mut self, charter: &Charter, ids: &[u64]) -> Result<Turn, Failure> {
+        let step = |id: &u64| {
+            let mut names = charter.operator.iter().map(|line| line.key.name());
+            let name = names.find(|name| HostOrder::check_right(charter, name, *id).is_ok());
+            let why = format!("This asks, and suspends the host of coordinator {id}:");
+            let (name, line) = (name.map(|it| last(it.as_str())), self.reporter.line());
+            Next::new(Place::Operator, name, &why, &line).answered(vec!["--suspend".to_owned()])
+        };
+        let next = Vec::from_iter(ids.iter().map(step));
+        let summary = format!(
+            "The coordinators have no quorum, so nothing can be decided yet. {START_THEM}\n\
+             Otherwise each surviving host must be suspended, which only its own operators can order."
+        );
+        self.reporter.hand_over(("no-quorum", summary), next, Exit::NoQuorum).await
+    }
+
     /// Ends a run that cannot ask, with the command that suspends. The hosts `lost` are `silent`.
     fn ask_to_suspend(&mut self, silent: &str, lost: Vec<String>) -> Result<Turn, Failure> {
         let summary = format!(
@@ -228,8 +256,8 @@ impl Guide<'_> {
         let here = here.answered(self.reporter.answers(&Attested::powered_off(lost)));
         let there = self.on_survivors("This begins a recovery by files, which you then copy:");
         let there = there.answered(vec!["--suspend".to_owned()]);
-        // Scripts that take one step at a time were written for the files.
-        let next = if self.reporter.waits() {
+        // Released scripts take the required steps of a report, and know only the files.
+        let next = if self.reporter.waits() && !self.args.growth.is_scripted {
             vec![here, there.optional(true)]
         } else {
             vec![there, here.optional(true)]

@@ -7,17 +7,34 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::MailboxService;
-use crate::replica::error::malformed;
+use super::{FETCHES_PER_SECOND, MailboxService, limited, may_write, not_allowed};
+use crate::{admission::Connection, replica::error::malformed};
+
+/// The number of addresses above which the rate limit forgets those that have been quiet.
+const ADDRESSES_KEPT: usize = 1_024;
 
 impl MailboxService {
+    /// Limits the rate of a call that needs no certificate, by the caller's address.
+    fn limit_address<T>(&self, request: &Request<T>) -> Result<(), Status> {
+        let Some(connection) = request.extensions().get::<Connection>() else { return Ok(()) };
+        if self.fetches.len() > ADDRESSES_KEPT {
+            self.fetches.retain_recent();
+        }
+        let address = connection.remote.ip();
+        self.fetches.check_key(&address).map_err(|_| {
+            let what =
+                format!("{address} exceeds {FETCHES_PER_SECOND} requests for a grant a second");
+            limited(what, FETCHES_PER_SECOND)
+        })
+    }
+
     /// Returns the newest letter that an operator of the charter has left for `ticket`.
     async fn grant(&self, ticket: Vec<u8>) -> Option<Vec<u8>> {
         let letters = self.letters.lock().await;
         let (topic, charter) = (grant_topic(&Digest::of(&ticket)), self.charter());
         let grants = letters
             .current(self.clock.now())
-            .filter(|it| it.topic == topic && charter.operator(&it.author).is_some());
+            .filter(|it| it.topic == topic && may_write(&charter, &it.author));
         grants.max_by_key(|it| it.time).map(|it| it.body.clone())
     }
 }
@@ -29,6 +46,7 @@ impl Grants for MailboxService {
         &self,
         request: Request<pb::FetchGrantRequest>,
     ) -> Result<Response<pb::FetchGrantResponse>, Status> {
+        self.limit_address(&request)?;
         let body = self.grant(request.into_inner().ticket).await.unwrap_or_default();
         Ok(Response::new(pb::FetchGrantResponse { body }))
     }
@@ -37,7 +55,11 @@ impl Grants for MailboxService {
         &self,
         request: Request<pb::CopySinksRequest>,
     ) -> Result<Response<pb::CopySinksResponse>, Status> {
-        let caller = self.listed(&request)?;
+        let (id, caller, charter) = (self.id, self.listed(&request)?, self.charter());
+        if charter.party_of(&caller.key_name()) != charter.party_of_coordinator(id) {
+            let what = format!("the sinks of coordinator {id} belong to another party");
+            return Err(not_allowed(&caller, "the coordinators of its own party", what));
+        }
         if self.grant(request.into_inner().ticket).await.is_none() {
             return Err(malformed("ticket", "no grant for it is here; ask another coordinator"));
         }

@@ -4,10 +4,10 @@
 mod grants;
 mod host;
 
-use std::{num::NonZeroU32, path::PathBuf, sync::Arc, time::Duration};
+use std::{net::IpAddr, num::NonZeroU32, path::PathBuf, sync::Arc, time::Duration};
 
-use governor::{Quota, RateLimiter};
-use quorate_attest::charter::Charter;
+use governor::{Quota, RateLimiter, clock::DefaultClock, state::keyed::HashMapStateStore};
+use quorate_attest::{charter::Charter, id::KeyName};
 use quorate_proto::{
     blocking,
     error_code::ErrorCode,
@@ -38,6 +38,8 @@ use crate::{
 
 /// The letters, orders and plans that one operator may send in a second.
 pub(crate) const WRITES_PER_SECOND: NonZeroU32 = NonZeroU32::new(5).expect("it is not zero");
+/// The calls of `FetchGrant` that one address may make in a second. A waiting host makes four.
+pub(crate) const FETCHES_PER_SECOND: NonZeroU32 = NonZeroU32::new(20).expect("it is not zero");
 /// The largest request of `Grants`, which anybody can send.
 pub(crate) const GRANTS_BYTES_MAX: usize = 1_024;
 /// The start of the topics that agents may read.
@@ -55,6 +57,26 @@ pub(crate) struct MailboxService {
     /// Also held while an order is written.
     letters: Arc<Mutex<Letters>>,
     writes: Arc<Limiter>,
+    fetches: Arc<RateLimiter<IpAddr, HashMapStateStore<IpAddr>, DefaultClock>>,
+}
+
+/// Returns whether `name` is an operator whose key may do more than vote.
+fn may_write(charter: &Charter, name: &KeyName) -> bool {
+    charter.operator(name).is_some() && !charter.only_votes(name)
+}
+
+/// Builds the refusal of a caller that exceeds `limit` calls a second.
+fn limited(what: String, limit: NonZeroU32) -> Status {
+    let problem = Problem::new(ErrorCode::CallerLimited, what).with("limit", limit);
+    problem.retry_after(Duration::from_secs(1) / limit.get()).into()
+}
+
+/// Builds the refusal of a caller that is not one of `admitted`.
+fn not_allowed(caller: &Identity, admitted: &str, what: String) -> Status {
+    Problem::new(ErrorCode::RoleNotAllowed, what)
+        .with("role", caller)
+        .with("admits", admitted)
+        .into()
 }
 
 impl MailboxService {
@@ -68,7 +90,8 @@ impl MailboxService {
         let (id, data_dir) = (config.id, config.data_dir.clone());
         let letters = Arc::new(Mutex::new(Letters::load(&data_dir)));
         let writes = Arc::new(RateLimiter::hashmap(Quota::per_second(WRITES_PER_SECOND)));
-        Self { id, data_dir, clock, wait, notify, mode, letters, writes }
+        let fetches = Arc::new(RateLimiter::hashmap(Quota::per_second(FETCHES_PER_SECOND)));
+        Self { id, data_dir, clock, wait, notify, mode, letters, writes, fetches }
     }
 
     /// Adds both services to `routes`.
@@ -101,12 +124,16 @@ impl MailboxService {
     /// Like [`Self::listed`], for a call that writes to the disk.
     fn writer<T>(&self, request: &Request<T>) -> Result<Identity, Status> {
         let caller = self.listed(request)?;
+        if !may_write(&self.charter(), &caller.key_name()) {
+            let what =
+                format!("{caller} may only vote, and cannot write to the mailbox; ask an operator");
+            return Err(not_allowed(&caller, "operators", what));
+        }
         if self.writes.check_key(&caller).is_ok() {
             return Ok(caller);
         }
         let what = format!("{caller} exceeds the mailbox's {WRITES_PER_SECOND} writes a second");
-        let problem = Problem::new(ErrorCode::CallerLimited, what).with("limit", WRITES_PER_SECOND);
-        Err(problem.retry_after(Duration::from_secs(1) / WRITES_PER_SECOND.get()).into())
+        Err(limited(what, WRITES_PER_SECOND))
     }
 
     /// Runs work on the data directory off the runtime's threads.
@@ -149,14 +176,20 @@ impl Mailbox for MailboxService {
         &self,
         request: Request<pb::ReadLettersRequest>,
     ) -> Result<Response<pb::ReadLettersResponse>, Status> {
-        let readable = if self.listed(&request)?.role() == Role::Agent { FOR_AGENTS } else { "" };
+        // An agent whose key is revoked is not listed, and needs a permit for every start.
+        let readable = if caller(&request)?.role() == Role::Agent {
+            FOR_AGENTS
+        } else {
+            self.listed(&request)?;
+            ""
+        };
         let pb::ReadLettersRequest { prefix, page_token } = request.into_inner();
         let (letters, charter) = (self.letters.lock().await, self.charter());
         let wanted = letters.current(self.clock.now()).filter(|it| {
             it.topic.starts_with(&prefix)
                 && it.topic.starts_with(readable)
                 && it.key() >= page_token
-                && charter.operator(&it.author).is_some()
+                && may_write(&charter, &it.author)
         });
         let (mut page, mut room) = (pb::ReadLettersResponse::default(), Room::of_page(usize::MAX));
         for letter in wanted {
