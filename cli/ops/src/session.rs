@@ -156,7 +156,7 @@ impl Context {
     }
 
     /// Loads the caller's TLS identity, if there is one.
-    pub(crate) fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
+    fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
         let Some(folder) = &self.identity else { return Ok(None) };
         let name = |file: &str| folder.join(file);
         check_expiry(folder)?;
@@ -324,6 +324,14 @@ impl Session {
             consistency: consistency.into(),
             authorities,
         })
+    }
+
+    /// Returns the caller's TLS identity, which accepts the same authorities as the client.
+    pub(crate) fn material(&self) -> Result<Option<TlsMaterial>, Failure> {
+        match &self.authorities {
+            Some(authorities) => Ok(Some(authorities.material.clone())),
+            None => self.context.material(),
+        }
     }
 
     /// Fetches the current charter from a coordinator, unverified. Anything built from it is

@@ -132,6 +132,7 @@ pub fn hears_old_quorum(config: &Config, charter: &Charter) -> bool {
 /// that is cut off; it must still be able to recover.
 async fn ask_for_quorum(config: &Config, charter: &Charter) -> bool {
     let tls = TlsMaterial::load(&config.tls.certificate, &config.tls.key, &config.tls.ca);
+    let tls = tls.inspect(|tls| tls.follow_charter(charter));
     let Some(client) = tls.ok().and_then(|tls| client(config, charter, &tls).ok()) else {
         return false;
     };

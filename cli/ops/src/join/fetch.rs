@@ -47,7 +47,7 @@ pub(crate) async fn server_key(session: &Session, endpoint: &Endpoint) -> Result
             endpoint.id
         ))
     };
-    let material = session.context.material()?.ok_or_else(|| failed("it has none".to_owned()))?;
+    let material = session.material()?.ok_or_else(|| failed("it has none".to_owned()))?;
     let config = material.client_config().map_err(|why| failed(chain(&why)))?;
     let endpoint = endpoint.clone();
     let read = blocking::run(move || handshake(config, &endpoint)).await;

@@ -331,7 +331,7 @@ impl Plan {
     fn signers_in(&self, charter: &Charter) -> BTreeSet<KeyName> {
         let lines = self.incarnation.lines.iter();
         let both = lines.filter(|line| self.charter.lines.iter().any(|it| is_same_key(it, line)));
-        let keys = both.filter_map(|line| charter.operator_of_line(line));
+        let keys = both.filter_map(|line| charter.full_operator_of_line(line));
         keys.map(|key| key.name().clone()).collect()
     }
 
@@ -460,7 +460,7 @@ fn from_text<S: Statement>(text: &str, charters: [&Charter; 2]) -> Result<Signed
     let signed = ballot::from_text::<S>(text)?;
     if !signed.lines.is_empty() {
         let verified = signed.verify_strict(Signatures::Verify, |line| {
-            charters.into_iter().find_map(|charter| charter.operator_of_line(line))
+            charters.into_iter().find_map(|charter| charter.full_operator_of_line(line))
         });
         verified.map_err(|why| chain(&why))?;
     }

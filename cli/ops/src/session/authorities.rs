@@ -18,7 +18,7 @@ const PIN: &str = "\nrule * authority-";
 
 /// The authorities of one session.
 pub(super) struct Authorities {
-    material: TlsMaterial,
+    pub(super) material: TlsMaterial,
     pinned: PathBuf,
 }
 

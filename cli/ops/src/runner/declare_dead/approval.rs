@@ -319,7 +319,7 @@ impl Guide<'_> {
                 && standing.adds_exactly(&draft.statement, &requests)
                 && requests.iter().all(|request| request.is_listed_in(&draft.statement))
                 && draft
-                    .verify_strict(Signatures::Verify, |line| old.operator_of_line(line))
+                    .verify_strict(Signatures::Verify, |line| old.full_operator_of_line(line))
                     .is_ok()
         });
         let first = drafts.first()?.statement.clone();

@@ -92,7 +92,9 @@ fn found_amendment(old: &Charter) -> Result<Option<Signed<Charter>>, Failure> {
     let Some(signed) = found.filter(|it| it.statement.previous == Some(old.id())) else {
         return Ok(None);
     };
-    if let Err(why) = signed.verify_strict(Signatures::Verify, |line| old.operator_of_line(line)) {
+    if let Err(why) =
+        signed.verify_strict(Signatures::Verify, |line| old.full_operator_of_line(line))
+    {
         let message = format!("{AMENDMENT}: no operator has signed this text: {}", chain(&why));
         return Err(Failure::unverified(message).help(again));
     }
@@ -101,7 +103,7 @@ fn found_amendment(old: &Charter) -> Result<Option<Signed<Charter>>, Failure> {
 
 /// Returns the names of the operators whose signatures `signed` carries.
 fn signers(signed: &Signed<Charter>, old: &Charter) -> Vec<String> {
-    let keys = signed.lines.iter().filter_map(|line| old.operator_of_line(line));
+    let keys = signed.lines.iter().filter_map(|line| old.full_operator_of_line(line));
     keys.map(|key| key.name().to_string()).collect()
 }
 
@@ -270,7 +272,10 @@ impl Guide<'_> {
         let names = unsigned(old, |name| signers.iter().any(|it| it == name.as_str()));
         let why = "This shows it and signs, and then votes on the rejoins:";
         self.memory.has_second = true;
-        self.by_each(&names, 1, why)
+        let signers =
+            old.full_operators().filter(|name| signers.iter().any(|it| it == name.as_str()));
+        let missing = old.operators_needed(1).saturating_sub(old.count_operators(signers));
+        self.by_each(&names, missing.max(1) as usize, why)
     }
 
     pub(super) async fn draft_amendment(

@@ -245,9 +245,8 @@ fn names(members: &[MemberId]) -> Vec<String> {
 /// Returns the operators of `charter` whose signature would still count: one for each party, if it has
 /// parties.
 fn unsigned(charter: &Charter, has_signed: impl Fn(&KeyName) -> bool) -> Vec<&str> {
-    let operators = || charter.operator.iter().map(|line| line.key.name());
-    let mut parties = charter.parties_of(operators().filter(|name| has_signed(name)));
-    let others = operators().filter(|name| !has_signed(name) && !charter.only_votes(name));
+    let mut parties = charter.parties_of(charter.full_operators().filter(|name| has_signed(name)));
+    let others = charter.full_operators().filter(|name| !has_signed(name));
     let counting = others.filter(|name| charter.party_of(name).is_none_or(|it| parties.insert(it)));
     counting.map(KeyName::as_str).collect()
 }

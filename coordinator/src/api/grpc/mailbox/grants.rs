@@ -7,7 +7,7 @@ use quorate_proto::{
 };
 use tonic::{Request, Response, Status};
 
-use super::{FETCHES_PER_SECOND, MailboxService, limited, may_write, not_allowed};
+use super::{FETCHES_PER_SECOND, MailboxService, limited, not_allowed};
 use crate::{admission::Connection, replica::error::malformed};
 
 /// The number of addresses above which the rate limit forgets those that have been quiet.
@@ -34,7 +34,7 @@ impl MailboxService {
         let (topic, charter) = (grant_topic(&Digest::of(&ticket)), self.charter());
         let grants = letters
             .current(self.clock.now())
-            .filter(|it| it.topic == topic && may_write(&charter, &it.author));
+            .filter(|it| it.topic == topic && charter.has_full_rights(&it.author));
         grants.max_by_key(|it| it.time).map(|it| it.body.clone())
     }
 }

@@ -7,7 +7,7 @@ mod host;
 use std::{net::IpAddr, num::NonZeroU32, path::PathBuf, sync::Arc, time::Duration};
 
 use governor::{Quota, RateLimiter, clock::DefaultClock, state::keyed::HashMapStateStore};
-use quorate_attest::{charter::Charter, id::KeyName};
+use quorate_attest::charter::Charter;
 use quorate_proto::{
     blocking,
     error_code::ErrorCode,
@@ -58,11 +58,6 @@ pub(crate) struct MailboxService {
     letters: Arc<Mutex<Letters>>,
     writes: Arc<Limiter>,
     fetches: Arc<RateLimiter<IpAddr, HashMapStateStore<IpAddr>, DefaultClock>>,
-}
-
-/// Returns whether `name` is an operator whose key may do more than vote.
-fn may_write(charter: &Charter, name: &KeyName) -> bool {
-    charter.operator(name).is_some() && !charter.only_votes(name)
 }
 
 /// Builds the refusal of a caller that exceeds `limit` calls a second.
@@ -124,7 +119,7 @@ impl MailboxService {
     /// Like [`Self::listed`], for a call that writes to the disk.
     fn writer<T>(&self, request: &Request<T>) -> Result<Identity, Status> {
         let caller = self.listed(request)?;
-        if !may_write(&self.charter(), &caller.key_name()) {
+        if !self.charter().has_full_rights(&caller.key_name()) {
             let what =
                 format!("{caller} may only vote, and cannot write to the mailbox; ask an operator");
             return Err(not_allowed(&caller, "operators", what));
@@ -189,7 +184,7 @@ impl Mailbox for MailboxService {
             it.topic.starts_with(&prefix)
                 && it.topic.starts_with(readable)
                 && it.key() >= page_token
-                && may_write(&charter, &it.author)
+                && charter.has_full_rights(&it.author)
         });
         let (mut page, mut room) = (pb::ReadLettersResponse::default(), Room::of_page(usize::MAX));
         for letter in wanted {
