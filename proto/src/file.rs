@@ -4,6 +4,8 @@
 //! by its size. These calls block.
 
 mod replace;
+#[doc(hidden)]
+pub mod reserve;
 mod saved;
 
 use std::fs::{self, File, OpenOptions};

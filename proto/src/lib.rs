@@ -1,12 +1,15 @@
 //! The `quorate.v1` API: its `.proto` files, the generated code, and code that clients and servers
 //! share. It does not depend on the state machine or the store.
 //!
+//! To vote or to read decisions from your own program, use the crate `quorate-client`.
+//!
 //! * [`pb`]: messages, services and the JSON mapping. [`wkt`]: their times and durations.
 //! * [`error_code`], [`exit_code`], [`grpc_code`]: the error table. [`problem`]: an error on the
 //!   wire.
 //! * [`convert`], [`page`]: conversions and paging. [`record`]: execution records.
 //! * [`inspection`]: the checks that a daemon makes of its host. [`cost`]: what a vote gives up.
 //! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
+//! * [`guard`]: the durable record that keeps a key from signing two verdicts.
 //! * [`file`](mod@file), [`resolve`], [`blocking`], [`shell`]: files, name lookups, blocking work
 //!   and shell quoting.
 //! * [`hosts`], [`uptime`]: the wait after a break on shared hosts, and its clock.
@@ -30,6 +33,7 @@ pub mod exit_code;
 pub mod file;
 pub mod foreign;
 pub mod grpc_code;
+pub mod guard;
 pub mod hosts;
 pub mod identity;
 pub mod inspection;

@@ -2,14 +2,13 @@
 
 mod abstention;
 mod ban;
-mod guard;
-mod guard_file;
 mod judge;
 mod offences;
 
+pub use quorate_proto::guard::{GUARD_DIR, Guard, GuardError};
+
 pub use self::abstention::Abstention;
 pub(crate) use self::ban::{BanCase, OffenceFile, proven_by_adapter};
-pub use self::guard::{GUARD_DIR, Guard, GuardError};
 pub use self::judge::{Abstains, Ballot, VoteContext};
 
 // Released names.

@@ -13,6 +13,8 @@
 //! An operator's guard also keeps the text of every declaration that the key approved, and refuses
 //! an emergency permit for a member that one of them lists (*dead-stays-dead*).
 
+mod file;
+
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -33,10 +35,11 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_proto::{file, shell};
 use thiserror::Error;
 
-use super::guard_file::{Entry, GuardFile, GuardFileFault, hex};
+use self::file::{Entry, GuardFile, GuardFileFault, hex};
+use crate::file::{check_writable, parent, reserve};
+use crate::shell;
 
 /// The environment variable that names the directory for the guards of command-line keys.
 pub const GUARD_DIR: &str = "QUORATE_GUARD_DIR";
@@ -124,7 +127,7 @@ impl Guard {
             self.commit(&files)?;
         }
         if let Some(own) = &self.own {
-            crate::host::durable::check_writable(file::parent(own))
+            reserve::with_space(parent(own), || check_writable(parent(own)))
                 .map_err(|why| failed(own, GuardFileFault::Io(why)))?;
         }
         Ok(warnings)
@@ -397,7 +400,7 @@ impl Guard {
     fn locked(&self) -> Result<Vec<GuardFile>, GuardError> {
         let mut files = Vec::new();
         if let Some(own) = &self.own {
-            let opened = GuardFile::open(own, file::parent(own));
+            let opened = GuardFile::open(own, parent(own));
             files.push(opened.map_err(|why| failed(own, GuardFileFault::Io(why)))?);
         }
         let ignores_old = self.own.is_some() && mutant::is("guard-forgets-old-file");

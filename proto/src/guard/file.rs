@@ -16,9 +16,8 @@ use std::path::{Path, PathBuf};
 
 pub(super) use quorate_attest::hex;
 use quorate_attest::id::Digest;
-use quorate_proto::file::{self, GUARD_BYTES_MAX};
 
-use crate::host::reserve;
+use crate::file::{self, GUARD_BYTES_MAX, reserve};
 
 /// The line that closes a torn end.
 const TORN: &str = "torn";
@@ -205,12 +204,11 @@ fn create(path: &Path, like: &Path) -> io::Result<()> {
         let key = fs::metadata(like).ok().filter(fs::Metadata::is_file);
         let mode = 0o600 | key.map_or(0, |key| key.mode() & 0o040);
         let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(path)?;
-        quorate_proto::file::give_to_owner(&file, like);
+        file::give_to_owner(&file, like);
         let line = length_line(length_line(0).len() as u64);
         file.write_all(line.as_bytes()).and_then(|()| file.sync_all())
     };
-    let draft =
-        path.with_extension(format!("new-{:016x}", getrandom::u64().map_err(io::Error::other)?));
+    let draft = path.with_extension(format!("new-{}", uuid::Uuid::new_v4().simple()));
     let created = write(&draft).and_then(|()| {
         // Some file systems have no hard links.
         fs::hard_link(&draft, path).or_else(|_| write(path))
