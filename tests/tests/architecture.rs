@@ -17,6 +17,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-core", &["quorate-attest"]),
     ("quorate-store", &["quorate-attest", "quorate-core"]),
     ("quorate-proto", &["quorate-attest"]),
+    ("quorate-client", &["quorate-attest", "quorate-proto"]),
     (
         "quorate-coordinator",
         &["quorate-attest", "quorate-core", "quorate-macros", "quorate-proto", "quorate-store"],
@@ -24,11 +25,25 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-node", &["quorate-attest", "quorate-macros", "quorate-proto"]),
     (
         "quorate-ops",
-        &["quorate-attest", "quorate-coordinator", "quorate-core", "quorate-node", "quorate-proto"],
+        &[
+            "quorate-attest",
+            "quorate-client",
+            "quorate-coordinator",
+            "quorate-core",
+            "quorate-node",
+            "quorate-proto",
+        ],
     ),
     (
         "quorate",
-        &["quorate-attest", "quorate-coordinator", "quorate-node", "quorate-ops", "quorate-proto"],
+        &[
+            "quorate-attest",
+            "quorate-client",
+            "quorate-coordinator",
+            "quorate-node",
+            "quorate-ops",
+            "quorate-proto",
+        ],
     ),
 ];
 
@@ -38,6 +53,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quorate-core", &["tokio", "prost", "tonic", "redb", "openraft", "rand", "quanta"]),
     ("quorate-store", &["tonic", "prost"]),
     ("quorate-proto", &["openraft", "redb"]),
+    ("quorate-client", &["openraft", "redb", "clap", "reqwest", "zbus"]),
     ("quorate-node", &["openraft"]),
     ("quorate-ops", &["clap", "comfy-table"]),
     ("quorate", &["aws-lc-rs", "openssl"]),
@@ -75,6 +91,10 @@ const LAYERS: &[(&str, &str)] = &[
         "node/src",
         "host transport probe action playbook journal log consent reading toolkit remediations profile systems \
          adapters config telemetry signal drill offline gate voter execute app",
+    ),
+    (
+        "proto/client/src",
+        "error authorities config directory filter period query verifier proposal decision client",
     ),
     (
         "tests/src",
@@ -174,6 +194,35 @@ fn nothing_depends_on_the_tests_or_the_benchmarks() {
                 "{} depends on {leaf}",
                 package.name
             );
+        }
+    }
+}
+
+#[test]
+fn the_client_and_the_crates_below_it_can_be_packaged() {
+    let metadata = metadata();
+    let mut public = metadata.workspace_packages();
+    public.retain(|package| package.publish.is_none());
+    let names = BTreeSet::from_iter(public.iter().map(|package| package.name.as_str()));
+    assert_eq!(names, BTreeSet::from(["quorate-attest", "quorate-client", "quorate-proto"]));
+    for package in public {
+        let folder = package.manifest_path.parent().expect("a folder").as_std_path();
+        assert!(folder.join("LICENSE").is_file(), "{} has no licence", package.name);
+        let ours = package.dependencies.iter().filter(|dependency| dependency.path.is_some());
+        for dependency in ours.filter(|dependency| dependency.kind != DependencyKind::Development) {
+            let current = format!("^{}", package.version);
+            assert_eq!(dependency.req.to_string(), current, "{} in Cargo.toml", dependency.name);
+        }
+        let (folder, mut found) = (folder.canonicalize().expect("a folder"), Vec::new());
+        sources(&folder.join("src"), &mut found);
+        for path in found {
+            let text = std::fs::read_to_string(&path).expect("source");
+            let calls = ["include_str!(\"", "include_bytes!(\""].map(|call| text.split(call));
+            for rest in calls.into_iter().flat_map(|parts| parts.skip(1)) {
+                let name = rest.split('"').next().expect("a path");
+                let included = path.with_file_name(name).canonicalize().expect(name);
+                assert!(included.starts_with(&folder), "{} includes {name}", path.display());
+            }
         }
     }
 }
@@ -438,6 +487,7 @@ fn files_are_read_only_through_the_bounded_helper() {
         "coordinator/src",
         "coordinator/store/src",
         "node/src",
+        "proto/client/src",
         "proto/src",
     ] {
         sources(&root.join(folder), &mut found);

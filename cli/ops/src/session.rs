@@ -1,9 +1,6 @@
 //! Connections to the coordinators. The caller's options take precedence over the client's
 //! configuration file.
 
-mod authorities;
-mod directory;
-
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs;
 use std::path::{Path, PathBuf};
@@ -11,26 +8,22 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
+use quorate_attest::shell;
 use quorate_attest::signed::Signed;
-use quorate_attest::{redact, shell};
-use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
+use quorate_client::authorities::Authorities;
+use quorate_client::config::{self, ClientFile, timeouts};
+use quorate_client::directory::DirectoryCache;
+use quorate_proto::client::{Client, Endpoint, Transport};
 use quorate_proto::identity::Identity;
 use quorate_proto::pb::v1::{
     Consistency, Fact, GetCharterRequest, ListFactsRequest, ListIncidentsRequest,
     ListIncidentsResponse, View,
 };
 use quorate_proto::tls::{TlsError, TlsMaterial};
-use serde::Deserialize;
 
-use self::authorities::Authorities;
-use self::directory::DirectoryCache;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::{files, tls};
 
-/// The longest single attempt of a call.
-const ATTEMPT_MAX: Duration = Duration::from_secs(5);
-/// The least time for a connection, however short the deadline and however many the coordinators.
-const CONNECT_MIN: Duration = Duration::from_secs(1);
 /// The time in which a host that is believed to be lost must accept a TCP connection. Its kernel does
 /// that within a round trip, however busy the host is.
 pub(crate) const ACCEPT_WITHIN: Duration = Duration::from_millis(500);
@@ -64,37 +57,6 @@ impl Options {
             stale: false,
             timeout,
         }
-    }
-}
-
-#[derive(Debug, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ClientFile {
-    /// The context used unless `--context` names another.
-    default: Option<String>,
-    #[serde(default)]
-    context: BTreeMap<String, ContextEntry>,
-}
-
-#[derive(Debug, Clone, Default, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct ContextEntry {
-    endpoints: Vec<String>,
-    identity: Option<PathBuf>,
-    charter: Option<PathBuf>,
-    cluster: Option<ClusterName>,
-}
-
-/// A cluster name in the configuration file.
-#[derive(Debug, Clone, Deserialize)]
-#[serde(try_from = "String")]
-struct ClusterName(ClusterId);
-
-impl TryFrom<String> for ClusterName {
-    type Error = quorate_attest::id::IdError;
-
-    fn try_from(text: String) -> Result<Self, Self::Error> {
-        ClusterId::new(text).map(Self)
     }
 }
 
@@ -208,14 +170,9 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
         };
     }
     let text = files::read_edited(path)?;
-    let file: ClientFile =
-        toml::from_str(&text).map_err(|error| wrong(redact::parser_message(&error)))?;
+    let file = ClientFile::parse(&text).map_err(wrong)?;
     let Some(name) = name.or(file.default.as_deref()) else { return Ok(Context::default()) };
-    let entry = file.context.get(name).ok_or_else(|| {
-        let known: Vec<&str> = file.context.keys().map(String::as_str).collect();
-        let known = if known.is_empty() { "none".to_owned() } else { known.join(", ") };
-        wrong(format!("no context {name:?}; the contexts are {known}"))
-    })?;
+    let entry = file.entry(name).map_err(wrong)?;
     let folder = path.parent().unwrap_or(Path::new("."));
     let beside = |path: &PathBuf| folder.join(path);
     Ok(Context {
@@ -239,16 +196,7 @@ fn from_file(path: &Path, is_asked: bool, name: Option<&str>) -> Result<Context,
 
 /// Parses `ID=HOST:PORT`. The id may be left out only where no TLS name is compared.
 fn endpoints(words: &[String]) -> Result<Vec<Endpoint>, Failure> {
-    words
-        .iter()
-        .map(|word| {
-            let (id, address) = word.split_once('=').unwrap_or(("0", word.as_str()));
-            let id = id.parse().map_err(|_| {
-                Failure::usage(format!("endpoint {word:?}: write it as ID=HOST:PORT"))
-            })?;
-            Ok(Endpoint { id, address: address.to_owned() })
-        })
-        .collect()
+    config::endpoints(words).map_err(Failure::usage)
 }
 
 /// A client with the settings of one command. It connects on first use.
@@ -397,22 +345,6 @@ impl Session {
     }
 }
 
-/// Divides the `deadline` of one call among the coordinators.
-fn timeouts(deadline: Duration, coordinators: usize) -> ClientOptions {
-    // One silent coordinator must leave time for the others, or it would pass for a lost quorum.
-    let attempt = if coordinators > 1 { deadline / 2 } else { deadline };
-    let mut timeouts = ClientOptions {
-        deadline,
-        attempt_timeout: attempt.clamp(CONNECT_MIN, ATTEMPT_MAX),
-        ..ClientOptions::default()
-    };
-    // Hosts that are off must not use up the deadline before the last coordinator is asked.
-    let share = deadline / u32::try_from(coordinators.max(1)).unwrap_or(u32::MAX);
-    let connect = &mut timeouts.channel.connect_timeout;
-    *connect = share.max(CONNECT_MIN).min(*connect);
-    timeouts
-}
-
 fn is_loopback(address: &str) -> bool {
     address.to_socket_addrs().is_ok_and(|mut all| all.all(|address| address.ip().is_loopback()))
 }
@@ -439,32 +371,5 @@ pub async fn incidents(
             return Ok(ListIncidentsResponse { incidents, ..page });
         }
         request.page_token = page.next_page_token;
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn connect_timeout(seconds: u64, coordinators: usize) -> Duration {
-        timeouts(Duration::from_secs(seconds), coordinators).channel.connect_timeout
-    }
-
-    #[test]
-    fn hosts_that_are_off_leave_time_for_the_last_coordinator() {
-        for (seconds, coordinators) in [(3, 3), (5, 3), (10, 3), (10, 5), (10, 7)] {
-            let off = u32::try_from(coordinators - 1).unwrap();
-            let spent = connect_timeout(seconds, coordinators) * off;
-            assert!(
-                spent + CONNECT_MIN <= Duration::from_secs(seconds),
-                "{coordinators} in {seconds}s"
-            );
-        }
-    }
-
-    #[test]
-    fn the_time_for_a_connection_stays_between_the_minimum_and_the_default() {
-        assert_eq!(connect_timeout(1, 7), CONNECT_MIN);
-        assert_eq!(connect_timeout(600, 3), ClientOptions::default().channel.connect_timeout);
     }
 }

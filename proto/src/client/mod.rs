@@ -262,6 +262,12 @@ impl Client {
         }
     }
 
+    /// Prefers the next coordinator, because the last answer did not verify.
+    #[doc(hidden)]
+    pub fn prefer_next(&self) {
+        self.leave(self.preferred.load(Ordering::Relaxed), Route::Any);
+    }
+
     /// Stops preferring a coordinator that did not respond, unless another call already did so.
     fn leave(&self, at: usize, route: Route) {
         let next = self.after(at, route);

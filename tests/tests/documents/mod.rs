@@ -178,8 +178,8 @@ const CONFIGURATION: &[(&str, &str, &str, &str)] = &[
     ("Agent", "node", "GateConfig", "gate."),
     ("Agent", "node", "PeerStatementsConfig", "peer_statements."),
     ("Agent", "node", "PeerAgent", "peer_statements.peers."),
-    ("Client", "cli/ops", "ClientFile", ""),
-    ("Client", "cli/ops", "ContextEntry", "context.NAME."),
+    ("Client", "proto/client", "ClientFile", ""),
+    ("Client", "proto/client", "ContextEntry", "context.NAME."),
 ];
 
 /// Returns the `name: value` lines from `opening` to the end of that item.

@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn the_frozen_section_opens_and_is_written_back_unchanged() {
-        let frozen = include_bytes!("../../../../tests/fixtures/starts-1/section-5.borsh");
+        let frozen = include_bytes!("../../tests/frozen/starts-section-5.borsh");
         let starts: Starts = borsh::from_slice(frozen).unwrap();
         let start = ClusterStart {
             kind: StartKind::Cold,

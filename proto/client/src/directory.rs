@@ -12,7 +12,7 @@ const FIRST_LINE: &str = "quorate-coordinators/v1\n";
 
 /// The file of one context.
 #[derive(Debug, Clone)]
-pub(super) struct DirectoryCache {
+pub struct DirectoryCache {
     path: PathBuf,
     /// The ids in the configuration, ascending.
     configured: Vec<u64>,
@@ -20,14 +20,14 @@ pub(super) struct DirectoryCache {
 
 impl DirectoryCache {
     /// Returns the file that belongs to `beside`, the context's charter or certificate.
-    pub(super) fn new(beside: &Path, configured: &[Endpoint]) -> Self {
+    pub fn new(beside: &Path, configured: &[Endpoint]) -> Self {
         let mut configured: Vec<u64> = configured.iter().map(|endpoint| endpoint.id).collect();
         configured.sort_unstable();
         Self { path: beside.with_extension("coordinators"), configured }
     }
 
     /// Adds the learned coordinators to `endpoints`, and takes out the removed ones, to be tried last.
-    pub(super) fn extend(&self, endpoints: &mut Vec<Endpoint>) -> Vec<Endpoint> {
+    pub fn extend(&self, endpoints: &mut Vec<Endpoint>) -> Vec<Endpoint> {
         let Some(directory) = self.read() else { return Vec::new() };
         endpoints.extend(directory.endpoints().filter(|new| !self.configured.contains(&new.id)));
         let is_removed = |one: &Endpoint| !directory.coordinators.contains_key(&one.id);
@@ -38,7 +38,7 @@ impl DirectoryCache {
     }
 
     /// Stores `directory` if it is news. A failure only means that it is learned again next time.
-    pub(super) fn keep(&self, directory: &Directory) {
+    pub fn keep(&self, directory: &Directory) {
         let is_news = match self.read() {
             Some(stored) => stored.epoch < directory.epoch,
             None => !directory.coordinators.keys().eq(&self.configured),

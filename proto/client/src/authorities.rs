@@ -17,14 +17,15 @@ use quorate_proto::tls::TlsMaterial;
 const PIN: &str = "\nrule * authority-";
 
 /// The authorities of one session.
-pub(super) struct Authorities {
-    pub(super) material: TlsMaterial,
+pub struct Authorities {
+    /// The TLS identity that follows them.
+    pub material: TlsMaterial,
     pinned: PathBuf,
 }
 
 impl Authorities {
     /// Makes `material` follow the newest charter that is known on this host.
-    pub(super) fn new((material, pinned): (TlsMaterial, PathBuf)) -> Self {
+    pub fn new((material, pinned): (TlsMaterial, PathBuf)) -> Self {
         let authorities = Self { material, pinned };
         let note = authorities.read_pinned().unwrap_or_default();
         let has_pins = String::from_utf8_lossy(&note).contains(PIN);
@@ -38,7 +39,7 @@ impl Authorities {
 
     /// Verifies the amendments up to `newest`, which a coordinator has named. A failure only means
     /// that this is tried again next time.
-    pub(super) async fn catch_up(&self, client: &Client, newest: &Charter) {
+    pub async fn catch_up(&self, client: &Client, newest: &Charter) {
         if !newest.has_parties() && !self.cache().exists() {
             return;
         }

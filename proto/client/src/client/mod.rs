@@ -1,0 +1,189 @@
+//! The client: its lists, watches and votes.
+
+mod open;
+mod verify;
+
+use std::fmt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_attest::charter::Charter;
+use quorate_attest::key::NoteSigner;
+use quorate_attest::proposal::Proposal as Statement;
+use quorate_attest::signed::Signed;
+use quorate_attest::vote::Verdict;
+use quorate_proto::guard::{GUARD_DIR, Guard};
+use quorate_proto::identity::{Identity, Role};
+use quorate_proto::pb::v1::{self as pb, Consistency, View};
+use quorate_proto::{blocking, key_file};
+use tokio::sync::Mutex;
+
+pub use self::open::Options;
+use crate::authorities::Authorities;
+use crate::decision::{Decision, DecisionWatch};
+use crate::error::{Error, ErrorKind};
+use crate::filter::Filter;
+use crate::period::Period;
+use crate::proposal::{Proposal, ProposalWatch, Tally, Voter};
+use crate::query;
+use crate::verifier::{VerifiedLog, unverified};
+
+/// A client of one deployment. Clones share their connections and the verified log.
+#[derive(Clone)]
+#[non_exhaustive]
+pub struct Client {
+    calls: quorate_proto::client::Client,
+    identity: Identity,
+    /// The signing key's file, which a reader does not have.
+    key: PathBuf,
+    voter: Voter,
+    log: Arc<Mutex<VerifiedLog>>,
+    authorities: Arc<Authorities>,
+    /// The epoch of the newest charter whose TLS authorities were looked up.
+    epoch: Arc<AtomicU64>,
+}
+
+impl fmt::Debug for Client {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.debug_struct("Client").field("name", &self.name()).finish_non_exhaustive()
+    }
+}
+
+impl Client {
+    /// Returns the key name of this client, such as `example.org/prod/operator/auditor`.
+    pub fn name(&self) -> &str {
+        self.voter.name.as_str()
+    }
+
+    /// Returns the proposal with this id: `sha256:` and 64 hexadecimal digits.
+    ///
+    /// # Errors
+    /// There is no such proposal, no majority answers, or the text does not match the id.
+    pub async fn proposal(&self, id: &str) -> Result<Proposal, Error> {
+        let request = pb::GetProposalRequest {
+            id: id.to_owned(),
+            consistency: Consistency::Linearizable.into(),
+            view: View::Full.into(),
+        };
+        let shown = self.calls.get_proposal(request).await?.proposal.unwrap_or_default();
+        if shown.id != id {
+            return Err(unverified(format!("a coordinator sent another proposal than {id}")));
+        }
+        self.voter.read(&shown)
+    }
+
+    /// Watches the proposals that `filter` selects.
+    ///
+    /// # Errors
+    /// The filter is mistyped, or no coordinator answers to check it.
+    pub async fn watch_proposals(&self, filter: &Filter) -> Result<ProposalWatch, Error> {
+        self.check(filter).await?;
+        let watch = self.calls.watch(pb::WatchProposalsRequest {
+            cluster: filter.cluster.clone(),
+            id: String::new(),
+            view: View::Full.into(),
+        });
+        Ok(ProposalWatch { watch, filter: filter.clone(), voter: self.voter.clone() })
+    }
+
+    /// Votes on `proposal`, and returns once a majority of the coordinators has stored the vote.
+    ///
+    /// The verdict is first made durable in the key's vote guard, which the command line shares:
+    /// `key.pem.guard`, and a file in `QUORATE_GUARD_DIR` if that variable is set. So repeating a
+    /// vote is safe, also after a crash, and the key never signs the opposite verdict.
+    ///
+    /// # Errors
+    /// [`ErrorKind::AlreadyVoted`] and [`ErrorKind::Guard`] mean that nothing was signed. After
+    /// [`ErrorKind::Unavailable`] the vote may have been counted. [`ErrorKind::ProposalClosed`]
+    /// means that it came too late.
+    pub async fn vote(&self, proposal: &Proposal, verdict: Verdict) -> Result<Tally, Error> {
+        let (client, statement) = (self.clone(), proposal.statement.clone());
+        // The guard may wait for another process's lock, which must not stall the runtime.
+        let signed = blocking::on_a_thread(move || client.sign(&statement, verdict)).await;
+        let note = signed.map_err(|why| Error::caused(ErrorKind::Guard, "cannot sign", &why))??;
+        let request =
+            pb::SubmitVoteRequest { note, view: View::Basic.into(), ..Default::default() };
+        let tally = Tally::of(self.calls.submit_vote(request).await?.tally.as_ref());
+        self.follow_authorities(proposal.statement.epoch.get()).await;
+        Ok(tally)
+    }
+
+    /// Learns the TLS authorities of the parties that have joined or left up to `epoch`. A failure
+    /// only means that this is tried again next time.
+    async fn follow_authorities(&self, epoch: u64) {
+        if epoch <= self.epoch.load(Ordering::Relaxed) {
+            return;
+        }
+        let (consistency, view) = (Consistency::Stale.into(), View::Full.into());
+        let answer =
+            self.calls.get_charter(pb::GetCharterRequest { epoch, consistency, view }).await;
+        let note = answer.ok().and_then(|answer| answer.charter).unwrap_or_default().note;
+        if let Ok(newest) = Signed::<Charter>::parse(&note) {
+            self.authorities.catch_up(&self.calls, &newest.statement).await;
+            self.epoch.fetch_max(epoch, Ordering::Relaxed);
+        }
+    }
+
+    fn sign(&self, statement: &Statement, verdict: Verdict) -> Result<Vec<u8>, Error> {
+        // An agent keeps its guard in its data directory, so a vote from here would bypass it.
+        if self.identity.role() != Role::Operator {
+            let message = format!(
+                "{} cannot vote through this client; enrol the program with `quorate join request \
+                 --validator`",
+                self.name()
+            );
+            return Err(Error::new(ErrorKind::Configuration, message));
+        }
+        let key = key_file::load(&self.key)
+            .map_err(|why| Error::caused(ErrorKind::Configuration, "cannot sign the vote", &why))?;
+        let signer = NoteSigner::new(self.voter.name.clone(), key);
+        let mut guard = Guard::beside(&self.key);
+        if let Some(directory) = std::env::var_os(GUARD_DIR).filter(|value| !value.is_empty()) {
+            guard = guard.in_directory(directory.as_ref(), signer.vkey());
+        }
+        Ok(guard.sign_vote_on(&signer, statement, verdict)?.to_bytes())
+    }
+
+    /// Returns the newest `limit` decisions of `period` that `filter` selects, newest first.
+    ///
+    /// # Errors
+    /// The filter is mistyped, the period is empty, or no majority answers.
+    pub async fn decisions(
+        &self,
+        filter: &Filter,
+        period: Period,
+        limit: usize,
+    ) -> Result<Vec<Decision>, Error> {
+        period.check()?;
+        let Filter { cluster, kind, target } = filter.clone();
+        let consistency = Consistency::Linearizable.into();
+        let request =
+            pb::ListDecisionsRequest { cluster, kind, target, consistency, ..Default::default() };
+        let found = query::decisions(&self.calls, request, period, limit).await?.decisions;
+        if found.is_empty() {
+            self.check(filter).await?;
+        }
+        Ok(found.into_iter().take(limit).map(Decision::of).collect())
+    }
+
+    /// Watches the decisions that `filter` selects, from the log index `from_index` on. Pass 0 for
+    /// all of them, or a saved [`DecisionWatch::next_index`].
+    ///
+    /// # Errors
+    /// The filter is mistyped, or no coordinator answers to check it.
+    pub async fn watch_decisions(
+        &self,
+        filter: &Filter,
+        from_index: u64,
+    ) -> Result<DecisionWatch, Error> {
+        self.check(filter).await?;
+        let (Filter { cluster, kind, target }, view) = (filter.clone(), View::Basic.into());
+        let request = pb::WatchDecisionsRequest { from_index, cluster, kind, target, view };
+        Ok(DecisionWatch { watch: self.calls.watch(request) })
+    }
+
+    async fn check(&self, filter: &Filter) -> Result<(), Error> {
+        query::mistake(&self.calls, filter).await?.map_or(Ok(()), Err)
+    }
+}
