@@ -7,6 +7,7 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::number::FencingToken;
 use quorate_attest::operator_statement::ActKind;
 use quorate_attest::shell;
+use quorate_client::{Filter, query};
 use quorate_ops::evidence::loss::OutcomeLoss;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::{fetch, resolve};
@@ -14,11 +15,12 @@ use quorate_ops::session::Session;
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::watch_decisions_response::Event;
 use quorate_proto::pb::v1::{
-    Decision, DecisionRef, GetCertificateRequest, GetDecisionRequest, ListDecisionsRequest,
-    ListDecisionsResponse, View, WatchDecisionsRequest,
+    Decision, DecisionRef, GetCertificateRequest, GetDecisionRequest, ListDecisionsRequest, View,
+    WatchDecisionsRequest,
 };
 
 use super::agent;
+use super::log::filter::{self, PeriodArgs};
 use crate::args::{Mutation, Wait};
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -32,6 +34,7 @@ pub(crate) enum Verb {
     #[command(after_help = "\
 Examples:
   quorate decision list
+  quorate decision list --kind ban-peer --target member:n4 --since 7d
   quorate decision list --unacknowledged -o json")]
     List(ListArgs),
     /// Show a decision's fencing token, votes, executors and outcome
@@ -70,15 +73,17 @@ pub(crate) struct ListArgs {
     /// Only this cluster
     #[arg(long, value_name = "NAME")]
     cluster: Option<ClusterId>,
-    /// Only this kind
+    /// Only this kind, such as ban-peer
     #[arg(long, value_name = "KIND")]
     kind: Option<String>,
-    /// Only this target
+    /// Only this target, such as member:n4
     #[arg(long, value_name = "TARGET")]
     target: Option<String>,
     /// Only unacknowledged decisions
     #[arg(long)]
     unacknowledged: bool,
+    #[command(flatten)]
+    period: PeriodArgs,
     /// Maximum number of results
     #[arg(long, default_value_t = 50, value_name = "N")]
     limit: u32,
@@ -172,28 +177,24 @@ pub(super) async fn named(
 }
 
 async fn list(args: &ListArgs, env: &Env) -> CommandResult {
+    let period = args.period.period()?;
     let session = env.session()?;
     let limit = usize::try_from(args.limit).unwrap_or(usize::MAX);
-    let mut request = ListDecisionsRequest {
-        cluster: args.cluster.as_ref().map(ToString::to_string).unwrap_or_default(),
-        kind: args.kind.clone().unwrap_or_default(),
-        target: args.target.clone().unwrap_or_default(),
+    let wanted = Filter::new()
+        .cluster(args.cluster.as_ref().map_or("", ClusterId::as_str))
+        .kind(args.kind.as_deref().unwrap_or_default())
+        .target(args.target.as_deref().unwrap_or_default());
+    let request = ListDecisionsRequest {
+        cluster: wanted.cluster.clone(),
+        kind: wanted.kind.clone(),
+        target: wanted.target.clone(),
         unacknowledged: args.unacknowledged,
         consistency: session.consistency,
         ..ListDecisionsRequest::default()
     };
-    let mut found = ListDecisionsResponse::default();
-    loop {
-        let left = limit.saturating_sub(found.decisions.len()).min(1_000);
-        request.page_size = i32::try_from(left).unwrap_or(1_000);
-        let page = session.client.list_decisions(request.clone()).await?;
-        found.decisions.extend(page.decisions);
-        found.read = page.read;
-        found.next_page_token = page.next_page_token.clone();
-        if page.next_page_token.is_empty() || found.decisions.len() >= limit {
-            break;
-        }
-        request.page_token = page.next_page_token;
+    let found = query::decisions(&session.client, request, period, limit).await?;
+    if found.decisions.is_empty() {
+        filter::check(&session, &wanted).await?;
     }
     env.printer.print(&found)?;
     env.printer.note_more(&found.next_page_token);
@@ -232,16 +233,17 @@ async fn show(args: &ShowArgs, env: &Env) -> CommandResult {
 
 async fn watch(args: &WatchArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
+    let cluster = args.cluster.as_ref().map(ToString::to_string).unwrap_or_default();
+    filter::check(&session, &Filter::new().cluster(&cluster)).await?;
     let mut watch = session.client.watch(WatchDecisionsRequest {
         from_index: args.from,
-        cluster: args.cluster.as_ref().map(ToString::to_string).unwrap_or_default(),
+        cluster: cluster.clone(),
         view: View::Basic.into(),
         ..WatchDecisionsRequest::default()
     });
     let mut seen = 0;
     let measures =
         args.measurements || (env.printer.format() == Format::Table && env.printer.is_live());
-    let cluster = args.cluster.as_ref().map(ToString::to_string).unwrap_or_default();
     let mut samples = Box::pin(measurements::follow(&session, cluster, env));
     while args.count.is_none_or(|count| seen < count) {
         let event = tokio::select! {

@@ -1,6 +1,7 @@
 //! `quorate log`: reads and verifies the decision log. `verify` and `replay` can work offline.
 
 mod export;
+pub(super) mod filter;
 mod replay;
 mod verify;
 
@@ -8,10 +9,11 @@ use std::path::PathBuf;
 
 use clap::{Args, Subcommand, ValueEnum};
 use quorate_attest::id::ClusterId;
+use quorate_client::{Filter, query};
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::{
     GetCertificateRequest, GetCheckpointRequest, GetConsistencyProofRequest, LeafKind,
-    ListLeavesRequest, ListLeavesResponse, View,
+    ListLeavesRequest, View,
 };
 
 use crate::env::Env;
@@ -32,7 +34,11 @@ Examples:
     #[command(after_help = "\
 Examples:
   quorate log entries --from 0 --limit 100
-  quorate log entries --kind decision --kind outcome -o jsonl")]
+  quorate log entries --kind decision --kind outcome -o jsonl
+  quorate log entries --since 2026-01-31 --until 2h
+
+Charters, overrides, pauses, acts and incarnations carry no time. A period includes such an entry
+unless the entries around it show that it lies outside.")]
     Entries(EntriesArgs),
     /// Print an inclusion proof for an entry, or a consistency proof between two heads
     #[command(after_help = "\
@@ -87,6 +93,8 @@ pub(crate) struct EntriesArgs {
     /// Only this kind; repeatable
     #[arg(long = "kind", value_enum, value_name = "KIND")]
     kinds: Vec<Kind>,
+    #[command(flatten)]
+    period: filter::PeriodArgs,
 }
 
 /// Arguments of `log prove`.
@@ -175,29 +183,21 @@ async fn checkpoint(args: &CheckpointArgs, env: &Env) -> CommandResult {
 }
 
 async fn entries(args: &EntriesArgs, env: &Env) -> CommandResult {
+    let period = args.period.period()?;
     let session = env.session()?;
     let limit = usize::try_from(args.limit).unwrap_or(usize::MAX);
-    let mut request = ListLeavesRequest {
+    let cluster = args.cluster.as_ref().map(ToString::to_string).unwrap_or_default();
+    let request = ListLeavesRequest {
         from_index: args.from,
-        cluster: args.cluster.as_ref().map(ToString::to_string).unwrap_or_default(),
+        cluster: cluster.clone(),
         kinds: args.kinds.iter().map(|kind| kind.wire()).collect(),
         consistency: session.consistency,
         view: View::Basic.into(),
         ..ListLeavesRequest::default()
     };
-    let mut found = ListLeavesResponse::default();
-    loop {
-        let left = limit.saturating_sub(found.leaves.len()).min(1_000);
-        request.page_size = i32::try_from(left).unwrap_or(1_000);
-        let page = session.client.list_leaves(request.clone()).await?;
-        found.leaves.extend(page.leaves);
-        found.size = page.size;
-        found.read = page.read;
-        found.next_page_token = page.next_page_token.clone();
-        if page.next_page_token.is_empty() || found.leaves.len() >= limit {
-            break;
-        }
-        request.page_token = page.next_page_token;
+    let found = query::leaves(&session.client, request, period, limit).await?;
+    if found.leaves.is_empty() {
+        filter::check(&session, &Filter::new().cluster(cluster)).await?;
     }
     env.printer.print(&found)?;
     env.printer.note_more(&found.next_page_token);

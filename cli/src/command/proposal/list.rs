@@ -2,9 +2,11 @@
 
 use clap::{Args, ValueEnum};
 use quorate_attest::id::ClusterId;
+use quorate_client::Filter;
 use quorate_ops::proposal::list;
 use quorate_proto::pb::v1::{ListProposalsRequest, ProposalState};
 
+use crate::command::log::filter;
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
 
@@ -69,8 +71,13 @@ pub(super) async fn run(args: &ListArgs, env: &Env) -> CommandResult {
         consistency: session.consistency,
         ..ListProposalsRequest::default()
     };
+    let wanted =
+        Filter::new().cluster(&request.cluster).kind(&request.kind).target(&request.target);
     let response =
         list(&session, request, usize::try_from(args.limit).unwrap_or(usize::MAX)).await?;
+    if response.proposals.is_empty() {
+        filter::check(&session, &wanted).await?;
+    }
     env.printer.print(&response)?;
     env.printer.note_more(&response.next_page_token);
     Ok(Exit::Ok)

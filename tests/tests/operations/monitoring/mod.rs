@@ -2,6 +2,7 @@
 
 mod auditors;
 mod chain;
+mod filters;
 mod metrics;
 mod prometheus;
 mod rules;
