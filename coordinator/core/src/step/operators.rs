@@ -202,15 +202,13 @@ impl Step<'_> {
         let (signers, unit) =
             (charter.count_operators(self.operators(signed)?), charter.signer_unit());
         if signers < envelope.need {
-            let of = if charter.has_parties() {
-                format!(" of {}", envelope.need)
+            let need = envelope.need;
+            let name = if charter.has_parties() {
+                format!("a group of {signers} of {need} parties")
             } else {
-                String::new()
+                format!("{signers} operators")
             };
-            return Err(Rejection::RoleNotAllowed {
-                name: format!("{signers}{of} {unit}"),
-                admits: format!("{} {unit}", envelope.need),
-            });
+            return Err(Rejection::RoleNotAllowed { name, admits: format!("{need} {unit}") });
         }
         Ok(())
     }

@@ -217,6 +217,11 @@ fn check_threshold(
         .collect();
     let tally = Electorate::of_charter(charter)
         .map(|electorate| electorate.tally(&approvers, &BTreeSet::new(), &BTreeSet::new()));
+    let which = match which {
+        "old" if charter.has_parties() => "old multi-party",
+        "new" if charter.has_parties() => "new multi-party",
+        other => other,
+    };
     match tally {
         Some(tally) if tally.is_won() => Ok(()),
         Some(tally) => {

@@ -199,8 +199,8 @@ pub enum LeafRefused {
     /// A charter that does not follow the one in force.
     #[error("the current charter is {expected}, not {}", found.map_or_else(|| "none".to_owned(), |found| found.to_string()))]
     PreviousCharter { expected: CharterId, found: Option<CharterId> },
-    /// Too few operators of the old or the new charter signed.
-    #[error("the {which} charter requires {need} of its operators, {have} signed")]
+    /// Too few operators of the old or the new charter signed. A `multi-party` one counts parties.
+    #[error("the {which} charter requires {need} of its {}, {have} signed", unit(which))]
     CharterThreshold { which: &'static str, have: u32, need: u32 },
     /// An amendment that opens the gates of a cluster with dead members (*dead-stays-dead*).
     #[error(
@@ -228,4 +228,9 @@ pub enum LeafRefused {
     /// R17: not the decision in the slot, or it may have started.
     #[error("decision {number} cannot be cancelled")]
     NotCancellable { number: DecisionNumber },
+}
+
+/// Returns what the threshold of the charter `which` counts.
+fn unit(which: &str) -> &'static str {
+    if which.ends_with("multi-party") { "parties" } else { "operators" }
 }
