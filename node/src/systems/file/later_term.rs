@@ -36,7 +36,8 @@ impl FileAdapter {
         let mut behind = first.clone();
         while behind.len() > half && wait.again().await {
             behind = self.in_earlier_terms(position).await;
-            let renewed = behind.iter().filter(|(id, at)| first.get(id).is_some_and(|it| it < at));
+            let renewed =
+                behind.iter().filter(|(id, at)| first.get(*id).is_some_and(|it| it < *at));
             if renewed.count() > half {
                 return true;
             }
