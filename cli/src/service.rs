@@ -1,6 +1,7 @@
 //! Runs a coordinator or an agent in this process, and handles its signals.
 
 pub(crate) mod check;
+pub(crate) mod ignore;
 mod log_queue;
 mod logging;
 mod settings;

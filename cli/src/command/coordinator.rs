@@ -1,4 +1,4 @@
-//! `quorate coordinator`: runs a coordinator, or creates its stores.
+//! `quorate coordinator`: runs a coordinator, creates its stores, or has it ignore a peer.
 
 use std::path::PathBuf;
 
@@ -31,6 +31,15 @@ Examples:
 The key must come from `key generate --purpose cosign`, and gets stores only once. The configured
 charter must list it. `quorate join` does all of this for you.")]
     Init(InitArgs),
+    /// Have this host's coordinator exchange no Raft message with another one, to remove a leader
+    #[command(after_help = "\
+Examples:
+  quorate coordinator ignore 4
+  quorate coordinator ignore 4 --undo --config prod/coordinator-1/coordinator.toml
+
+Use it against a leader that censors and does not hand over. Once a majority of the coordinators
+ignores that leader, they elect another one. It applies within a second, and outlasts restarts.")]
+    Ignore(IgnoreArgs),
 }
 
 /// Arguments of `coordinator run`.
@@ -55,12 +64,27 @@ pub(crate) struct InitArgs {
     config: PathBuf,
 }
 
+/// Arguments of `coordinator ignore`.
+#[derive(Debug, Args)]
+pub(crate) struct IgnoreArgs {
+    /// Id of the other coordinator; without it, the ignored coordinators are listed
+    #[arg(value_parser = clap::value_parser!(u64).range(1..))]
+    id: Option<u64>,
+    /// Stop ignoring that coordinator
+    #[arg(long, requires = "id")]
+    undo: bool,
+    /// Configuration file of this host's coordinator
+    #[arg(long, value_name = "FILE", default_value = COORDINATOR_CONFIG)]
+    config: PathBuf,
+}
+
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
     match verb {
         Verb::Init(args) => {
             quorate_ops::join::create_store(&args.config)?;
             service::check::coordinator(&args.config, env.printer)
         }
+        Verb::Ignore(args) => service::ignore::run(&args.config, args.id, args.undo, env.printer),
         Verb::Run(args) if args.check => service::check::coordinator(&args.config, env.printer),
         Verb::Run(args) => {
             service::coordinator(&args.config, args.log_format, service::Purpose::Real)

@@ -57,7 +57,7 @@ use crate::{
         rolled_back,
         store_watch::StoreWatch,
     },
-    tasks::{leader, readings::HeldReadings},
+    tasks::{ignored, leader, readings::HeldReadings},
     telemetry,
 };
 
@@ -151,6 +151,7 @@ async fn assemble(
     replica.handle.roster().learn(&charter);
     replica.handle.learn_addresses();
     files.tls.follow_charter(&charter);
+    ignored::refresh(replica.handle.peers(), &config.data_dir).await;
     let stop = CancellationToken::new();
     let raft_gate = watch::Sender::new(false);
     let skew_check = SkewCheck::new(environment.clock.clone());
@@ -187,6 +188,8 @@ async fn assemble(
     let served = serving.listen(server, signer.clone(), verifiers, notify, &stop).await?;
     let tasks = TaskTracker::new();
     let following = follow_authorities(replica.handle.clone(), files.tls.clone());
+    tasks.spawn(stop.clone().run_until_cancelled_owned(following));
+    let following = ignored::follow(replica.handle.peers().clone(), config.data_dir.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(following));
     let handle = replica.handle.clone();
     PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }

@@ -2,6 +2,8 @@
 
 pub mod catalog;
 pub mod create;
+#[doc(hidden)]
+pub mod ignored;
 pub(crate) mod letters;
 mod notes;
 pub(crate) mod pages;

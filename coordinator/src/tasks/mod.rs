@@ -5,6 +5,7 @@ pub(crate) mod alarms;
 pub(crate) mod handover;
 pub(crate) mod host_wait;
 pub(crate) mod hosts;
+pub(crate) mod ignored;
 pub(crate) mod inspections;
 pub mod leader;
 pub mod presence;

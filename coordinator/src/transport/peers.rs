@@ -5,7 +5,7 @@
 //! reaching a wrong peer.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt, io,
     sync::{
         Arc,
@@ -31,7 +31,10 @@ use quorate_store::codec::MESSAGE_BYTES_MAX;
 use rustls::pki_types::ServerName;
 use tokio::sync::watch;
 use tokio_rustls::TlsConnector;
-use tonic::transport::{Channel, Endpoint, Uri};
+use tonic::{
+    Status,
+    transport::{Channel, Endpoint, Uri},
+};
 use tower::service_fn;
 
 use super::{envelope::EnvelopeContext, tempo::Tempo};
@@ -80,6 +83,8 @@ struct Inner {
     desk: EnvelopeContext,
     /// Only grows, and an id keeps its address.
     known: watch::Sender<BTreeMap<u64, Peer>>,
+    /// The coordinators that this host's owner keeps out of Raft.
+    ignored: watch::Sender<BTreeSet<u64>>,
     tls: Arc<rustls::ClientConfig>,
     dial: Dial,
     tempo: Tempo,
@@ -108,9 +113,9 @@ impl Peers {
         tls: Arc<rustls::ClientConfig>,
         dial: &Dial,
     ) -> Self {
-        let known = watch::Sender::default();
+        let (known, ignored) = Default::default();
         let (dial, tempo) = (dial.clone(), Tempo::default());
-        let peers = Self { inner: Arc::new(Inner { desk, known, tls, dial, tempo }) };
+        let peers = Self { inner: Arc::new(Inner { desk, known, ignored, tls, dial, tempo }) };
         for (id, address) in addresses {
             peers.add(*id, address);
         }
@@ -130,6 +135,23 @@ impl Peers {
             known.insert(id, Peer { address, channels, dials, voted: AtomicU64::new(0) });
             true
         })
+    }
+
+    /// Replaces the ignored coordinators, and returns whether they have changed.
+    pub(crate) fn set_ignored(&self, ids: &BTreeSet<u64>) -> bool {
+        self.inner.ignored.send_replace(ids.clone()) != *ids
+    }
+
+    /// Fails if this host's owner keeps `peer` out of Raft. To Raft, such a peer is unreachable.
+    pub(crate) fn check_not_ignored(&self, peer: u64) -> Result<(), Status> {
+        if !self.inner.ignored.borrow().contains(&peer) {
+            return Ok(());
+        }
+        let own = self.desk().own();
+        Err(Status::unavailable(format!(
+            "coordinator {own} ignores coordinator {peer}, until its owner runs \
+             `quorate coordinator ignore {peer} --undo`"
+        )))
     }
 
     /// Returns the address at which `peer` is dialed.

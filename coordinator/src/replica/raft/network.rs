@@ -118,6 +118,7 @@ pub struct PeerLane {
 
 impl PeerLane {
     pub(super) fn client(&self) -> RpcResult<RaftClient<Channel>> {
+        self.network.peers.check_not_ignored(self.to).map_err(|status| self.failed(status))?;
         self.network.peers.raft(self.to, self.lane).map_err(|error| {
             tracing::error!(peer = self.to, %error, "a coordinator of the charter has no address");
             RPCError::Unreachable(Unreachable::new(&error))
@@ -163,6 +164,8 @@ impl PeerLane {
 }
 
 fn open<A: Record>(peers: &Peers, from: u64, message: &Message) -> RpcResult<A> {
+    // The stream may be older than the owner's order. An answer with a higher term would depose us.
+    peers.check_not_ignored(from).map_err(|status| failed(from, status))?;
     peers.desk().open(from, message).map_err(|refused: EnvelopeRefused| {
         // A version clash must be visible and must not become a tight loop.
         let labels = [("peer", from.to_string()), ("reason", refused.label().to_owned())];

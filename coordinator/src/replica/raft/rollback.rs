@@ -229,6 +229,8 @@ async fn running_record(handle: &Handle, sign_once: &SignOnce) -> Option<OwnReco
 }
 
 async fn ask_one(peers: &Peers, id: u64) -> Option<OwnHeadResponse> {
+    // One false answer would keep this coordinator from starting.
+    peers.check_not_ignored(id).ok()?;
     let mut client = peers.exchange(id).ok()?;
     let request = OwnHeadRequest { envelope: Some(peers.desk().envelope(id)) };
     match timeout(pace::extend(ANSWER_WITHIN), client.own_head(request)).await {

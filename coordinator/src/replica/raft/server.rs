@@ -1,8 +1,10 @@
 //! Incoming Raft messages, each validated before openraft sees it.
 //!
-//! The charter must authorize the sender (`roster`), and the envelope must match this coordinator,
-//! the sender's certificate and this log's origin, which fences a recovered cluster from its old
-//! peers. The codec bounds numbers, and no entry may be dated in the future. A stream ends at its
+//! The charter must authorize the sender (`roster`), and this host's owner must not ignore it. The
+//! envelope must match this coordinator, the sender's certificate and this log's origin, which fences
+//! a recovered cluster from its old peers.
+//!
+//! The codec bounds numbers, and no entry may be dated in the future. A stream ends at its
 //! first bad message, since skipping one would shift all later answers.
 
 use std::{pin::Pin, time::Duration};
@@ -74,6 +76,7 @@ impl RaftServer {
     }
 
     pub(super) fn authorize_leader(&self, peer: u64) -> Result<(), Status> {
+        self.handle.peers().check_not_ignored(peer)?;
         self.handle.authorize_leader(peer)
     }
 
@@ -82,7 +85,8 @@ impl RaftServer {
         if !*self.gate.borrow() {
             return Err(Status::unavailable("this replica does not take part yet"));
         }
-        peer_of(request, &self.handle)
+        let peer = peer_of(request, &self.handle)?;
+        self.handle.peers().check_not_ignored(peer).map(|()| peer)
     }
 
     pub(super) fn open<R: Record>(&self, peer: u64, message: &Message) -> Result<R, Status> {
