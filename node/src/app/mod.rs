@@ -382,8 +382,16 @@ impl Running {
     ) {
         let (stop, following) =
             (self.stop.clone(), link.clone().follow_charter(executor.view.clone()));
+        let preferring =
+            Box::pin(link.clone().prefer_own_party(executor.name.clone(), executor.view.clone()));
         self.spawn("coordinators", async move {
-            stop.run_until_cancelled(following).await;
+            let both = async {
+                tokio::select! {
+                    () = following => {}
+                    () = preferring => {}
+                }
+            };
+            stop.run_until_cancelled(both).await;
             Ok(())
         });
         let preflighter = Preflighter::new(&executor, link, &stopper.data_dir).identified(identity);

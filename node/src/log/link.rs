@@ -1,5 +1,7 @@
 //! The gRPC implementation of [`Quorum`].
 
+mod own_party;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
@@ -61,6 +63,8 @@ pub struct Link {
     pub(crate) inspection_requests: Arc<watch::Sender<BTreeSet<u64>>>,
     /// The number of submissions, by kind and by whether a coordinator accepted them.
     submitted: Arc<watch::Sender<BTreeMap<(&'static str, bool), u64>>>,
+    /// The votes that a coordinator of this agent's party has not shown yet, newest first.
+    unconfirmed_votes: Arc<watch::Sender<Vec<Signed<Vote>>>>,
 }
 
 impl Link {
@@ -69,8 +73,8 @@ impl Link {
     pub fn new(client: Client) -> Self {
         let quick = client.clone().with_deadline(QUICK);
         let check_ins = CheckIns::new(client.clone());
-        let (inspection_requests, submitted) = Default::default();
-        Self { client, quick, check_ins, inspection_requests, submitted }
+        let (inspection_requests, submitted, unconfirmed_votes) = Default::default();
+        Self { client, quick, check_ins, inspection_requests, submitted, unconfirmed_votes }
     }
 
     /// Returns how many submissions of a kind were accepted, or were not.
@@ -392,6 +396,7 @@ impl Quorum for Link {
     }
 
     async fn vote(&self, vote: &Signed<Vote>) -> Result<(), Asked> {
+        self.expect_confirmation(vote);
         let request = pb::SubmitVoteRequest {
             note: vote.to_bytes(),
             view: pb::View::Basic.into(),
