@@ -14,6 +14,7 @@
 //! * [`watch`]: hosts without a gate, their arming and disarming, and a declaration among them.
 //! * [`relist`]: a static member list that grows back, with failed rejoins and agents that follow late.
 //! * [`commit`]: a dBFT validator's Commit, the freeze before its restart, and the evidence that agents withhold.
+//! * [`parties`]: organisations that do not trust each other, of which f use all their keys freely.
 //!
 //! A model shares no code with the product. It specifies the protocol, and the other tests check the code.
 //! `docs/explanation/model.md` lists what it omits.
@@ -24,6 +25,7 @@ pub mod declaration;
 pub mod fence;
 pub mod hosts;
 pub mod lifecycle;
+pub mod parties;
 pub mod power;
 pub mod recovery;
 pub mod relist;

@@ -10,6 +10,7 @@ use quorate_model::declaration::{self, Declaration};
 use quorate_model::fence::{self, Fences};
 use quorate_model::hosts::{self, SharedHosts};
 use quorate_model::lifecycle::{self, Lifecycle};
+use quorate_model::parties::{self, Abuse, Obstruction, Parties};
 use quorate_model::power::{self, PowerOff};
 use quorate_model::recovery::{self, Recovery};
 use quorate_model::relist::{self, Relisting};
@@ -570,5 +571,46 @@ fn under_the_released_rules_a_device_that_always_says_off_gives_two_primaries() 
     let events = [Configure(0, Device::SaysOff), Begin(0), Answer(0), Record(0), Fence(0)];
     for without in [None, Some(Guard::Confirmation)] {
         assert_eq!(holds_after(&Fences { without }, &events, fence::ALONE), without.is_none());
+    }
+}
+
+#[test]
+fn byzantine_parties_neither_force_nor_prevent_a_decision() {
+    for count in 4..=7 {
+        let parties = Parties { count, without: None };
+        explore(&format!("abuse-by-parties-{count}"), Abuse(parties)).assert_properties();
+        explore(&format!("obstruction-{count}"), Obstruction(parties)).assert_properties();
+    }
+}
+
+#[test]
+fn removing_any_rule_for_parties_breaks_a_guarantee() {
+    use parties::{ALLOWED, BOUNDED, FOUNDED, Guard, SINGLE, UNBLOCKED};
+    // Among four parties, a majority is the quorum.
+    assert!(breaks(Abuse(Parties { count: 7, without: Some(Guard::Quorum) }), SINGLE));
+    for count in [4, 7] {
+        for (guard, broken) in [
+            (Guard::OneVote, FOUNDED),
+            (Guard::HostConsent, ALLOWED),
+            (Guard::LocalOperators, ALLOWED),
+        ] {
+            let model = Abuse(Parties { count, without: Some(guard) });
+            assert!(breaks(model, broken), "{count} parties do not need {guard:?}");
+        }
+        for (guard, broken) in [
+            (Guard::SharedVeto, UNBLOCKED),
+            (Guard::SharedPause, UNBLOCKED),
+            (Guard::SharedOverride, BOUNDED),
+            (Guard::ExpulsionEndsPause, UNBLOCKED),
+            (Guard::WithdrawalBarsNothing, UNBLOCKED),
+            (Guard::OwnProposal, BOUNDED),
+            (Guard::VoteOnEach, UNBLOCKED),
+            (Guard::ShortBanSpendsNothing, UNBLOCKED),
+            (Guard::ShareOfProposals, UNBLOCKED),
+            (Guard::HonestPartiesStay, UNBLOCKED),
+        ] {
+            let model = Obstruction(Parties { count, without: Some(guard) });
+            assert!(breaks(model, broken), "{count} parties do not need {guard:?}");
+        }
     }
 }
