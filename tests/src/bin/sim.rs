@@ -79,6 +79,10 @@ struct Options {
     /// Bring members back on emptied, rolled-back and foreign disks, and check their starts and the signed loss
     #[arg(long, conflicts_with_all = ["scene", "storm", "honest", "rules", "recovery", "lifecycle"])]
     disks: bool,
+    /// Run N organisations, from 4 to 7, of which (N - 1) / 3 use all their keys freely
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(4..=7))]
+    #[arg(conflicts_with_all = ["scene", "honest", "rules", "recovery", "lifecycle", "disks", "mutants"])]
+    parties: Option<u64>,
     /// Print the result as one line of JSON
     #[arg(long)]
     json: bool,
@@ -120,6 +124,7 @@ impl Options {
             rules,
             is_lifecycle: self.lifecycle,
             is_disks: self.disks,
+            parties: self.parties,
             ..usual
         }
     }
@@ -225,6 +230,8 @@ fn many(seeds: u64, options: &Options) -> ExitCode {
             "lifecycle".to_owned()
         } else if options.disks {
             "disks".to_owned()
+        } else if let Some(count) = options.parties {
+            format!("{count} parties")
         } else {
             format!("evidence {name}")
         };

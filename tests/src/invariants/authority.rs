@@ -98,6 +98,10 @@ impl Authority {
         if votes.word("proposal") != proposal.digest() || votes.word("verdict") != "approve" {
             return Err(format!("decision {number} carries votes on another text"));
         }
+        if self.charter.has_parties() {
+            // The checker of *consent* counts them.
+            return Ok(());
+        }
         let kind = proposal.word("kind");
         let ((observers, targets), operators) = (self.observers(proposal), self.operators());
         let is_v2 = self.charter.is_version_2();

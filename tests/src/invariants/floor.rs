@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::consent::party_of_member;
 use super::text::{Leaf, Part};
 use super::{Event, Guarantee};
 
@@ -44,6 +45,8 @@ pub(super) struct Floor {
     out: BTreeMap<String, u64>,
     /// When the last action on a member ended badly.
     setbacks: BTreeMap<String, u64>,
+    /// The Byzantine parties, whose agents may call their own members down at any time.
+    byzantine: BTreeSet<String>,
 }
 
 impl Guarantee for Floor {
@@ -62,6 +65,7 @@ impl Guarantee for Floor {
                 }
                 _ => {}
             },
+            Event::ByzantineParty(name) => drop(self.byzantine.insert((*name).to_owned())),
             Event::OutsideVoters(count) => self.outside = *count,
             Event::Down { now_ms, since, known } => {
                 let back = self.down.keys().filter(|member| !since.contains_key(*member));
@@ -103,6 +107,8 @@ impl Floor {
         // Acting on a member that is known to be down takes nothing away. One that is out for a limited time may be
         // back, or may never have left.
         let is_away = self.down.contains_key(&target)
+            || party_of_member(&self.charter, &target)
+                .is_some_and(|it| self.byzantine.contains(it))
             || self.back.get(&target).is_some_and(|back| time < back + self.rule("freshness"));
         let judged = if (DISTURBING.contains(&kind) || is_banned) && !is_away {
             self.enough(number, &target, time)

@@ -1,4 +1,4 @@
-//! One checker for each of the thirteen guarantees of `docs/explanation/guarantees.md`.
+//! One checker for each guarantee of `docs/explanation/guarantees.md` that a stream of events can show.
 //!
 //! Each receives every event. They share only Ed25519 and SHA-256 with the product: [`text`] parses leaves by the
 //! documented format.
@@ -11,6 +11,7 @@ mod acknowledged_never_lost;
 mod authority;
 mod bans;
 mod budget;
+mod consent;
 mod dead_stays_dead;
 mod floor;
 mod log_append_only;
@@ -93,8 +94,27 @@ pub enum Event<'a> {
         /// True time, in milliseconds since 1970.
         at_ms: u64,
     },
+    /// The party of this name may sign anything.
+    ByzantineParty(&'a str),
+    /// The party of this name follows the protocol.
+    HonestParty {
+        name: &'a str,
+        /// Its host's setting for restarts. For other kinds the host has the defaults.
+        restarts: Setting,
+    },
     /// The end: what each coordinator says of its state.
     States(&'a BTreeMap<u64, State>),
+}
+
+/// What a host's owner has set for one kind of action.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Setting {
+    /// Any decision is executed.
+    Allow,
+    /// A decision needs the vote of the owner's operator.
+    OwnOperator,
+    /// No decision is executed.
+    Refuse,
 }
 
 /// An agent's action on the guarded system.
@@ -133,7 +153,7 @@ trait Guarantee: Send {
     fn see(&mut self, event: &Event<'_>) -> Result<(), String>;
 }
 
-/// All thirteen.
+/// All checkers.
 pub struct Invariants(Vec<Box<dyn Guarantee>>);
 
 impl Default for Invariants {
@@ -152,6 +172,7 @@ impl Default for Invariants {
             Box::<replay_equal::ReplayEqual>::default(),
             Box::<sign_once::SignOnce>::default(),
             Box::<veto_final::VetoFinal>::default(),
+            Box::<consent::Consent>::default(),
         ])
     }
 }

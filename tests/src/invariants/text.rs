@@ -152,6 +152,12 @@ impl Part {
         self.words("rule").any(|rule| rule == "* version 4")
     }
 
+    /// Returns whether this charter gives each party one vote.
+    #[must_use]
+    pub fn has_parties(&self) -> bool {
+        self.words("rule").any(|rule| rule == "* parties on")
+    }
+
     /// Returns the first value of each of this proposal's parameters with that key.
     pub fn params<'a>(&'a self, key: &'a str) -> impl Iterator<Item = &'a str> {
         self.words("param").filter_map(move |param| {

@@ -2,7 +2,7 @@
 
 use crate::invariants::{Event, Invariants};
 
-/// All thirteen, and what they found.
+/// All checkers, and what they found.
 #[derive(Default)]
 pub struct Checkers {
     invariants: Invariants,

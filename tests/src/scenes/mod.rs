@@ -25,6 +25,7 @@ mod chain_bans;
 mod chain_holds;
 mod chain_verdict;
 mod checks;
+mod consent;
 mod copied_disk;
 mod crash;
 mod cut_off;
@@ -37,6 +38,7 @@ mod false_exemptions;
 mod fast_clocks;
 mod fence;
 mod flood;
+mod foreign_authority;
 mod foreign_orders;
 mod forgery;
 mod former_host;
@@ -55,6 +57,8 @@ mod offline;
 mod old_majority;
 mod open_checks;
 mod other_adapter;
+mod parties;
+mod party_rules;
 mod proposal_lifecycle;
 mod readers;
 mod readmission;
@@ -99,6 +103,10 @@ const fn scene(name: &'static str, plot: &'static str, play: fn(Seed) -> Vec<Str
 #[rustfmt::skip]
 pub const ALL: &[Scene] = &[
     scene("proposal-lifecycle", "all parties propose, vote, veto and report concurrently", proposal_lifecycle::play),
+    scene("parties", "one of four and two of seven parties use all their keys freely", parties::play),
+    scene("party-rules", "an accused party and its accomplice veto, withdraw, restart and re-issue", party_rules::play),
+    scene("foreign-authority", "a party's TLS authority issues another party's name", foreign_authority::play),
+    scene("consent", "all other parties decide actions on a host whose owner has not agreed", consent::play),
     scene("budget-pressure", "every proposal is approved at once, and only the budget refuses", budget_pressure::play),
     scene("budget-and-reset", "the same, across resets of the log's time", budget_pressure::across_resets),
     scene("flood", "an operator's many statements are repeated", flood::play),

@@ -90,6 +90,12 @@ impl Replicas {
         change(&mut charter);
         let lines = OPERATORS.iter().map(|label| genesis.signers[*label].sign(&charter)).collect();
         genesis.charter = Signed::new(charter, lines);
+        Self::of(genesis, chance)
+    }
+
+    /// Founds the log of `genesis`.
+    #[must_use]
+    pub fn of(genesis: Genesis, chance: Seed) -> Self {
         let ids: BTreeSet<u64> = genesis.ids().collect();
         let ms = u64::try_from(EPOCH.as_millis()).expect("a time within this age");
         let mut replicas = Self {
@@ -192,6 +198,12 @@ impl Replicas {
     #[must_use]
     pub fn size(&self) -> u64 {
         self.log.len() as u64
+    }
+
+    /// Returns the certified leaves.
+    #[must_use]
+    pub fn leaves(&self) -> Vec<Vec<u8>> {
+        self.log.iter().map(|leaf| leaf.bytes.clone()).collect()
     }
 
     /// A head of all that is certified, cosigned now.

@@ -10,6 +10,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Adapter, Adapters};
 use quorate_node::clock::Clock;
+use quorate_node::consent::Consent;
 use quorate_node::execute::reapply::{Checks, check_next};
 use quorate_node::execute::{Deadlines, Executor, Settled, nonce_under};
 use quorate_node::gate::Permits;
@@ -81,6 +82,12 @@ impl TestAgent {
     #[must_use]
     pub fn with_adapter(self, adapter: Arc<dyn Adapter>) -> Self {
         Self { adapters: Adapters::none().with(adapter), ..self }
+    }
+
+    /// Gives its host the owner's settings.
+    #[must_use]
+    pub fn with_consent(self, consent: Consent) -> Self {
+        Self { adapters: self.adapters.with_consent(consent), ..self }
     }
 
     /// Has all voters approve an action of this agent, and returns the decided proposal.

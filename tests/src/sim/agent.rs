@@ -1,6 +1,6 @@
 //! A simulated host with a real agent: verified state, log followers, journal, executor and reporter.
 //!
-//! Its [`voter`] is real with the shipped defaults, and a fake otherwise.
+//! Its [`voter`] is real with the shipped defaults or with parties, and a fake otherwise.
 
 use std::cell::RefCell;
 use std::path::PathBuf;
@@ -31,8 +31,9 @@ use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use turmoil::Sim;
 
-use super::genesis::{MEMBERS, cluster};
+use super::genesis::cluster;
 use super::guarded::GuardedSystem;
+use super::parties::cast;
 use super::party::Party;
 use super::shipped::ShippedDefaults;
 use super::stage::{Stage, log_time};
@@ -64,13 +65,9 @@ impl AgentMachine {
         if stage.charter().statement.is_v2() {
             guarded = guarded.recoverable();
         }
-        let instance = JournalInstance::from_bytes(
-            [MEMBERS
-                .iter()
-                .position(|member| *member == label)
-                .and_then(|at| u8::try_from(at).ok())
-                .expect("a member"); 16],
-        );
+        let mut members = stage.genesis.charter.statement.member.iter();
+        let at = members.position(|line| line.member.as_str() == label).expect("a member");
+        let instance = JournalInstance::from_bytes([u8::try_from(at).expect("few members"); 16]);
         let owner = owner(stage, label);
         drop(Journal::create(&folder.join("journal.redb"), &owner, instance).expect("a journal"));
         let chance = Rc::new(RefCell::new(chance));
@@ -111,6 +108,11 @@ async fn run(machine: AgentMachine, stage: Rc<Stage>) -> turmoil::Result {
         tokio::spawn(tail(id, client, inbox.clone(), stop.clone()));
     }
     let link = Link::new(party.client.clone());
+    if stage.cast.is_some() {
+        let name = party.signer().vkey().name().clone();
+        tokio::spawn(link.clone().follow_charter(view.clone()));
+        tokio::spawn(link.clone().prefer_own_party(name, view.clone()));
+    }
     let quorum: Arc<dyn Quorum> = Arc::new(link.clone());
     let (worker, wake) = worker(&machine, &party, journal, quorum, view.clone(), clock);
     if stage.charter().statement.is_v2() {
@@ -123,7 +125,7 @@ async fn run(machine: AgentMachine, stage: Rc<Stage>) -> turmoil::Result {
         worker.executor.view.clone(),
     );
     stage.note(&machine.label, "works");
-    let monitor = stage.shipped.as_ref().map(|shipped| voter::monitor(&party, &worker, shipped));
+    let monitor = voter::monitor(&party, &worker);
     let voting = async {
         match monitor {
             Some(monitor) => voter::run(party, monitor).await?,
@@ -167,13 +169,19 @@ fn worker(
     let short = Deadlines { measure: seconds(2), execute: seconds(5), verify: seconds(3) };
     let disk = party.stage.disks.borrow().get(&machine.label).copied().unwrap_or_default();
     let signer: Arc<NoteSigner> = Arc::new(party.stage.genesis.signer(&machine.label));
+    let mut adapters = Adapters::none().with(Arc::new(machine.guarded.clone()));
+    let Stage { cast, genesis, .. } = &*party.stage;
+    if let Some(cast) = cast {
+        let owner = cast.all().find(|party| cast::agent(*party) == machine.label).expect("a party");
+        adapters = adapters.with_consent(cast.consent(genesis, owner));
+    }
     let executor = Executor {
         name: signer.vkey().name().clone(),
         cluster: cluster(),
         signer,
         nonce: nonce_under(&disk.to_be_bytes(), party.nonce()),
         journal,
-        adapters: Adapters::none().with(Arc::new(machine.guarded.clone())),
+        adapters,
         quorum,
         view,
         clock,

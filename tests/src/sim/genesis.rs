@@ -10,7 +10,7 @@ use quorate_attest::charter::{
     AgentLine, AgentMode, BudgetLimit, BudgetLine, Charter, ClassLine, ClassPolicy, ClusterLine,
     Gate, Limited, MemberLine, OperatorLine, RuleLine,
 };
-use quorate_attest::id::{ClusterId, KeyName, NetworkName, Origin};
+use quorate_attest::id::{ClusterId, Digest, KeyName, NetworkName, Origin};
 use quorate_attest::key::{CosignSigner, NoteSigner, SecretKey};
 use quorate_attest::log_time::Span;
 use quorate_attest::number::{Epoch, Incarnation};
@@ -65,13 +65,9 @@ impl Genesis {
         replaced: Option<u64>,
         change: impl FnOnce(&mut Charter),
     ) -> Self {
-        let signer = |role: &str, label: &str, seed| {
-            (label.to_owned(), NoteSigner::new(key_name(role, label), secret(seed)))
-        };
-        let operators =
-            OPERATORS.iter().zip(60..).map(|(label, seed)| signer("operator", label, seed));
-        let agents = MEMBERS.iter().zip(80..).map(|(label, seed)| signer("agent", label, seed));
-        let signers: BTreeMap<String, NoteSigner> = operators.chain(agents).collect();
+        let operators = OPERATORS.map(|label| (label.to_owned(), signer("operator", label)));
+        let agents = MEMBERS.map(|label| (label.to_owned(), signer("agent", label)));
+        let signers: BTreeMap<String, NoteSigner> = operators.into_iter().chain(agents).collect();
         let signed = |charter: Charter| {
             let lines = OPERATORS.iter().map(|label| signers[*label].sign(&charter)).collect();
             Signed::new(charter, lines)
@@ -80,10 +76,21 @@ impl Genesis {
         change(&mut charter);
         let newcomer = coordinators + 1;
         let successor = replaced.map(|gone| successor(&charter, gone, newcomer));
+        let (charter, successor) = (signed(charter), successor.map(signed));
+        Self::of_charters(charter, successor, signers)
+    }
+
+    /// Writes the files of the coordinators in either charter.
+    pub(super) fn of_charters(
+        charter: Signed<Charter>,
+        successor: Option<Signed<Charter>>,
+        signers: BTreeMap<String, NoteSigner>,
+    ) -> Self {
+        let ids = successor.iter().chain([&charter]).flat_map(|it| it.statement.node_ids());
         let genesis = Self {
-            coordinators: if successor.is_some() { newcomer } else { coordinators },
-            successor: successor.map(signed),
-            charter: signed(charter),
+            coordinators: ids.max().expect("a coordinator"),
+            successor,
+            charter,
             signers,
             authority: Authority::new(&network()).expect("an authority"),
             folder: in_memory(),
@@ -106,7 +113,7 @@ impl Genesis {
     /// The key with which `label` signs, for a process of its own.
     #[must_use]
     pub fn signer(&self, label: &str) -> NoteSigner {
-        NoteSigner::new(self.signers[label].vkey().name().clone(), secret(seed_of(label)))
+        NoteSigner::new(self.signers[label].vkey().name().clone(), secret_of(label))
     }
 
     /// The data directory of an agent.
@@ -139,8 +146,10 @@ impl Genesis {
     /// Returns all TLS identities by URI, with which a proxy can impersonate any party.
     #[must_use]
     pub fn everybody(&self) -> BTreeMap<String, TlsMaterial> {
-        let people = OPERATORS.iter().map(|label| Identity::new(network(), Role::Operator, *label));
-        let agents = MEMBERS.iter().map(|label| Identity::new(network(), Role::Agent, *label));
+        let people = labels(&self.signers, "operator");
+        let people = people.map(|label| Identity::new(network(), Role::Operator, label));
+        let agents = labels(&self.signers, "agent");
+        let agents = agents.map(|label| Identity::new(network(), Role::Agent, label));
         let coordinators = self.ids().map(|id| Identity::coordinator(network(), id));
         let all = people.chain(agents).chain(coordinators).map(|it| it.expect("an identity"));
         all.map(|it| (it.uri(), self.authority.material(&it).expect("TLS"))).collect()
@@ -231,11 +240,32 @@ fn key_name(role: &str, label: &str) -> KeyName {
     KeyName::new(format!("{NETWORK}/{role}/{label}")).expect("a key name")
 }
 
-/// Returns the seed of the first key of an operator or agent.
+/// Returns the first key of an operator or agent.
+pub(super) fn signer(role: &str, label: &str) -> NoteSigner {
+    NoteSigner::new(key_name(role, label), secret_of(label))
+}
+
+/// Returns the labels of the signers that have `role`.
+fn labels<'a>(
+    signers: &'a BTreeMap<String, NoteSigner>,
+    role: &'a str,
+) -> impl Iterator<Item = &'a str> {
+    let has_role = move |label: &&String| *signers[*label].vkey().name() == key_name(role, label);
+    signers.keys().filter(has_role).map(String::as_str)
+}
+
+/// Returns the seed of the first key of one of [`OPERATORS`] or [`MEMBERS`].
 pub(super) fn seed_of(label: &str) -> u8 {
     let at = |labels: &[&str]| labels.iter().position(|known| *known == label);
     let seed = at(&OPERATORS).map(|at| 60 + at).or_else(|| at(&MEMBERS).map(|at| 80 + at));
     seed.and_then(|seed| u8::try_from(seed).ok()).expect("somebody of the charter")
+}
+
+fn secret_of(label: &str) -> SecretKey {
+    if OPERATORS.contains(&label) || MEMBERS.contains(&label) {
+        return secret(seed_of(label));
+    }
+    SecretKey::from_seed(Zeroizing::new(*Digest::of(label.as_bytes()).as_bytes()))
 }
 
 pub(super) fn secret(seed: u8) -> SecretKey {
@@ -251,7 +281,11 @@ fn cosigner(id: u64) -> CosignSigner {
 }
 
 /// The charter: thresholds as `quorate init` writes them, veto windows of seconds.
-fn charter(coordinators: u64, faults: u32, signers: &BTreeMap<String, NoteSigner>) -> Charter {
+pub(super) fn charter(
+    coordinators: u64,
+    faults: u32,
+    signers: &BTreeMap<String, NoteSigner>,
+) -> Charter {
     let vkey = |label: &str| signers[label].vkey().clone();
     let n = u32::try_from(coordinators).expect("few coordinators");
     Charter {
@@ -264,8 +298,7 @@ fn charter(coordinators: u64, faults: u32, signers: &BTreeMap<String, NoteSigner
         max_age: Span::from_millis(10_000),
         coordinator: (1..=coordinators).map(|id| cosigner(id).vkey().clone()).collect(),
         log: Vec::new(),
-        operator: OPERATORS
-            .iter()
+        operator: labels(signers, "operator")
             .map(|label| OperatorLine { domain: None, key: vkey(label) })
             .collect(),
         cluster: vec![ClusterLine {
@@ -273,16 +306,14 @@ fn charter(coordinators: u64, faults: u32, signers: &BTreeMap<String, NoteSigner
             adapter: "process".parse().expect("an adapter"),
             gate: Gate::Closed,
         }],
-        member: MEMBERS
-            .iter()
+        member: labels(signers, "agent")
             .map(|label| MemberLine {
                 cluster: cluster(),
                 member: label.parse().expect("a member"),
                 domain: None,
             })
             .collect(),
-        agent: MEMBERS
-            .iter()
+        agent: labels(signers, "agent")
             .map(|label| AgentLine {
                 cluster: cluster(),
                 member: label.parse().expect("a member"),

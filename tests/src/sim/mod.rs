@@ -14,6 +14,7 @@
 //! * [`run`] takes one seed and [`options`] to its [`verdict`], and [`summary`] collects many.
 //! * [`lifecycle`] is another kind of run, through restores, recoveries and replaced hosts.
 //! * [`disks`] is a third, in which members come back on wrong data.
+//! * [`parties`] is a fourth, in which whole organisations are Byzantine.
 //!
 //! Single packets are never dropped, because simulated TCP does not retransmit; connections are cut instead. Each
 //! process runs one seed, because some crates keep per-thread generators that cannot be seeded again.
@@ -36,6 +37,7 @@ pub mod lifecycle;
 pub mod old_disks;
 pub mod operator;
 pub mod options;
+pub mod parties;
 pub mod party;
 pub mod recovery;
 pub mod replayer;

@@ -23,6 +23,8 @@ pub struct RunOptions {
     pub is_lifecycle: bool,
     /// Faults of the members' [`disks`](super::disks) replace the storms, and no other option counts.
     pub is_disks: bool,
+    /// The number of [`parties`](super::parties), of which f are Byzantine. Only `storm` counts too.
+    pub parties: Option<u64>,
     /// The number of storms, with quiet minutes between them.
     pub storms: u32,
 }
@@ -36,6 +38,7 @@ impl Default for RunOptions {
             is_recovery: false,
             is_lifecycle: false,
             is_disks: false,
+            parties: None,
             storms: 1,
         }
     }
@@ -57,6 +60,9 @@ impl Display for RunOptions {
         }
         if self.is_disks {
             return f.write_str("--disks");
+        }
+        if let Some(count) = self.parties {
+            return write!(f, "--parties {count} --storm {}", self.storm.as_secs());
         }
         let honest = if self.is_honest { "--honest " } else { "" };
         let rules = match (self.is_recovery, self.rules) {

@@ -22,7 +22,7 @@ use super::shipped::ShippedDefaults;
 use super::stage::{Phase, Stage};
 use super::verdict::Verdict;
 use super::watcher::Watcher;
-use super::{audit, declaring_operators, disks, duty, lifecycle, operator, replayer};
+use super::{audit, declaring_operators, disks, duty, lifecycle, operator, parties, replayer};
 use crate::history::Answer;
 use crate::seed::Seed;
 
@@ -38,6 +38,9 @@ const QUIET_S: (u64, u64) = (60, 1_200);
 pub fn run(seed: u64, course: RunOptions) -> (Verdict, String) {
     if course.is_lifecycle {
         return lifecycle::run(seed, course);
+    }
+    if let Some(count) = course.parties {
+        return parties::run(seed, count, course);
     }
     if course.is_disks {
         let (verdict, trace) = disks::run(Seed::fixed(seed));

@@ -17,6 +17,7 @@ use quorate_coordinator::signer::SignerHandle;
 use super::environment::{EPOCH, since_1970};
 use super::genesis::Genesis;
 use super::guarded::Activity;
+use super::parties::cast::Cast;
 use super::replayer::SignedStatement;
 use super::shipped::ShippedDefaults;
 use crate::history::History;
@@ -74,6 +75,10 @@ pub struct Stage {
     pub disks: RefCell<BTreeMap<String, u64>>,
     /// The defaults of `init`, in a run of [`recovery`](super::recovery).
     pub shipped: Option<ShippedDefaults>,
+    /// The organisations, in a run of [`parties`](super::parties).
+    pub cast: Option<Cast>,
+    /// The leaves that honest coordinators have applied.
+    pub leaves: RefCell<Vec<Vec<u8>>>,
     /// When members were declared dead.
     pub declared: Cell<Option<Duration>>,
     /// The violations.
@@ -106,6 +111,8 @@ impl Stage {
             lost: RefCell::default(),
             disks: RefCell::default(),
             shipped: None,
+            cast: None,
+            leaves: RefCell::default(),
             declared: Cell::default(),
             violations: RefCell::default(),
             activities: channel(),

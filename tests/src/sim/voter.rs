@@ -9,7 +9,9 @@ use quorate_attest::id::ProposalId;
 use quorate_attest::log_time::Span;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::vote::Verdict;
+use quorate_node::config::Automation;
 use quorate_node::detect::Settings;
+use quorate_node::playbook::Registry;
 use quorate_node::probe::Reading;
 use quorate_node::vote::Guard;
 use quorate_node::voter::monitor::{Monitor, MonitorHalt, Seen};
@@ -21,18 +23,32 @@ use tokio_util::sync::CancellationToken;
 use super::genesis::{MEMBERS, cluster};
 use super::operator::known;
 use super::party::Party;
-use super::shipped::ShippedDefaults;
 use super::stage::{Phase, log_time};
 use crate::statements::observation;
 
 /// Between two observations of the fake.
 const OBSERVE_EVERY: Duration = Duration::from_secs(4);
 
-/// Builds the product's monitor, with the settings and playbooks that `init` wrote.
+/// Builds the product's monitor, if the run uses it. With the shipped defaults it has the settings and
+/// playbooks that `init` wrote. With parties it has no playbook, and proposes plain restarts.
 #[must_use]
-pub fn monitor(party: &Party, worker: &Worker, shipped: &ShippedDefaults) -> Monitor {
-    let (executor, probe) = (&worker.executor, &shipped.agent.probe);
+pub fn monitor(party: &Party, worker: &Worker) -> Option<Monitor> {
+    let Some(shipped) = &party.stage.shipped else {
+        return party.stage.cast.is_some().then(|| plain_monitor(party, worker));
+    };
+    let probe = &shipped.agent.probe;
     let freshness = u64::try_from(probe.freshness.as_millis()).expect("seconds");
+    Some(Monitor {
+        settings: Settings { failures: probe.failures, freshness: Span::from_millis(freshness) },
+        interval: probe.interval,
+        shelf: shipped.playbooks(),
+        automation: shipped.agent.automation,
+        ..plain_monitor(party, worker)
+    })
+}
+
+fn plain_monitor(party: &Party, worker: &Worker) -> Monitor {
+    let executor = &worker.executor;
     Monitor {
         name: executor.name.clone(),
         cluster: cluster(),
@@ -47,10 +63,10 @@ pub fn monitor(party: &Party, worker: &Worker, shipped: &ShippedDefaults) -> Mon
         fenced: watch::channel(BTreeMap::new()).1,
         told: watch::Sender::new(None),
         clock: executor.clock.clone(),
-        settings: Settings { failures: probe.failures, freshness: Span::from_millis(freshness) },
-        interval: probe.interval,
-        shelf: shipped.playbooks(),
-        automation: shipped.agent.automation,
+        settings: Settings { failures: 2, freshness: Span::from_secs(15) },
+        interval: Duration::from_millis(500),
+        shelf: Registry::new(Vec::new()),
+        automation: Automation::Restart,
     }
 }
 
@@ -60,8 +76,8 @@ pub async fn run(party: Party, monitor: Monitor) -> Result<(), MonitorHalt> {
     let (clock, interval) = (monitor.clock.clone(), monitor.interval);
     let probing = async {
         while party.stage.phase() < Phase::Over {
-            for label in MEMBERS {
-                let (member, reading) = (label.parse().expect("a member"), probe(&party, label));
+            for line in &party.stage.genesis.charter.statement.member {
+                let (member, reading) = (line.member.clone(), probe(&party, line.member.as_str()));
                 drop(seen.send(Seen { member, reading, at: clock.now() }).await);
             }
             tokio::time::sleep(interval).await;

@@ -120,6 +120,7 @@ impl Watcher {
             return;
         }
         self.size = index + 1;
+        self.stage.leaves.borrow_mut().push(bytes.to_vec());
         let leaf = Leaf::read(index, bytes);
         if leaf.kind() == "charter" && index > 0 {
             self.stage.is_amended();

@@ -105,3 +105,25 @@ fn lifecycle_stories_break_no_guarantee() {
         }
     });
 }
+
+/// Runs a seed with Byzantine parties, and returns its trace.
+fn with_parties(count: &str, seed: &str) -> String {
+    let arguments = ["--parties", count, "--storm", "3", "--reproduce", seed];
+    let run = Command::new(env!("CARGO_BIN_EXE_sim")).args(arguments).output();
+    let run = run.expect("the simulation runs");
+    let trace = String::from_utf8(run.stdout).expect("text");
+    assert!(run.status.success(), "{trace}{}", String::from_utf8_lossy(&run.stderr));
+    trace
+}
+
+#[test]
+fn three_of_four_parties_remove_a_censoring_leader_and_ban_its_validator() {
+    let trace = with_parties("4", "6");
+    assert!(trace.contains("all tell lie-censors") && trace.contains("ignores c1"), "{trace}");
+}
+
+#[test]
+fn two_of_seven_parties_prevent_neither_a_ban_nor_their_expulsion() {
+    let trace = with_parties("7", "1");
+    assert!(trace.contains("the Byzantine parties are expelled"), "{trace}");
+}

@@ -34,9 +34,11 @@ pub enum Lie {
     ShowsLess,
     /// Shows another log than there is.
     ShowsOther,
+    /// Also drops amendments, forwarded writes and requests to hand over. Raft finds such a leader healthy.
+    Censors,
 }
 
-/// All of them.
+/// Those that are chosen at random.
 pub const ALL: [Lie; 7] = [
     Lie::CallsDone,
     Lie::Withholds,
@@ -59,6 +61,7 @@ impl Lie {
             Self::SignsTwice => "lie-signs-twice",
             Self::ShowsLess => "lie-shows-less",
             Self::ShowsOther => "lie-shows-other",
+            Self::Censors => "lie-censors",
         }
     }
 }
@@ -90,6 +93,7 @@ impl Forger {
     /// Whether it answers such a call by itself, without asking the coordinator behind it.
     pub(super) fn invents(&self, path: &str) -> bool {
         self.lies(Lie::CallsDone) && WRITES.contains(&path)
+            || self.lies(Lie::Censors) && (WRITES.contains(&path) || CENSORED.contains(&path))
     }
 
     /// That answer: it is done.
@@ -108,7 +112,7 @@ impl Forger {
                 let answer = pb::ClaimResponse { fresh: true, ..Default::default() };
                 (asked.request_id, answer.encode_to_vec())
             }
-            // Reports: nothing in the answer.
+            // Reports, and what is censored: nothing in the answer.
             _ => (String::new(), Vec::new()),
         };
         self.told.send(id).expect("the stage outlives everybody on it");
@@ -219,6 +223,12 @@ const OPEN: &str = "/quorate.v1.Proposals/OpenProposal";
 const CLAIM: &str = "/quorate.v1.Agents/Claim";
 /// The writes that it may acknowledge and drop. Vetoes are sent to every coordinator.
 const WRITES: [&str; 4] = [VOTE, OPEN, CLAIM, "/quorate.v1.Agents/Report"];
+/// The further calls that a censoring leader drops.
+const CENSORED: [&str; 3] = [
+    "/quorate.raft.v1.Raft/Propose",
+    "/quorate.v1.Charters/AmendCharter",
+    "/quorate.v1.Quorum/TransferLeader",
+];
 
 /// A request's id as its caller writes it.
 fn uuid(bytes: &[u8]) -> String {

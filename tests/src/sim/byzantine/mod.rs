@@ -47,6 +47,12 @@ impl ByzantineSet {
         while (chosen.len() as u64) < most {
             chosen.insert(1 + chance.below(coordinators));
         }
+        Self::of(stage, chosen, chance)
+    }
+
+    /// Makes the `chosen` coordinators Byzantine.
+    #[must_use]
+    pub fn of(stage: &Rc<Stage>, chosen: BTreeSet<u64>, chance: Seed) -> Self {
         let lies = chosen.iter().map(|id| (*id, watch::Sender::new(None))).collect();
         *stage.faulty.borrow_mut() = chosen;
         let (stage, next, counts) = (Rc::clone(stage), Duration::ZERO, BTreeMap::new());
@@ -66,6 +72,15 @@ impl ByzantineSet {
     #[must_use]
     pub fn counts(&self) -> &BTreeMap<&'static str, u64> {
         &self.counts
+    }
+
+    /// Has all of them tell `lie` from now on, or the truth.
+    pub fn tell(&mut self, lie: Option<Lie>) {
+        self.stage.note("fault", format_args!("all tell {}", lie.map_or("the truth", Lie::kind)));
+        self.counts.extend(lie.map(|lie| (lie.kind(), 1)));
+        for told in self.lies.values() {
+            told.send_replace(lie);
+        }
     }
 
     /// Changes a coordinator's misbehaviour when that is due.

@@ -11,6 +11,7 @@ mod follower;
 mod forged;
 mod forks;
 mod refusals;
+mod removal;
 mod snapshot;
 mod stage;
 mod stops;
