@@ -13,7 +13,6 @@ use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::{Automation, Pause, Scope};
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
-use quorate_attest::vote::Verdict;
 use quorate_core::Body;
 use quorate_node::detect::{Agreement, Liveness, Settings};
 use quorate_node::playbook::Registry;
