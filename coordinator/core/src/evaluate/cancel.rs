@@ -8,6 +8,7 @@
 //! only for a certified decision, and each cosigner checks that again.
 
 use quorate_attest::id::ClusterId;
+use quorate_attest::key::VerifierKey;
 use quorate_attest::leaf::CancelCause;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -62,9 +63,11 @@ fn cause(state: &State, ledger: &Ledger, running: &Running, now: LogTime) -> Opt
     }
     // A declaration may wait for minutes; its executor only has to be there when the wait ends.
     let overdue = now > head.not_before.saturating_add(charter.freshness(&head.cluster));
-    let is_silent = |agent| rule::is_silent(charter, &state.observations, agent, now);
+    let executors = head.proposal.executor.iter();
+    let silent = executors.filter(|it| rule::is_silent(charter, &state.observations, it, now));
     if overdue
-        && head.proposal.executor.iter().any(is_silent)
+        && silent.clone().next().is_some()
+        && !charter.can_lack_executors(&head.proposal, silent)
         && !ledger.is_overridden(&running.proposal_id(), "executor-silent", now)
     {
         return Some(CancelCause::ExecutorSilent);
@@ -75,7 +78,9 @@ fn cause(state: &State, ledger: &Ledger, running: &Running, now: LogTime) -> Opt
 /// Returns whether `running` is automatic, and the only obstacle to an operator's proposal.
 fn is_in_the_way(state: &State, ledger: &Ledger, running: &Running, now: LogTime) -> bool {
     let (head, charter) = (running.head(), ledger.charter());
-    let has_operator = head.votes.lines.iter().any(|line| charter.operator_of_line(line).is_some());
+    let operators = head.votes.lines.iter().filter_map(|line| charter.operator_of_line(line));
+    let has_operator =
+        charter.is_ordered_by_operators(&head.proposal, operators.map(VerifierKey::name));
     let is_slot = |blocker: &Rejection| matches!(blocker, Rejection::SlotBusy { .. });
     charter.agent(&head.proposal.proposer).is_some()
         && !has_operator

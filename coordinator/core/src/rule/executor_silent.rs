@@ -15,12 +15,14 @@ pub(super) fn check(context: &Context<'_>) -> Result<(), Denial> {
     if !charter.is_v2() || context.circumstances.approved.is_none() {
         return Ok(());
     }
-    let mut executors = context.proposal.executor.iter();
-    let silent = executors.find(|agent| {
+    let mut silent = context.proposal.executor.iter().filter(|agent| {
         is_silent(charter, context.observations, agent, context.now)
             && !charter.can_spare(context.proposal, agent)
     });
-    let Some(line) = silent.and_then(|agent| charter.agent(agent)) else { return Ok(()) };
+    if charter.can_lack_executors(context.proposal, silent.clone()) {
+        return Ok(());
+    }
+    let Some(line) = silent.next().and_then(|agent| charter.agent(agent)) else { return Ok(()) };
     let heard = context.observations.latest(line.key.name());
     let heard = heard.map_or_else(|| "never".to_owned(), |it| it.observed.utc().to_string());
     Err(Denial::because("who", &line.member).and("agent_last_heard", heard))

@@ -71,13 +71,16 @@ impl Step<'_> {
         }
     }
 
-    /// Returns the oldest unblocked approval. Abandons go first, because they free a slot.
+    /// Returns the oldest unblocked approval. Abandons go first, because they free a slot. A party's
+    /// actions on its own members go last, so that it cannot queue them ahead of its ban (*consent*).
     fn ripe(&self, left_alone: &BTreeSet<ProposalId>) -> Option<(ProposalId, Resolution)> {
         let ledger = self.state.ledger.as_ref()?;
         let mut approved: Vec<&OpenProposal> =
             self.state.open.approved().filter(|open| !left_alone.contains(&open.id())).collect();
         approved.sort_by_key(|open| {
-            (open.proposal().kind != Kind::Abandon, open.approved(), open.opened(), open.order)
+            let proposal = open.proposal();
+            let is_own = ledger.charter().owner_of_local_action(proposal).is_some();
+            (proposal.kind != Kind::Abandon, is_own, open.approved(), open.opened(), open.order)
         });
         if mutant::is("hash-order-in-apply") {
             approved.sort_by_cached_key(|open| RandomState::new().hash_one(open.id()));
