@@ -61,11 +61,6 @@ impl HttpAddress {
         Self { server: self.server.with(access), ..self }
     }
 
-    /// Returns the same path on another server.
-    pub(crate) fn on(&self, server: Server) -> Self {
-        Self { server, path: self.path.clone(), says: self.says.clone() }
-    }
-
     pub(crate) fn server(&self) -> &Server {
         &self.server
     }

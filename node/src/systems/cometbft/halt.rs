@@ -48,7 +48,7 @@ pub(super) struct HaltWatch {
 impl Plans {
     /// This call blocks. A file that is missing or malformed plans nothing.
     fn read(home: Option<&Path>, command: &[String]) -> Self {
-        let text = |name: &str| file::read_edited(&home?.join(name), file::TEXT_BYTES_MAX).ok();
+        let text = |name: &str| file::read_edited(home?.join(name), file::TEXT_BYTES_MAX).ok();
         let info = text("data/upgrade-info.json").and_then(|it| it.parse::<Value>().ok());
         let upgrade = info.and_then(|info| {
             let height = &info["height"];
