@@ -32,8 +32,8 @@ pub fn describe_parties(charter: &Charter) -> Vec<String> {
         .collect()
 }
 
-/// Warns of each party that `new` gives another key or authority. Anybody can make a request in a
-/// party's name, and would then hold that party's vote beside their own.
+/// Warns of new weaknesses, and of each party that `new` gives another key or authority. Anybody can
+/// make a request in a party's name, and would then hold that party's vote beside their own.
 pub(super) fn warnings(old: &Charter, new: &Charter) -> Vec<String> {
     let warning = |party: &Domain| {
         let before = BTreeSet::from_iter(keys_of(old, party).into_iter().map(VerifierKey::public));
@@ -49,7 +49,9 @@ pub(super) fn warnings(old: &Charter, new: &Charter) -> Vec<String> {
             )
         })
     };
-    old.parties().iter().filter_map(warning).collect()
+    let known = old.party_warnings();
+    let weaknesses = new.party_warnings().into_iter().filter(|warning| !known.contains(warning));
+    old.parties().iter().filter_map(warning).chain(weaknesses).collect()
 }
 
 fn keys_of<'a>(charter: &'a Charter, party: &Domain) -> Vec<&'a VerifierKey> {

@@ -134,6 +134,7 @@ pub(super) fn found(args: &FoundArgs, env: &Env) -> CommandResult {
     };
     let draft = Draft::founding(network, cluster, &requests, args.faults, &describe)?;
     warnings.extend(warning_lines(&draft.charter.warnings()));
+    warnings.extend(draft.charter.party_warnings());
     warnings.extend(draft.warnings);
     let parties = describe_parties(&draft.charter);
     if parties.is_empty() {
