@@ -6,6 +6,7 @@
 //!
 //! Stop: become unready, transfer leadership, drain connections, stop Raft, close the files.
 
+mod authorities;
 mod check;
 mod files;
 #[cfg(test)]
@@ -23,18 +24,21 @@ use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
 use quorate_attest::charter::Charter;
-use quorate_proto::{blocking, tls::TlsMaterial};
+use quorate_proto::blocking;
 use quorate_store::Fault;
 use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
+use self::{
+    authorities::Authorities, files::Files, peers::PeerTasks, replica::Replica,
+    serve::ListenerGroup,
+};
 pub use self::{
     check::{CheckError, inspect},
     files::StartError,
     pulse::Pulse,
     running::{Addresses, Running},
 };
-use self::{files::Files, peers::PeerTasks, replica::Replica, serve::ListenerGroup};
 // Released path.
 pub use crate::runtime::Readiness;
 use crate::{
@@ -150,8 +154,10 @@ async fn assemble(
     let charter = newest_charter(&replica.handle, &files.charter.statement).await?;
     replica.handle.roster().learn(&charter);
     replica.handle.learn_addresses();
-    files.tls.follow_charter(&charter);
     ignored::refresh(replica.handle.peers(), &config.data_dir).await;
+    let configured = files.charter.statement.clone();
+    let authorities =
+        Authorities::start(replica.handle.clone(), files.tls.clone(), configured).await;
     let stop = CancellationToken::new();
     let raft_gate = watch::Sender::new(false);
     let skew_check = SkewCheck::new(environment.clock.clone());
@@ -187,10 +193,9 @@ async fn assemble(
     };
     let served = serving.listen(server, signer.clone(), verifiers, notify, &stop).await?;
     let tasks = TaskTracker::new();
-    let following = follow_authorities(replica.handle.clone(), files.tls.clone());
-    tasks.spawn(stop.clone().run_until_cancelled_owned(following));
     let following = ignored::follow(replica.handle.peers().clone(), config.data_dir.clone());
     tasks.spawn(stop.clone().run_until_cancelled_owned(following));
+    tasks.spawn(stop.clone().run_until_cancelled_owned(Box::pin(authorities.run())));
     let handle = replica.handle.clone();
     PeerTasks { handle, outbox, signer: signer.clone(), stop: stop.clone(), tasks: tasks.clone() }
         .start();
@@ -426,20 +431,6 @@ async fn follow_charter(handle: Handle, stop: CancellationToken) {
         tokio::select! {
             () = stop.cancelled() => return,
             changed = sizes.changed() => if changed.is_err() { return },
-        }
-    }
-}
-
-/// Keeps the TLS authorities to those that the roster's charters pin.
-async fn follow_authorities(handle: Handle, tls: TlsMaterial) {
-    let mut changes = handle.roster().watch();
-    loop {
-        let charters = changes.borrow_and_update().clone();
-        if let Some(known) = &charters.known {
-            tls.follow_charters(&known.charter, charters.presented.as_ref().map(|it| &it.charter));
-        }
-        if changes.changed().await.is_err() {
-            return;
         }
     }
 }
