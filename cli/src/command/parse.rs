@@ -18,6 +18,7 @@ use crate::output::{ColorChoice, Format, Printer, TimeFormat};
 #[command(
     name = "quorate",
     version,
+    long_version = concat!(env!("CARGO_PKG_VERSION"), " (", env!("QUORATE_BUILD"), ")"),
     disable_help_subcommand = true,
     propagate_version = true,
     arg_required_else_help = true,
