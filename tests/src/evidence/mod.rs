@@ -39,9 +39,9 @@ impl Evidence {
         self.0.iter().map(|(name, figures)| format!("{MARK}{name}: {figures}\n")).collect()
     }
 
-    /// Returns `page` with regenerated tables of results.
+    /// Returns `page` with a regenerated table of results.
     pub fn write_into(&self, page: &str) -> Result<String, &'static str> {
-        between_marks(page, &self.tables())
+        between_marks(page, &self.table())
     }
 
     /// Returns `page` with a regenerated table of each guarantee's tests.
@@ -56,18 +56,12 @@ impl Evidence {
         dated.map_or((line, None), |(figures, commit)| (figures, Some(commit)))
     }
 
-    fn tables(&self) -> String {
-        let mut by_commit = BTreeMap::<_, String>::new();
+    fn table(&self) -> String {
+        let mut text = String::from("\n| check | result | command | commit |\n|---|---|---|---|\n");
         for (name, command) in MEASURES {
-            let (figures, commit) = self.result(name);
-            let rows = by_commit.entry(commit).or_default();
-            let _ = writeln!(rows, "| *{name}* | {figures} | `{command}` |");
-        }
-        let mut text = String::new();
-        for (commit, rows) in by_commit.iter().rev() {
-            let commit = commit.unwrap_or("none recorded");
-            let header = "| check | result | command |\n|---|---|---|";
-            let _ = write!(text, "\nMeasured at commit {commit}:\n\n{header}\n{rows}");
+            let (figures, measured) = self.result(name);
+            let commit = measured.and_then(|it| it.split(',').next()).unwrap_or("none");
+            let _ = writeln!(text, "| *{name}* | {figures} | `{command}` | {commit} |");
         }
         text
     }
@@ -145,13 +139,12 @@ mod tests {
     }
 
     #[test]
-    fn results_are_grouped_under_the_commit_that_produced_them() {
+    fn each_result_names_the_commit_that_produced_it() {
         let mut evidence = Evidence::default();
         evidence.read("evidence fuzz: 13 targets, 0 crashes", Some("abc1234, 2026-12-22"));
-        let tables = evidence.tables();
-        let (dated, undated) = tables.split_once("none recorded").expect("two groups");
-        assert!(dated.contains("commit abc1234, 2026-12-22:"), "{dated}");
-        assert!(dated.contains("| *fuzz* | 13 targets, 0 crashes |"), "{dated}");
-        assert!(undated.contains("| *simulation* | not measured |"), "{undated}");
+        let table = evidence.table();
+        let row = "| *fuzz* | 13 targets, 0 crashes | `.ci/nightly fuzz` | abc1234 |";
+        assert!(table.contains(row), "{table}");
+        assert!(table.contains("| *simulation* | not measured |"), "{table}");
     }
 }

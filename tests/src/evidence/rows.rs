@@ -15,40 +15,22 @@ pub struct Row {
 
 /// The checks that measure, and the command of each.
 pub const MEASURES: &[(&str, &str)] = &[
-    ("simulation", "cargo run --profile dist -p quorate-tests --bin sim -- --seeds 200"),
-    (
-        "simulation-long",
-        "cargo run --profile dist -p quorate-tests --bin sim -- --recovery --storms 5 --storm 60 --minutes 1 --simulated-hours 10",
-    ),
-    ("mutants", "cargo run -p quorate-tests --bin sim -- --mutants"),
-    (
-        "robustness",
-        "QUORATE_FAULT_RUNS=200 cargo test --workspace --test system -- robustness:: --ignored --nocapture",
-    ),
-    (
-        "power-loss-store",
-        "QUORATE_POWER_LOSS_POINTS=100000 cargo test --workspace --test store -- --ignored --nocapture power_loss",
-    ),
-    (
-        "power-loss-journal",
-        "QUORATE_POWER_LOSS_POINTS=100000 cargo test --workspace --test node -- --ignored --nocapture power_loss",
-    ),
-    ("model-two-agents", "cargo test --workspace --test model -- --ignored --nocapture"),
-    ("model-restored-disk", "cargo test --workspace --test model -- --ignored --nocapture"),
-    ("model-declarations", "cargo test --workspace --test model -- --ignored --nocapture"),
-    ("fuzz", "tests/fuzz/run 60"),
+    ("simulation", ".ci/nightly simulation"),
+    ("simulation-long", ".ci/nightly simulation-long-{1..5}"),
+    ("mutants", ".ci/nightly mutants"),
+    ("robustness", ".ci/nightly faults"),
+    ("power-loss-store", ".ci/nightly power-loss"),
+    ("power-loss-journal", ".ci/nightly power-loss"),
+    ("model-two-agents", ".ci/nightly model"),
+    ("model-restored-disk", ".ci/nightly model"),
+    ("model-declarations", ".ci/nightly model"),
+    ("fuzz", ".ci/nightly fuzz"),
     ("leader-kill-3", ".ci/nightly release"),
     ("leader-kill-4", ".ci/nightly release"),
-    (
-        "dead-cluster",
-        "cargo test --workspace --test system -- etcd_dead_cluster:: --ignored --nocapture",
-    ),
-    (
-        "split-brain",
-        "cargo test --workspace --test system -- etcd_split_brain:: --ignored --nocapture",
-    ),
-    ("overload", "bench/measure overload"),
-    ("changed-bytes", "cargo test --workspace --test system -- offline:: --ignored --nocapture"),
+    ("dead-cluster", ".ci/nightly etcd"),
+    ("split-brain", ".ci/nightly etcd"),
+    ("overload", ".ci/nightly benchmarks"),
+    ("changed-bytes", ".ci/nightly other-tests"),
 ];
 
 /// The thirteen safety guarantees, in the order of the guarantees page.
