@@ -113,3 +113,38 @@ pub fn assert_has(text: &str, expected: &[&str]) {
         assert!(text.contains(words), "{words:?} is missing in:\n{text}");
     }
 }
+
+/// Asserts that `transcript` contains every `output` block of the page `name`, and that there is one.
+///
+/// White space and the values of numbers do not count, and `…` stands for any text.
+#[track_caller]
+pub fn assert_shows(name: &str, transcript: &str) {
+    let (page, printed) = (page(name), comparable(transcript));
+    let blocks = page.split("```output\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let blocks: Vec<&str> = blocks.collect();
+    assert!(!blocks.is_empty(), "{name} shows no output");
+    for block in blocks {
+        let mut rest = printed.as_str();
+        for part in block.split('…').map(comparable) {
+            let Some((_, after)) = rest.split_once(&part) else {
+                panic!("{name} shows {part:?}, which was not printed in that order:\n{transcript}");
+            };
+            rest = after;
+        }
+    }
+}
+
+/// Returns `text` with single spaces, and `0` for each number. A name such as `n1` keeps its digits.
+fn comparable(text: &str) -> String {
+    let mut result = String::new();
+    let mut is_in_name = false;
+    for letter in text.split_whitespace().collect::<Vec<_>>().join(" ").chars() {
+        is_in_name = letter.is_alphabetic() || (is_in_name && letter.is_ascii_digit());
+        if is_in_name || !letter.is_ascii_digit() {
+            result.push(letter);
+        } else if !result.ends_with('0') {
+            result.push('0');
+        }
+    }
+    result
+}

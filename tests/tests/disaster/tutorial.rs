@@ -48,8 +48,21 @@ fn every_command_of_the_tutorial_gives_its_documented_result() {
         "VERIFICATION_FAILED",
     ];
     manual::assert_has(&said, &told);
+    manual::assert_shows("tutorial.md", &said);
     let printed = String::from_utf8_lossy(&output.stdout);
     assert_eq!(printed.matches(", started, n").count(), 3, "three members\n{said}");
     assert_eq!(printed.matches("\nwritten after the loss\n").count(), 2, "on n2 and n3\n{said}");
     assert!(said.contains("run quorate declare-dead kv"), "`status` names the command\n{said}");
+}
+
+#[test]
+#[ignore = "four minutes; needs etcd, etcdctl, jq and script"]
+fn the_pages_of_the_route_show_what_the_commands_print() {
+    let scripts = ["disaster/adopt/etcd", "disaster/adopt/common", "disaster/route"];
+    let said = manual::run_script(&scripts, "", "15m");
+    eprintln!("{said}");
+    for page in ["watch-a-cluster", "arm-a-cluster", "maintain-a-cluster", "respond-to-an-outage"] {
+        manual::assert_shows(&format!("how-to/{page}.md"), &said);
+    }
+    manual::assert_shows("../README.md", &said);
 }
