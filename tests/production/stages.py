@@ -1,4 +1,4 @@
-"""The stages of an adoption, as docs/how-to/watch-and-arm.md describes it."""
+"""The stages of an adoption, as docs/how-to/watch-a-cluster.md describes it."""
 
 import json
 import re
