@@ -12,6 +12,7 @@ mod help;
 mod init;
 mod live;
 mod offline;
+mod parties;
 mod saved;
 mod support;
 mod test_hosts;

@@ -153,6 +153,12 @@ impl Site {
         self.launcher.run(None, arguments).into()
     }
 
+    /// Runs a command of `operator` in the site's directory.
+    pub(crate) fn by(&self, operator: &str, arguments: &[&str]) -> RunOutput {
+        let mut command = self.launcher.client(&[], Some(operator), arguments);
+        command.current_dir(self.directory.path()).output().expect("quorate runs").into()
+    }
+
     #[track_caller]
     pub(crate) fn json(&self, arguments: &[&str]) -> Value {
         let out = self.quorate(&[arguments, &["-o", "json"]].concat()).good();
