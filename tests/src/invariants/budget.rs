@@ -302,6 +302,13 @@ impl Budget {
         {
             return vec![(format!("{cluster} view changes"), *limit)];
         }
+        // With parties, only other bans hold a ban back.
+        if proposal.word("kind") == "ban-peer"
+            && self.charter.has_parties()
+            && let Some(limit) = own("cluster")
+        {
+            return vec![(format!("{cluster} bans"), *limit)];
+        }
         let only = match proposal.word("kind") {
             "readmit" => Some("cluster"),
             "remove-member" | "add-member" if by_operator => Some("cluster"),

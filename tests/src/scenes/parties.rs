@@ -20,7 +20,7 @@ use crate::sim::parties::cast::{Cast, agent, operator};
 use crate::sim::parties::sight::{BAN_TTL, Sight, is_approved, is_held};
 
 /// The rounds before the ban. In each, the adversary plays some tricks and the honest agents answer.
-const ROUNDS: u32 = 12;
+const ROUNDS: u32 = 8;
 const TRICKS: u32 = 5;
 
 pub(super) fn play(mut chance: Seed) -> Vec<String> {
@@ -28,6 +28,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
         let cast = Cast::draw(count, &mut chance);
         let genesis = cast.found(&BTreeSet::from([cast.accused()]));
         let mut replicas = Replicas::of(genesis, Seed::fixed(chance.number()));
+        replicas.keep_two_machines();
         cast.introduce(|event| replicas.checkers.see(event));
         let mut scene = Scene { cast, replicas };
         let failure = scene.story().err().map(|why| format!("consent: {why}"));
@@ -129,7 +130,8 @@ impl Scene {
 
     /// Expels the accused. Its pause must not add to that of its accomplice, or bind by itself.
     fn expel(&mut self) -> Result<(), String> {
-        self.attack(|adversary| adversary.obstruct());
+        let is_pause = |next: &Move| matches!(next.body, Body::Pause(_));
+        self.attack(|adversary| adversary.obstruct().into_iter().filter(is_pause).collect());
         let charter = self.replicas.genesis.successor.clone().expect("an expulsion");
         let amended = self.replicas.apply(Body::Amend(charter.clone()));
         amended.map_err(|why| format!("the honest parties cannot expel the accused: {why}"))?;

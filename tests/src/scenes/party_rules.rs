@@ -62,6 +62,7 @@ pub(super) fn play(mut chance: Seed) -> Vec<String> {
     let mut violations = Vec::new();
     for story in STORIES {
         let mut replicas = Replicas::of(cast.found(&BTreeSet::new()), Seed::fixed(chance.number()));
+        replicas.keep_two_machines();
         cast.introduce(|event| replicas.checkers.see(event));
         let sight = Sight::of(&cast, replicas.machine(), &[], replicas.now);
         for Move { body, .. } in

@@ -132,6 +132,11 @@ impl Replicas {
         &self.machines[&1]
     }
 
+    /// Applies later entries on two state machines only, which is enough to compare them.
+    pub fn keep_two_machines(&mut self) {
+        self.machines.retain(|id, _| *id <= 2);
+    }
+
     /// Switches a member's host off: the member is down from now on, and its agent is silent.
     pub fn power_off(&mut self, member: &str) {
         self.down.insert(member.to_owned(), self.now);

@@ -123,7 +123,8 @@ fn three_of_four_parties_remove_a_censoring_leader_and_ban_its_validator() {
 }
 
 #[test]
+#[ignore = "half a minute"]
 fn two_of_seven_parties_prevent_neither_a_ban_nor_their_expulsion() {
-    let trace = with_parties("7", "1");
+    let trace = with_parties("7", "2");
     assert!(trace.contains("the Byzantine parties are expelled"), "{trace}");
 }

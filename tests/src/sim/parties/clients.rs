@@ -12,6 +12,7 @@ use quorate_coordinator::handle::Handle;
 use quorate_coordinator::storage::ignored;
 use quorate_core::{Body, Machine};
 use quorate_proto::client::CallError;
+use quorate_proto::error_code::ErrorCode;
 use quorate_proto::identity::Role;
 use quorate_proto::pb::v1 as pb;
 use tokio::time::{Instant, sleep, timeout};
@@ -19,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout};
 use super::adversary::{Adversary, Move};
 use super::cast::{Cast, agent, operator};
 use super::sight::{Sight, is_approved};
+use crate::client::reason;
 use crate::seed::Seed;
 use crate::sim::genesis::host;
 use crate::sim::party::{Party, told};
@@ -28,6 +30,8 @@ use crate::sim::stage::{Phase, Stage, log_time};
 const OBSTRUCT_WITHIN: Duration = Duration::from_secs(10);
 /// After so long without progress under a Byzantine leader, the honest owners ignore that leader.
 const PATIENCE: Duration = Duration::from_secs(5);
+/// A flood ends once the coordinators have refused so many of its proposals as too many.
+const LIMITED_MAX: u32 = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
 /// What the clients of one run have done.
@@ -165,15 +169,19 @@ impl Clients {
     }
 
     async fn play(&mut self, moves: Vec<Move>) {
+        let mut limited = 0;
         for next in moves {
             let kind = format!("byzantine-{}", kind_of(&next.body));
             *self.counts.borrow_mut().faults.entry(kind).or_default() += 1;
-            self.submit(next).await;
+            limited += u32::from(self.submit(next).await == Some(ErrorCode::CallerLimited));
+            if limited > LIMITED_MAX {
+                return;
+            }
         }
     }
 
-    /// Submits a statement to an honest coordinator.
-    async fn submit(&mut self, Move { by, body }: Move) {
+    /// Submits a statement to an honest coordinator, and returns the reason if that refuses it.
+    async fn submit(&mut self, Move { by, body }: Move) -> Option<ErrorCode> {
         let role = if by.starts_with('n') { Role::Agent } else { Role::Operator };
         let (first, chance) = (self.first_honest(), Seed::fixed(self.chance.number()));
         let caller = self.by_label.entry(by.clone()).or_insert_with(|| {
@@ -184,8 +192,9 @@ impl Clients {
         let answer = send(caller, &body).await;
         let mut counts = self.counts.borrow_mut();
         *(if answer.is_ok() { &mut counts.accepted } else { &mut counts.refused }) += 1;
-        let answer = answer.map_or_else(|error| told(&error), |()| "ok".to_owned());
-        self.stage.note(&by, format_args!("{}: {answer}", describe(&body)));
+        let said = answer.as_ref().map_or_else(told, |()| "ok".to_owned());
+        self.stage.note(&by, format_args!("{}: {said}", describe(&body)));
+        reason(&answer.err()?)
     }
 
     fn first_honest(&self) -> u64 {
