@@ -55,9 +55,7 @@ pub fn revoke_key(charter: &Charter, name: &str) -> Result<Charter, Failure> {
     let mut draft = next(charter)?;
     draft.operator.retain(|line| *line.key.name() != name);
     draft.agent.retain(|line| *line.key.name() != name);
-    if draft.is_v4() {
-        draft.drop_unused_party_rules();
-    }
+    drop_unused_rules(&mut draft);
     let rotate = format!("quorate key rotate {name} --new FILE.vkey");
     let help = if charter.agent(&name).is_some() {
         format!(
