@@ -19,23 +19,22 @@ found
 for key in one two three; do put 1 "$key"; done
 for n in 2 3; do echo own | tee "$(data "$n")/part.1" > "$(data "$n")/part.3"; done
 for n in 2 3; do eventually grep -F part.3 "prod/agent-n$n/data/system.files"; done
-gate() { quorate gate --config "$(config "$1")" -- true; }
 
 mv "$(data 2)/part.1" aside
 eventually holds 'any(.findings[]; .result == "failed" and (.message | contains("part.1 is missing")))' doctor
 kill_member 2
-eventually refused 'part.1 is missing' gate 2
+eventually refused 'part.1 is missing' start_member 2
 mv aside "$(data 2)/part.1"
 start_members 2
 
 kill_member 3
 eventually says 'disk of n3 has not been read' quorate status
 echo other > "$(data 3)/part.9"
-eventually refused 'part.9 was not written by the member' gate 3
+eventually refused 'part.9 was not written by the member' start_member 3
 kill_daemon prod/agent-n3
 start_agents 3
 eventually says 'n3 holds the data of another cluster' quorate status
-eventually refused 'part.9 was not written by the member' gate 3
+eventually refused 'part.9 was not written by the member' start_member 3
 eventually opens rejoin member:n3 --accept-loss unrelated
 decide
 [ "$(log_of 3)" = 'founded one two three' ]
