@@ -31,6 +31,7 @@ STAGES = [
 ]
 
 QUORATE = "QUORATE_CONFIG=prod/config.toml quorate"
+POLKIT_RULES = "/etc/polkit-1/rules.d"
 KEYS = "--key prod/operators/ana/key.pem --key prod/operators/ben/key.pem"
 DECLARE = f"{QUORATE} declare-dead db {KEYS} --key prod/operators/chen/key.pem --confirm=db --wait=5m"
 
@@ -239,7 +240,10 @@ class Adoption:
         for host in lost:
             host.boot()
         for host in lost:
+            # With its right to stop the unit, the agent could cancel every start before the gate refuses it.
+            host.run(f"mkdir rules; mv {POLKIT_RULES}/50-quorate-* rules")
             eventually(f"the gate of {host.name} refuses", partial(self.is_refused, host))
+            host.run(f"mv rules/* {POLKIT_RULES}; rmdir rules")
             host.show(f"tail -n 3 /var/log/units/{self.system.unit}")
 
     def is_refused(self, host: Host) -> bool:
