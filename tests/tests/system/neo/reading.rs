@@ -33,8 +33,13 @@ async fn a_validator_at_the_best_height_participates_also_in_a_stall() {
     guarded.kill_host(3);
     // The newest block becomes older than two block times.
     tokio::time::sleep(Duration::from_secs(5)).await;
-    let stalled = wait::until("it participates in the stall", TIMEOUT, participating).await;
-    assert_eq!((stalled.position, stalled.serving), (guarded.network.height_of(0), None));
+    // Only the running agent has the others' readings, which show that this node is not behind.
+    wait::until_true("it participates in the stall", TIMEOUT, || {
+        let own = &guarded.deployment.json(&["status"])["readings"][0]["members"][0];
+        let position = own["position"].to_string().trim_matches('"').parse().ok();
+        own["participating"] == true && position == guarded.network.height_of(0)
+    })
+    .await;
 
     guarded.kill_host(0);
     reader.read_running(TIMEOUT).await.expect_err("it is stopped");
