@@ -219,52 +219,6 @@ fn the_frozen_log_and_certificates_with_parties_keep_their_verdicts() {
         std::fs::read(format!("{}/tests/frozen/parties/{name}", env!("CARGO_MANIFEST_DIR")))
             .unwrap()
     };
-    //GEN
-    if std::env::var_os("GEN").is_some() {
-        let dir = format!("{}/tests/frozen/parties", env!("CARGO_MANIFEST_DIR"));
-        std::fs::create_dir_all(&dir).unwrap();
-        #[allow(clippy::disallowed_methods, reason = "x")]
-        let write =
-            |name: &str, bytes: &[u8]| std::fs::write(format!("{dir}/{name}"), bytes).unwrap();
-        let mut world = World::with(four());
-        write("charter.leaf", &world.leaves[0]);
-        let b = ban(&mut world);
-        let own =
-            Proposal { executor: vec![key_name("agent/neo-4")], ..world.proposal(Kind::Restart) };
-        for (name, p, by) in [
-            ("three-parties", &b, &[AMY, "agent/neo-2", BOT][..]),
-            ("two-parties", &b, &[ANA, AMY, "agent/neo-1", BEN, "agent/neo-2"]),
-            ("with-owner", &own, &[ANA, "agent/neo-4"]),
-            ("without-owner", &own, &[ANA, BEN]),
-        ] {
-            let leaves =
-                [world.leaves[0].clone(), Leaf::Decision(world.decision(p, by)).to_bytes()];
-            write(&format!("{name}.tlog-proof"), &world.certificate_of(&leaves, 1, &[1, 2, 3]));
-        }
-        world.append(&Leaf::Pause(signed(world.pause("*", "paused", None), &[DARA]))).unwrap();
-        let mut veto = world.veto(&b, &[ANA]);
-        veto = signed(veto.statement.joint(), &[ANA, CHEN]);
-        world
-            .append(&Leaf::Void(Void { veto: Some(veto), ..world.void(&b, VoidCause::Vetoed) }))
-            .unwrap();
-        world
-            .append(&Leaf::Act(signed(world.act(ActKind::Ack, &b.id().to_string()), &[ANA, BEN])))
-            .unwrap();
-        let b = ban(&mut world);
-        let d = world.decision(&b, &[AMY, "agent/neo-2", BOT]);
-        world.append(&Leaf::Decision(d.clone())).unwrap();
-        world.finish(&d);
-        world.append(&Leaf::Charter(signed(world.next_charter(), &OPERATORS))).unwrap();
-        let mut file = format!("{}\n", quorate_attest::export::HEADER);
-        for (index, leaf) in world.leaves.iter().enumerate() {
-            file += &quorate_attest::export::export_leaf(
-                quorate_attest::number::LeafIndex::new(index as u64).unwrap(),
-                leaf,
-            );
-        }
-        write("log.export", &[file.into_bytes(), world.head(&[1, 2, 3]).to_bytes()].concat());
-    }
-    //END
     let charter = Signed::<Charter>::parse(&read("charter.leaf")).unwrap().statement;
     let mut verifier = ExportVerifier::new(Root::Pinned(charter.id()));
     verifier.push(&read("log.export"), |_, _| {}).unwrap();
