@@ -7,10 +7,13 @@ is_gone() {
     ! grep -E "org$1|[ /-]n$1\b|(coordinator/|coordinator-|host-|party-)$1\b" charter.text
 }
 
+# An amendment may have to wait for an election.
+patient='s/^quorate charter (amend|approve) .*/& --timeout 1m/'
+
 step 'Found the deployment' 'quorate status'
 says 'faults 1 threshold 3' quorate charter show --text
 
-follow run-a-consortium 'Add a party'
+follow run-a-consortium 'Add a party' "$patient"
 accept_and_start 5
 eventually voters 1 2 3 4 5
 says 'faults 1 threshold 4' by 5 charter show --text
@@ -21,7 +24,7 @@ eventually says 'party-5 org5' by 2 charter show --text
 
 says 'quorate charter approve' step Leave 'join approve'
 id=$(grep -oE 'charter approve sha256:[0-9a-f]+' said)
-step Leave 'charter approve' "s/ID/${id##* }/"
+step Leave 'charter approve' "s/ID/${id##* }/" "$patient"
 eventually voters 1 2 3 4
 is_gone 5
 stop org5/coordinator org5/agent
@@ -31,7 +34,7 @@ eventually holds '.coordinators[] | select(.role | test("LEADER")) | .id | tostr
 says 'n4 leaves the charter, but not chain itself' step 'Expel a party' 'join draft'
 step 'Expel a party' 'charter sign'
 refused 'signed|threshold' quorate charter amend --note org1.note --note org2.note "--confirm=$NETWORK"
-step 'Expel a party' 'charter amend|quorum list'
+step 'Expel a party' 'charter amend|quorum list' "$patient"
 # The daemons of org4 still run.
 eventually voters 1 2 3
 is_gone 4
