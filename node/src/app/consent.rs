@@ -8,14 +8,13 @@ use tokio::sync::watch;
 use super::{AgentError, Running};
 use crate::action::Permits;
 use crate::adapters::Adapters;
-use crate::config::Config;
+use crate::config::{Config, ConfigError};
 use crate::consent::{AdoptedOperators, Rule};
 use crate::log::trust::View;
 
 /// Builds the agent's adapters, with its owner's settings and the operators that it has adopted.
 pub(super) fn adapters(config: &Config, permits: &Permits) -> Result<Adapters, AgentError> {
-    let halted =
-        |why: crate::ConfigError| AgentError::Halted { part: "the start", why: why.to_string() };
+    let halted = |why: ConfigError| AgentError::Halted { part: "the start", why: why.to_string() };
     let adapters = config.adapters(permits)?;
     let adapters = match config.consent().map_err(halted)? {
         Some(settings) => adapters.with_consent(settings),
