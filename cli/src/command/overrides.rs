@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use quorate_attest::id::RuleName;
 use quorate_attest::key::VerifierKey;
 use quorate_attest::operator_statement::{OVERRIDE_MAX, Override};
+use quorate_attest::signed::Signed;
 use quorate_ops::clock;
 use quorate_ops::failure::Failure;
 use quorate_ops::proposal::successor::{self, Successor};
@@ -111,6 +112,13 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     }
 }
 
+fn print_note(signed: &Signed<Override>, env: &Env) -> CommandResult {
+    env.printer.raw(&signed.to_bytes())?;
+    env.printer.say("Next, another operator signs and submits the printed note:");
+    env.printer.say(format!("  {}", shell::quorate("override sign").option("--note", NOTE)));
+    Ok(Exit::Ok)
+}
+
 async fn sign(args: SignArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let signer = Signer::of(args.key.as_deref(), &session.context)?;
@@ -125,7 +133,11 @@ async fn sign(args: SignArgs, env: &Env) -> CommandResult {
         );
     }
     let Override { rule, scope, reason, .. } = &signed.statement;
-    let charter = session.charter().await?;
+    let charter = match session.charter().await {
+        // Adding a signature to a note needs no coordinator.
+        Err(_) if args.print => return print_note(&signed, env),
+        charter => charter?,
+    };
     let needed = Override::operators_needed(rule).map_or(0, |it| charter.operators_needed(it));
     let signers = signed.lines.iter().filter_map(|line| charter.operator_of_line(line));
     let have = charter.count_operators(signers.map(VerifierKey::name));
@@ -146,10 +158,7 @@ async fn sign(args: SignArgs, env: &Env) -> CommandResult {
         return Ok(Exit::Ok);
     }
     if args.print {
-        env.printer.raw(&signed.to_bytes())?;
-        env.printer.say("Next, another operator signs and submits the printed note:");
-        env.printer.say(format!("  {}", shell::quorate("override sign").option("--note", NOTE)));
-        return Ok(Exit::Ok);
+        return print_note(&signed, env);
     }
     if signed.lines.len() < needed as usize {
         let scope = scope.to_string();

@@ -5,18 +5,17 @@ use quorate_attest::remediation::Kind;
 use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::watch;
 
-use super::{AgentError, Running};
+use super::{AgentError, Running, halted_start};
 use crate::action::Permits;
 use crate::adapters::Adapters;
-use crate::config::{Config, ConfigError};
+use crate::config::Config;
 use crate::consent::{AdoptedOperators, Rule};
 use crate::log::trust::View;
 
 /// Builds the agent's adapters, with its owner's settings and the operators that it has adopted.
 pub(super) fn adapters(config: &Config, permits: &Permits) -> Result<Adapters, AgentError> {
-    let halted = |why: ConfigError| AgentError::Halted { part: "the start", why: why.to_string() };
     let adapters = config.adapters(permits)?;
-    let adapters = match config.consent().map_err(halted)? {
+    let adapters = match config.consent().map_err(halted_start)? {
         Some(settings) => adapters.with_consent(settings),
         None => adapters,
     };

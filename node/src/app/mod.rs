@@ -188,9 +188,7 @@ impl Agent {
         let system = charter.statement.cluster(&config.cluster).map(|line| &line.adapter);
         let shelf = shelf(config.playbooks.as_deref(), system, &adapters)?;
         let (playbooks, shelf) = shelf.reloadable();
-        let measuring = config
-            .signals()
-            .map_err(|why| AgentError::Halted { part: "the start", why: why.to_string() })?;
+        let measuring = config.signals().map_err(halted_start)?;
         tell_gaps(&adapters);
         adapters.recover_data();
         let coordinators = Coordinators::new(&config, &charter.statement, Transport::tls(&tls)?)?;
@@ -276,6 +274,10 @@ impl Agent {
         running.spawn("monitor", async move { monitor.run(readings, stop).await.map_err(text) });
         Ok(running)
     }
+}
+
+fn halted_start(why: impl ToString) -> AgentError {
+    AgentError::Halted { part: "the start", why: why.to_string() }
 }
 
 impl Running {
