@@ -1,6 +1,7 @@
 """Answers for systemd on a real D-Bus daemon. The real polkit decides who may manage a unit."""
 
 import asyncio
+import signal
 
 from jeepney import (  # type: ignore[import-not-found]
     HeaderFields,
@@ -32,6 +33,8 @@ def properties(it: Service) -> dict[str, tuple[str, object]]:
         "NRestarts": ("u", it.restarts),
         "ExecMainStartTimestamp": ("t", it.started_us),
         "ExecMainStatus": ("i", abs((it.main and it.main.code) or 0)),
+        "KillMode": ("s", unit.text("KillMode", "control-group")),
+        "KillSignal": ("i", signal.Signals[unit.text("KillSignal", "SIGTERM")].value),
         "Restart": ("s", unit.text("Restart", "no")),
         "RestartPreventExitStatus": ("(aiai)", ([int(code) for code in unit.words("RestartPreventExitStatus")], [])),
         "EnvironmentFiles": ("a(sb)", [(file.lstrip("-"), file[0] == "-") for file in unit.words("EnvironmentFile")]),
@@ -40,7 +43,7 @@ def properties(it: Service) -> dict[str, tuple[str, object]]:
         known[key] = ("s", unit.text(key))
     for key in ("Environment", "RuntimeDirectory", "TriggeredBy", "ReadWritePaths", "SupplementaryGroups"):
         known[key] = ("as", unit.words(key))
-    for key in ("ExecCondition", "ExecStartPre", "ExecStart"):
+    for key in ("ExecCondition", "ExecStartPre", "ExecStart", "ExecStop"):
         known[key] = (
             "a(sasbttttuii)",
             [(run.words[0], run.words, "-" in run.prefix, *[0] * 7) for run in unit.commands(key)],
