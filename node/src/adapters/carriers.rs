@@ -45,7 +45,7 @@ pub struct Adapters {
     bannable: Option<Peers>,
     /// The check of evidence for bans.
     evidence: Option<Arc<EvidenceCheck>>,
-    /// What the host's owner allows them to do.
+    /// The owner's rules for the actions of these adapters.
     consent: HostConsent,
     /// The table `[adapter.data]`.
     pub(super) data: Option<Arc<Data>>,

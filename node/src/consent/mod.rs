@@ -20,7 +20,7 @@ use thiserror::Error;
 pub(crate) use self::adopted::AdoptedOperators;
 pub(crate) use self::host::{HostConsent, decision_of};
 
-/// What a host needs before it executes a kind.
+/// The condition under which a host executes a kind.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
 pub enum Rule {
@@ -40,7 +40,7 @@ pub(crate) const fn is_verifiable(kind: Kind) -> bool {
     kind.changes_bans() || matches!(kind, Kind::ForceViewChange)
 }
 
-/// What this host knows about one action.
+/// The facts that this host knows about one action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Facts {
     /// One of its own operators has approved the action.

@@ -106,7 +106,7 @@ pub enum Event<'a> {
     States(&'a BTreeMap<u64, State>),
 }
 
-/// What a host's owner has set for one kind of action.
+/// The rule that a host's owner has set for one kind of action.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Setting {
     /// Any decision is executed.

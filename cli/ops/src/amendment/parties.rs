@@ -1,4 +1,4 @@
-//! What a signer must know about the parties of a charter.
+//! Describes the parties of a charter to its signers.
 
 use std::collections::BTreeSet;
 

@@ -1,4 +1,4 @@
-//! What a host keeps about its party between `join request` and `join accept`.
+//! The files about its party that a host keeps between `join request` and `join accept`.
 //!
 //! ```text
 //! authority/     the party's TLS authority, or a link to it; only one host needs its ca.key

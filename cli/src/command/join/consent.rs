@@ -13,7 +13,7 @@ use crate::confirm;
 use crate::env::Env;
 use crate::output::{Paper, View};
 
-/// What a grant would write.
+/// The settings that a grant would write.
 #[derive(Serialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct OfferView {

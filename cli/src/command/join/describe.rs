@@ -62,7 +62,7 @@ struct WrittenView {
     file: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     charter: Option<String>,
-    /// What each party owns, and how many dishonest ones are tolerated.
+    /// Each party's keys, and the number of dishonest parties that are tolerated.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     parties: Vec<String>,
     warnings: Vec<String>,

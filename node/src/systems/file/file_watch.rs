@@ -36,7 +36,7 @@ pub(super) enum Run {
     Refused,
 }
 
-/// What this process has seen since the member stopped. It is never stored, because a member may run
+/// The files seen since the member stopped. They are never stored, because a member may run
 /// while its agent does not.
 #[derive(Debug)]
 struct Stop {

@@ -233,7 +233,7 @@ impl KnownFiles {
             // An older copy of the member's own disk may have files from before this memory.
             let has_arrived = self.arrived.get(&file.path) == Some(&changed)
                 && same_kind.any(|known| known.file.position < file.position);
-            // What the member wrote after the last listing is younger than that, also in a copy.
+            // A file that the member wrote after the last listing is younger, also in a copy.
             let is_too_old = changed < self.listed.saturating_sub(MARGIN_SECONDS)
                 && self.files.iter().all(|known| known.end < file.position);
             self.find(file).is_none() && (has_arrived || is_too_old)

@@ -1,4 +1,4 @@
-//! Who can veto or withdraw a proposal, and when its veto window ends early (*veto-final*, *consent*).
+//! The rules for vetoes, withdrawals and the early end of a veto window (*veto-final*, *consent*).
 
 use std::collections::BTreeSet;
 

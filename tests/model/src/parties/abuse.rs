@@ -29,7 +29,7 @@ enum Setting {
     Refuse,
 }
 
-/// What the parties vote on.
+/// The subject of the parties' vote.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 enum Question {
     Ban,

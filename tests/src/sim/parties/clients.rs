@@ -34,7 +34,7 @@ const PATIENCE: Duration = Duration::from_secs(5);
 const LIMITED_MAX: u32 = 8;
 const LOOK_EVERY: Duration = Duration::from_millis(250);
 
-/// What the clients of one run have done.
+/// The record of the clients' actions in one run.
 #[derive(Debug, Default)]
 pub(super) struct Counts {
     /// The adversary's statements by kind, and the leaders that were ignored.

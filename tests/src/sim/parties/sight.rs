@@ -1,4 +1,4 @@
-//! What any party can read at an honest coordinator, and the ban that the honest parties propose.
+//! The state that any party can read at an honest coordinator, and the ban that the honest parties propose.
 
 use quorate_attest::id::Digest;
 use quorate_attest::leaf::{Decision, Leaf};
