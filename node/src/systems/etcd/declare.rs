@@ -34,8 +34,9 @@ const ASK: Duration = Duration::from_secs(1);
 /// The timeout of the test write, which may include a login.
 const WRITE: Duration = Duration::from_secs(3);
 /// The time that the survivor gets to shut down. Without a quorum it has nothing to finish, and would
-/// wait for its clients' requests to time out.
-const STOP_GRACE: Duration = Duration::from_secs(2);
+/// wait for its clients' requests to time out. A busy survivor therefore uses all of this time.
+/// Service managers take whole seconds.
+const STOP_GRACE: Duration = Duration::from_secs(1);
 
 impl EtcdAdapter {
     pub(super) async fn declare(
