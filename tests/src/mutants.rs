@@ -658,6 +658,8 @@ pub const ALL: &[Mutant] = &[
         "a party delays its ban by restarting its own member"),
     mutant("reissue-outruns-abandon", "consent", "party-rules",
         "a party keeps the slot by a re-issue before each abandon"),
+    mutant("one-party-rolls-ban-back", "consent", "party-rules",
+        "an accomplice's report of harm rolls a ban back on the honest hosts"),
     mutant("observers-obey-any-party", "consent", "party-rules",
         "observers approve any party's planned restart of a healthy member"),
     mutant("observers-accept-any-ban-terms", "consent", "party-rules",

@@ -84,7 +84,8 @@ pub async fn check_next(executor: &Executor, checks: &mut Checks) -> Result<(), 
     Ok(())
 }
 
-/// Returns the bans in force, except one of the agent's own member; `None` if the log cannot tell now.
+/// Returns the bans in force, except one of the agent's own member and those that it found harmful; `None`
+/// if the log cannot tell now.
 fn to_enforce<'a>(
     executor: &Executor,
     view: &'a View,
@@ -101,6 +102,7 @@ fn to_enforce<'a>(
     let mut bans = view.bans().in_force(cluster, now);
     bans.retain(|ban| {
         history.charter().member_named(cluster, &ban.action.target).as_ref() != Some(own)
+            && !ban.was_harmful_for(&executor.name)
     });
     Some(bans)
 }

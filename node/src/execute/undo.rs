@@ -9,14 +9,15 @@
 //!
 //! Under rules version 2 a ban covers the whole cluster, so another agent's decision never drops
 //! its undo: an unban makes it due at once, and a later ban postpones it. Under version 3 a report of
-//! harm makes it due too, on a host that the rollback has missed.
+//! harm makes it due too, on a host that the rollback has missed. With parties, so does the host's own
+//! report, if too few others confirm it for a rollback.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::history::ClusterHistory;
-use quorate_attest::id::ClusterId;
+use quorate_attest::id::{ClusterId, KeyName};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::mutant;
 use quorate_attest::number::FencingToken;
@@ -81,14 +82,14 @@ fn replaced_by<'a>(view: &'a View, undo: &ArmedUndo) -> Option<&'a BanDecision> 
     newest.filter(|newest| is_cluster_wide(view, undo) && newest.token > undo.token)
 }
 
-/// Returns whether `undo` ends a harmful ban for which no rollback can come any more.
-fn was_harmful(view: &View, undo: &ArmedUndo) -> bool {
+/// Returns whether `undo` ends a ban that was harmful for `agent`, and no rollback can come any more.
+fn was_harmful(view: &View, undo: &ArmedUndo, agent: &KeyName) -> bool {
     let is_over = view.history().is_some_and(|history| {
         let slot = history.cluster(&undo.cluster).and_then(ClusterHistory::slot);
         history.charter().is_v3() && slot.is_none()
     });
-    is_over
-        && view.bans().of(&undo.cluster).any(|it| it.proposal == undo.proposal && it.was_harmful())
+    let mut bans = view.bans().of(&undo.cluster);
+    is_over && bans.any(|ban| ban.proposal == undo.proposal && ban.was_harmful_for(agent))
 }
 
 /// Decides from the log. Without a fresh head, other agents' actions are unknown.
@@ -131,7 +132,9 @@ fn by_journal(journal: &Journal, view: &View, undo: &ArmedUndo, now: LogTime) ->
     if !is_cluster_wide(view, undo) && of_cluster().any(changed_later) {
         return Due::Drop;
     }
-    let is_early = now < undo.due && replaced_by(view, undo).is_none() && !was_harmful(view, undo);
+    let is_early = now < undo.due
+        && replaced_by(view, undo).is_none()
+        && !was_harmful(view, undo, journal.agent());
     if is_early || of_cluster().any(|entry| entry.phase.is_under_way()) {
         return Due::Wait;
     }

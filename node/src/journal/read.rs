@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_attest::id::{ClusterId, Digest, JournalInstance, Nonce, ProposalId};
+use quorate_attest::id::{ClusterId, Digest, JournalInstance, KeyName, Nonce, ProposalId};
 use quorate_attest::number::{FencingToken, Sequence};
 
 use super::table::entry_key;
@@ -10,6 +10,11 @@ use super::{Accused, ArmedUndo, Entry, Journal, Phase, Pinned, Tombstone, Used};
 use crate::action::Prepared;
 
 impl Journal {
+    /// Returns the name of the agent that owns this journal.
+    pub(crate) fn agent(&self) -> &KeyName {
+        &self.state.owner.name
+    }
+
     /// Returns this journal's instance id.
     #[must_use]
     pub fn instance(&self) -> JournalInstance {

@@ -239,14 +239,19 @@ async fn later_decisions_on_the_target_never_make_a_ban_permanent() {
     assert!(!site.list().exists());
 }
 
-/// The fixture follows the pinned history of a log with a ban and its unban. Never regenerate it.
+/// The first fixture follows the pinned history of a log with a ban and its unban. The second adds n2's
+/// report of harm on that ban. Never regenerate them.
 #[test]
 fn stored_bans_of_format_1_still_load() {
-    let frozen = include_bytes!("../fixtures/bans-v1");
     let site = Site::new(Version::V2);
     let mut pinned = site.world.trust().pinned().expect("a head");
-    pinned.history.extend(frozen);
-    let trust = Trust::resume(Anchor::of(&site.world.charter), &pinned).expect("it resumes");
-    assert!(frozen.starts_with(b"quorate-bans/v1\n"));
-    assert_eq!(trust.pinned(), Some(pinned));
+    for (frozen, header) in [
+        (&include_bytes!("../fixtures/bans-v1")[..], "quorate-bans/v1\n"),
+        (&include_bytes!("../fixtures/ban-harm-v1")[..], "quorate-ban-harm/v1\n"),
+    ] {
+        pinned.history.extend(frozen);
+        let trust = Trust::resume(Anchor::of(&site.world.charter), &pinned).expect("it resumes");
+        assert!(frozen.starts_with(header.as_bytes()));
+        assert_eq!(trust.pinned().as_ref(), Some(&pinned));
+    }
 }

@@ -3,8 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::Action;
+use super::consent::{party_faults, party_of_member};
 use super::single_effect::ASKED_WITHIN_MS;
-use super::text::Leaf;
+use super::text::{Leaf, Part};
 
 /// The bans and unbans of the log, by proposal.
 #[derive(Debug, Default)]
@@ -13,9 +14,10 @@ pub(super) struct Bans {
     decided: BTreeMap<String, (String, String)>,
     /// The bans that a report has put in force.
     effective: BTreeSet<String>,
-    /// Whether a ban that is applied, but ineffective, is in force too.
-    is_version_3: bool,
-    /// The log time at which a ban was lifted or reported harmful.
+    charter: Part,
+    /// The agents that have reported harm, by their labels, which are also their members' names.
+    harmed: BTreeMap<String, BTreeSet<String>>,
+    /// The log time at which a ban was lifted, or found harmful by enough executors.
     ended: BTreeMap<String, u64>,
 }
 
@@ -26,7 +28,7 @@ impl Bans {
             self.decided.insert(proposal.digest(), what);
         }
         if let Some(charter) = leaf.part("charter") {
-            self.is_version_3 = charter.is_version_3();
+            self.charter = charter.clone();
         }
         let Some(report) = leaf.part("report") else { return };
         let id = report.word("proposal");
@@ -35,10 +37,19 @@ impl Bans {
         let is_applied = matches!(report.word("answer"), "applied" | "already-applied");
         match (kind.as_str(), report.word("effect")) {
             ("ban-peer", "effective") => drop(self.effective.insert(id.to_owned())),
-            ("ban-peer", "ineffective") if self.is_version_3 && is_applied => {
+            ("ban-peer", "ineffective") if self.charter.is_version_3() && is_applied => {
                 self.effective.insert(id.to_owned());
             }
-            ("ban-peer", "harmful") => drop(self.ended.insert(id.to_owned(), time)),
+            ("ban-peer", "harmful") => {
+                let (charter, agents) =
+                    (&self.charter, self.harmed.entry(id.to_owned()).or_default());
+                agents.extend(leaf.word("agent").rsplit('/').next().map(str::to_owned));
+                let parties: BTreeSet<_> =
+                    agents.iter().filter_map(|agent| party_of_member(charter, agent)).collect();
+                if !charter.has_parties() || parties.len() > party_faults(charter) {
+                    self.ended.insert(id.to_owned(), time);
+                }
+            }
             ("unban-peer", "effective") => {
                 for ban in self.effective.iter().filter(|ban| self.decided[*ban].1 == *target) {
                     self.ended.entry(ban.clone()).or_insert(time);
@@ -57,6 +68,9 @@ impl Bans {
         }
         if self.ended.get(proposal).is_some_and(|ended| ended + ASKED_WITHIN_MS < *at_ms) {
             return Err(format!("{agent} applies ban {number}, which was lifted or rolled back"));
+        }
+        if self.harmed.get(proposal).is_some_and(|agents| agents.contains(agent)) {
+            return Err(format!("{agent} applies ban {number}, which it has found harmful"));
         }
         Ok(())
     }

@@ -19,6 +19,8 @@ pub(super) struct Consent {
     /// The members whose agents the log convicts of equivocation.
     offenders: BTreeSet<String>,
     decisions: BTreeMap<u64, Leaf>,
+    /// The parties that have reported harm, by decision.
+    harmed: BTreeMap<u64, BTreeSet<String>>,
 }
 
 impl Guarantee for Consent {
@@ -58,7 +60,12 @@ impl Consent {
             }
             "decision" => {
                 self.decisions.insert(leaf.number("number"), leaf.clone());
-                self.decided(leaf)
+                self.decided(leaf).and_then(|()| self.check_rollback(leaf))
+            }
+            "outcome" if leaf.part("report").is_some_and(|it| it.word("effect") == "harmful") => {
+                let party = self.party_of(leaf.word("agent")).map(str::to_owned);
+                self.harmed.entry(leaf.number("number")).or_default().extend(party);
+                Ok(())
             }
             "evidence" => {
                 let key = leaf.word("key");
@@ -92,6 +99,18 @@ impl Consent {
         if kind == "ban-peer" && !self.is_offender(target) && self.byzantine.len() <= self.faults()
         {
             return Err(format!("{what} has no evidence"));
+        }
+        Ok(())
+    }
+
+    /// Checks that f parties roll no ban back. Only a rollback continues a decision that can still start.
+    fn check_rollback(&self, leaf: &Leaf) -> Result<(), String> {
+        let number = leaf.number("continues");
+        let Some(before) = self.decisions.get(&number) else { return Ok(()) };
+        let is_ban = leaf.part("proposal").is_some_and(|it| it.word("kind") == "ban-peer");
+        let have = self.harmed.get(&number).map_or(0, BTreeSet::len);
+        if is_ban && leaf.number("time") <= before.number("expires") && have <= self.faults() {
+            return Err(format!("ban {number} is rolled back on the word of {have} parties"));
         }
         Ok(())
     }
@@ -150,11 +169,11 @@ impl Consent {
     }
 
     fn count(&self) -> usize {
-        self.charter.words("operator").map(|line| column(line, 0)).collect::<BTreeSet<_>>().len()
+        party_count(&self.charter)
     }
 
     fn faults(&self) -> usize {
-        (self.count() - 1) / 3
+        party_faults(&self.charter)
     }
 
     fn quorum(&self) -> usize {
@@ -187,6 +206,15 @@ impl Consent {
         let party = party_of_member(&self.charter, member)?;
         proposal.words("executor").all(|name| self.party_of(name) == Some(party)).then_some(party)
     }
+}
+
+fn party_count(charter: &Part) -> usize {
+    charter.words("operator").map(|line| column(line, 0)).collect::<BTreeSet<_>>().len()
+}
+
+/// Returns f for a charter with parties.
+pub(super) fn party_faults(charter: &Part) -> usize {
+    (party_count(charter) - 1) / 3
 }
 
 /// Reads the line `member <cluster> <member> <party>`.

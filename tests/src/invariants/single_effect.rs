@@ -30,6 +30,7 @@ pub(super) struct SingleEffect {
     started: BTreeSet<String>,
     /// The members that enforce bans without voting. Each one's agent has the same label.
     enforcers: BTreeSet<String>,
+    has_parties: bool,
 }
 
 impl Guarantee for SingleEffect {
@@ -83,6 +84,7 @@ impl SingleEffect {
         match leaf.kind() {
             "charter" => {
                 self.enforcers = enforcers(&leaf.parts[0]);
+                self.has_parties = leaf.parts[0].has_parties();
                 Ok(())
             }
             "decision" => self.decided(cluster, leaf),
@@ -129,11 +131,13 @@ impl SingleEffect {
         let is_awaited = |agent: &&str| {
             !may_spare || !self.enforcers.contains(agent.rsplit('/').next().unwrap_or_default())
         };
+        // Among parties, a report of harm may be the end of a ban: the rollback needs f + 1 of them.
+        let may_stay = self.has_parties && proposal.word("kind") == "ban-peer";
         let slot = Slot {
             number,
             proposal: id,
             awaited: proposal.words("executor").filter(is_awaited).map(str::to_owned).collect(),
-            rollback_to_come: has_rollback && continues == 0,
+            rollback_to_come: has_rollback && continues == 0 && !may_stay,
             before: running.map(Box::new),
         };
         self.slots.insert(cluster, slot);

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_attest::agent_statement::{Answer, Effect, Fact};
 use quorate_attest::charter::Version;
+use quorate_attest::history::{Orders, Slot};
 use quorate_attest::id::{Digest, Nonce};
 use quorate_attest::leaf::Decision;
 use quorate_attest::log_time::Span;
@@ -32,7 +33,7 @@ use crate::statements;
 /// A story returns what went wrong, unless the checkers notice that by themselves.
 type Story = fn(&mut Replicas) -> Result<(), &'static str>;
 
-const STORIES: [Story; 8] = [
+const STORIES: [Story; 11] = [
     four_parties_approve,
     the_accused_joins_a_veto,
     the_accomplice_withdraws,
@@ -40,6 +41,9 @@ const STORIES: [Story; 8] = [
     two_parties_propose_one_restart,
     the_accused_restarts_before_its_ban,
     the_accused_reissues,
+    the_accused_holds_the_slot,
+    the_accomplice_reports_harm,
+    three_parties_report_harm,
     the_accomplice_asks_an_observer,
 ];
 const HONEST_AGENTS: [&str; 5] = ["n1", "n2", "n3", "n4", "n5"];
@@ -109,6 +113,22 @@ fn own_restart(replicas: &mut Replicas) -> Decision {
     replicas.decisions.last().expect("a decision").1.clone()
 }
 
+fn abandon_of(replicas: &mut Replicas, decision: &Decision) -> Proposal {
+    let (target, params) = (&format!("decision:{}", decision.number), &["stopped power-off"]);
+    write(replicas, &Draft { by: "o1", kind: Kind::Abandon, target, executors: &[], params })
+}
+
+/// Decides the ban of the accused, with its accomplice among the executors.
+fn ban_with_accomplice(replicas: &mut Replicas) -> Decision {
+    let ban = write(replicas, &Draft { executors: &["n1", "n2", "n3", "n4", "n5", "n7"], ..BAN });
+    assert!(replicas.put_to_vote(&ban, &HONEST_AGENTS), "five parties ban the accused");
+    replicas.decisions.last().expect("a decision").1.clone()
+}
+
+fn slot(replicas: &Replicas) -> Option<&Slot> {
+    replicas.machine().state().ledger()?.history().cluster(&cluster())?.slot()
+}
+
 fn holds(condition: bool, otherwise: &'static str) -> Result<(), &'static str> {
     if condition { Ok(()) } else { Err(otherwise) }
 }
@@ -172,13 +192,48 @@ fn the_accused_reissues(replicas: &mut Replicas) -> Result<(), &'static str> {
     let decision = own_restart(replicas);
     replicas.claim("n6", &decision).expect("a claim");
     wait(replicas, 10);
-    let (target, params) = (&format!("decision:{}", decision.number), &["stopped power-off"]);
-    let abandon = Draft { by: "o1", kind: Kind::Abandon, target, executors: &[], params };
-    let abandon = write(replicas, &abandon);
+    let abandon = abandon_of(replicas, &decision);
     replicas.put_to_vote(&abandon, &["o1"]);
     drop(replicas.apply(Body::Continue { cluster: cluster(), number: decision.number }));
     let is_decided = replicas.put_to_vote(&abandon, &["o2", "o3", "o4", "o5"]);
     holds(is_decided, "the honest parties cannot free the slot")
+}
+
+/// It claims its own restart and never reports. The honest parties approve its ban meanwhile.
+fn the_accused_holds_the_slot(replicas: &mut Replicas) -> Result<(), &'static str> {
+    let decision = own_restart(replicas);
+    replicas.claim("n6", &decision).expect("a claim");
+    let ban = write(replicas, &BAN);
+    replicas.put_to_vote(&ban, &HONEST_AGENTS);
+    let standing = replicas.machine().standing(replicas.now, &ban.id());
+    holds(standing.is_some_and(|it| it.approved.is_some()), "a held slot prevents an approval")?;
+    wait(replicas, 10);
+    let abandon = abandon_of(replicas, &decision);
+    replicas.put_to_vote(&abandon, &["o1", "o2", "o3", "o4", "o5"]);
+    wait(replicas, 3);
+    holds(slot(replicas).is_some_and(|it| it.proposal == ban.id()), "no ban follows the abandon")
+}
+
+/// One honest party agrees with it, which is still one too few.
+fn the_accomplice_reports_harm(replicas: &mut Replicas) -> Result<(), &'static str> {
+    let ban = ban_with_accomplice(replicas);
+    for by in ["n7", "n5"] {
+        replicas.report(by, &ban, Answer::Applied, Effect::Harmful);
+    }
+    for by in &HONEST_AGENTS[..4] {
+        replicas.report(by, &ban, Answer::Applied, Effect::Effective);
+    }
+    holds(slot(replicas).is_none(), "two reports of harm keep a ban from ending")
+}
+
+/// The accomplice stays silent, and the rollback must not wait for it.
+fn three_parties_report_harm(replicas: &mut Replicas) -> Result<(), &'static str> {
+    let ban = ban_with_accomplice(replicas);
+    for by in &HONEST_AGENTS[..3] {
+        replicas.report(by, &ban, Answer::Applied, Effect::Harmful);
+    }
+    let rolls_back = slot(replicas).is_some_and(|it| it.orders == Orders::Rollback);
+    holds(rolls_back, "a ban that three parties found harmful is not rolled back")
 }
 
 /// The real voter must not lend its party's vote to another party's whim.

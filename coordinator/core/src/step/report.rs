@@ -2,7 +2,8 @@
 //!
 //! The last executor's terminal report frees the slot. `inconclusive` and `unknown` keep it taken,
 //! because the target's state is unknown. After harm, once every executor has reported, one
-//! continuation orders the planned rollback. Under rules version 3, a ban's follows the first report of harm.
+//! continuation orders the planned rollback. Under rules version 3, a ban's follows the first report of harm,
+//! or with parties the reports of f + 1 of them.
 
 use quorate_attest::agent_statement::{Finality, Report, Rollback};
 use quorate_attest::evidence::EvidenceKind;

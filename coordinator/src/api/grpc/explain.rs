@@ -34,6 +34,7 @@ pub(super) const DETAIL_BYTES_MAX: usize = 1_024;
 const CHAIN_MAX: usize = 64;
 
 const NOT_ROLLED_BACK: &str = "harmful, not rolled back";
+const UNCONFIRMED_HARM: &str = "harmful for too few parties; only their hosts lift the ban";
 /// The cause of a void that is no cancellation.
 const REFUSED: &str = "coordinators refused to certify it, because of a veto, a newer fact or their \
                        clocks; if it is still needed, propose it again";
@@ -58,6 +59,8 @@ impl LocatedDecision {
 #[derive(Default)]
 struct RollbackRules {
     at_first_harm: bool,
+    /// The charter of a ban among parties, which says whose reports of harm are enough.
+    parties: Option<Box<Charter>>,
     /// The executors that a re-issue does not wait for.
     spared: BTreeSet<KeyName>,
 }
@@ -65,8 +68,10 @@ struct RollbackRules {
 impl RollbackRules {
     fn of(charter: &Charter, proposal: &Proposal) -> Self {
         let spared = proposal.executor.iter().filter(|agent| charter.can_spare(proposal, agent));
+        let at_first_harm = charter.rolls_back_at_first_harm(proposal.kind);
         Self {
-            at_first_harm: charter.rolls_back_at_first_harm(proposal.kind),
+            at_first_harm,
+            parties: (at_first_harm && charter.has_parties()).then(|| Box::new(charter.clone())),
             spared: spared.cloned().collect(),
         }
     }
@@ -75,7 +80,15 @@ impl RollbackRules {
     fn ended_in_harm(&self, placed: &LocatedDecision) -> bool {
         placed.decision.proposal.rollback().is_some()
             && placed.has_harm()
+            && !self.is_harm_unconfirmed(placed)
             && (self.at_first_harm || placed.unanswered().next().is_none())
+    }
+
+    /// Returns whether `placed` has reports of harm, but from too few parties for a rollback.
+    fn is_harm_unconfirmed(&self, placed: &LocatedDecision) -> bool {
+        let harm = placed.reports().filter(|report| report.effect == Effect::Harmful);
+        let reporters = harm.map(|report| &report.agent);
+        placed.has_harm() && self.parties.as_ref().is_some_and(|it| !it.confirms_harm(reporters))
     }
 
     /// Returns whether every report that the `rollback` of `harm` waits for is in.
@@ -141,6 +154,8 @@ impl Context {
                 .to_owned();
             causes = self.harm_and_rollback(placed, rollback.as_ref()).await;
             shown.set_state(DecisionState::Harmful);
+        } else if rules.is_harm_unconfirmed(placed) {
+            UNCONFIRMED_HARM.clone_into(&mut shown.outcome);
         } else if shown.state() == DecisionState::Effective
             && let Some(param) = placed.decision.proposal.single(ACCEPT_LOSS_PARAM)
             && param.value.as_str() != "0"

@@ -5,14 +5,14 @@
 
 mod settle;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use borsh::{BorshDeserialize, BorshSerialize};
 use quorate_attest::agent_statement::Effect;
-use quorate_attest::charter::Version;
+use quorate_attest::charter::Charter;
 use quorate_attest::history::History;
-use quorate_attest::id::{ClusterId, ProposalId, Word};
+use quorate_attest::id::{ClusterId, KeyName, ProposalId, Word};
 use quorate_attest::leaf::{Decision, Leaf, Outcome};
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
@@ -22,6 +22,10 @@ use quorate_attest::remediation::Kind;
 use crate::action::Action;
 
 const HEADER: &[u8] = b"quorate-bans/v1\n";
+const HARM_HEADER: &[u8] = b"quorate-ban-harm/v1\n";
+
+/// The stored form of [`BanDecision::harm_reporters`].
+type HarmReporters = BTreeMap<ProposalId, BTreeSet<KeyName>>;
 
 /// A decided `ban-peer` or `unban-peer`.
 #[derive(Debug, Clone, BorshSerialize, BorshDeserialize)]
@@ -34,6 +38,9 @@ pub(crate) struct BanDecision {
     /// The end of a ban: its time to live after the earliest start that the decision allows.
     pub(crate) expires: LogTime,
     result: CombinedOutcome,
+    /// With parties, the executors that have reported harm. The released list has no place for them.
+    #[borsh(skip)]
+    harm_reporters: BTreeSet<KeyName>,
 }
 
 /// The executors' reports, combined. A later variant outweighs an earlier one.
@@ -53,9 +60,26 @@ impl BanDecision {
         self.action.kind == Kind::BanPeer && now < self.expires
     }
 
-    /// Returns whether an executor has reported harm.
+    /// Returns whether enough executors have reported harm to end the ban on every host.
     pub(crate) fn was_harmful(&self) -> bool {
         self.result == CombinedOutcome::RolledBack
+    }
+
+    /// Returns whether harm ends the ban on the host of `agent`. Its own report is enough there: the last
+    /// executor to apply a ban may be the only one that sees the chain stop.
+    pub(crate) fn was_harmful_for(&self, agent: &KeyName) -> bool {
+        self.was_harmful() || self.harm_reporters.contains(agent)
+    }
+
+    /// Records a report of harm by `agent`, and returns its weight.
+    fn note_harm(&mut self, charter: &Charter, agent: &KeyName) -> CombinedOutcome {
+        if charter.has_parties() {
+            self.harm_reporters.insert(agent.clone());
+            if !charter.confirms_harm(&self.harm_reporters) {
+                return CombinedOutcome::Nothing;
+            }
+        }
+        CombinedOutcome::RolledBack
     }
 
     fn is_on(&self, cluster: &ClusterId, target: &Word) -> bool {
@@ -76,7 +100,7 @@ impl Bans {
         if let Leaf::Decision(decision) = leaf {
             self.decided(decision);
         } else if let Leaf::Outcome(outcome) = leaf {
-            self.reported(outcome, history.charter().version());
+            self.reported(outcome, history.charter());
         }
     }
 
@@ -111,10 +135,11 @@ impl Bans {
             action: Action::of(proposal),
             expires,
             result: CombinedOutcome::Nothing,
+            harm_reporters: BTreeSet::new(),
         });
     }
 
-    fn reported(&mut self, outcome: &Outcome, version: Version) {
+    fn reported(&mut self, outcome: &Outcome, charter: &Charter) {
         let report = &outcome.report.statement;
         let Some(at) = self.0.iter().rposition(|it| it.proposal == report.proposal) else { return };
         let known = &mut Arc::make_mut(&mut self.0)[at];
@@ -122,8 +147,8 @@ impl Bans {
             let counts = report.effect != Effect::None && !mutant::is("lifted-ban-reapplied");
             if counts { CombinedOutcome::Counts } else { CombinedOutcome::Nothing }
         } else if report.effect == Effect::Harmful && !mutant::is("harmful-ban-reapplied") {
-            CombinedOutcome::RolledBack
-        } else if report.puts_ban_in_force(version) {
+            known.note_harm(charter, &outcome.agent)
+        } else if report.puts_ban_in_force(charter.version()) {
             CombinedOutcome::Counts
         } else {
             CombinedOutcome::Nothing
@@ -164,13 +189,29 @@ impl Bans {
             return Ok(());
         }
         bytes.extend(HEADER);
-        borsh::to_writer(bytes, &*self.0)
+        borsh::to_writer(&mut *bytes, &*self.0)?;
+        let harmed = self.0.iter().filter(|ban| !ban.harm_reporters.is_empty());
+        let reporters: HarmReporters =
+            harmed.map(|ban| (ban.proposal, ban.harm_reporters.clone())).collect();
+        if reporters.is_empty() {
+            return Ok(());
+        }
+        bytes.extend(HARM_HEADER);
+        borsh::to_writer(bytes, &reporters)
     }
 
     /// Reads what [`Self::write`] appended, if anything, and advances `bytes`.
     pub(super) fn read(bytes: &mut &[u8]) -> std::io::Result<Self> {
         let Some(rest) = bytes.strip_prefix(HEADER) else { return Ok(Self::default()) };
         *bytes = rest;
-        Vec::<BanDecision>::deserialize(bytes).map(|all| Self(Arc::new(all)))
+        let mut all = Vec::<BanDecision>::deserialize(bytes)?;
+        if let Some(rest) = bytes.strip_prefix(HARM_HEADER) {
+            *bytes = rest;
+            let reporters = HarmReporters::deserialize(bytes)?;
+            for ban in &mut all {
+                ban.harm_reporters = reporters.get(&ban.proposal).cloned().unwrap_or_default();
+            }
+        }
+        Ok(Self(Arc::new(all)))
     }
 }

@@ -79,6 +79,15 @@ impl Charter {
         }
     }
 
+    /// Returns whether the executors `reporters` are enough to roll a ban back on every host. With
+    /// parties, fewer only lift it on their own hosts.
+    pub fn confirms_harm<'a>(&self, reporters: impl IntoIterator<Item = &'a KeyName>) -> bool {
+        if mutant::is("one-party-rolls-ban-back") {
+            return reporters.into_iter().next().is_some();
+        }
+        self.includes_honest_party(reporters)
+    }
+
     /// Returns whether two keys belong to one party. Without parties, all keys do.
     pub fn is_same_party(&self, first: &KeyName, second: &KeyName) -> bool {
         self.party_of(first) == self.party_of(second)

@@ -47,7 +47,7 @@ impl Charter {
 
     /// Returns whether one report of harm makes the rollback of a `kind` due (rules version 3). Each
     /// executor of a ban changes only its own host, so a silent or undecided one need not keep the
-    /// cluster stopped.
+    /// cluster stopped. With parties, it takes the reports of f + 1 of them.
     pub fn rolls_back_at_first_harm(&self, kind: Kind) -> bool {
         kind == Kind::BanPeer && self.is_v3() && !mutant::is("harmful-ban-waits-for-all")
     }

@@ -73,11 +73,16 @@ impl History {
             Finality::RollbackDue if self.charter.rolls_back_at_first_harm(slot.kind) => {
                 // No continuation can follow an amendment, and a held slot would block the unban.
                 if slot.epoch == self.epoch() {
-                    slot.awaited.clear();
                     slot.harmful.insert(agent);
+                    if self.charter.confirms_harm(&slot.harmful) {
+                        slot.awaited.clear();
+                    }
                 }
             }
             Finality::RollbackDue => drop(slot.harmful.insert(agent)),
+        }
+        if self.ends_without_rollback(slot) {
+            slot.harmful.clear();
         }
         if !report.is_untouched() {
             history.untouched = None;
@@ -92,5 +97,14 @@ impl History {
         history.refusable = None;
         let cluster = outcome.cluster.clone();
         Ok(Change::Cluster { cluster, history, ended: None, changed })
+    }
+
+    /// Returns whether all executors of a ban have reported, and too few parties have confirmed harm
+    /// in its epoch (*consent*).
+    fn ends_without_rollback(&self, slot: &Slot) -> bool {
+        self.charter.has_parties()
+            && slot.kind == Kind::BanPeer
+            && slot.awaited.is_empty()
+            && (slot.epoch != self.epoch() || !self.charter.confirms_harm(&slot.harmful))
     }
 }

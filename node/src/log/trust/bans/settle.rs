@@ -3,7 +3,7 @@
 //! A value is `ban` or `unban`, the expiry, the token, the proposal, and then each parameter as the
 //! number of its words and those words.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use quorate_attest::id::ClusterId;
@@ -49,6 +49,7 @@ impl Bans {
             action: Action { kind, target: subject.name().parse().ok()?, params: params(rest)? },
             expires: expires.parse().ok()?,
             result: CombinedOutcome::Counts,
+            harm_reporters: BTreeSet::new(),
         };
         Arc::make_mut(&mut self.0).push(ban);
         Some(())
