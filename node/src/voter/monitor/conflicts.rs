@@ -38,8 +38,8 @@ const RESTARTS_MAX: usize = 256;
 pub(super) struct Accusations {
     /// The height up to which a member's last ban has answered its conflicts. They must not undo an unban.
     answered: BTreeMap<MemberId, u64>,
-    /// The blocks during which a decision restarted a member. It may have forgotten its vote then.
-    restarts: BTreeSet<(u64, MemberId)>,
+    /// The blocks during which a proposal restarted a member. It may have forgotten its vote then.
+    restarts: BTreeMap<(u64, MemberId), ProposalId>,
     /// The start of this agent's turn against each member.
     turns: BTreeMap<MemberId, Instant>,
 }
@@ -48,7 +48,22 @@ impl Accusations {
     fn counts(&self, member: &MemberId, conflict: &Conflict) -> bool {
         conflict.evidence.is_some()
             && self.answered.get(member).is_none_or(|height| conflict.height > *height)
-            && !self.restarts.contains(&(conflict.height, member.clone()))
+            && !self.restarts.contains_key(&(conflict.height, member.clone()))
+    }
+
+    /// Notes that `restart` of `member` holds the slot at `height`, unless it has excused one of `seen`.
+    fn excuse(&mut self, restart: ProposalId, member: MemberId, height: u64, seen: &[Conflict]) {
+        let is_spent = seen.iter().any(|conflict| {
+            conflict.evidence.is_some()
+                && conflict.signer.member() == Some(&member)
+                && self.restarts.get(&(conflict.height, member.clone())) == Some(&restart)
+        });
+        if !is_spent {
+            self.restarts.insert((height, member), restart);
+        }
+        while self.restarts.len() > RESTARTS_MAX {
+            self.restarts.pop_first();
+        }
     }
 }
 
@@ -58,7 +73,12 @@ impl Monitor {
         let sight = self.adapters.agent().chain().borrow().clone();
         let view = self.view.borrow().clone();
         let (Some(chain), Some(history)) = (&sight.state, view.history()) else { return };
-        let spared = self.follow_decisions(&mut state.accusations, chain, (&view, history));
+        let spared = self.follow_decisions(
+            &mut state.accusations,
+            chain,
+            &sight.conflicts,
+            (&view, history),
+        );
         if self.may_open(&view, self.clock.now()).is_none() {
             return;
         }
@@ -99,6 +119,7 @@ impl Monitor {
         &self,
         known: &mut Accusations,
         chain: &ChainState,
+        conflicts: &[Conflict],
         (view, history): (&View, &History),
     ) -> BTreeSet<MemberId> {
         let (cluster, now, next) =
@@ -106,9 +127,13 @@ impl Monitor {
         let member = |target: &Word| history.charter().member_named(cluster, target);
         let slot = history.cluster(cluster).and_then(ClusterHistory::slot);
         let restart = slot.filter(|it| matches!(it.kind, Kind::Restart | Kind::ForceViewChange));
-        known.restarts.extend(restart.and_then(|it| Some((next, member(&it.target)?))));
-        while known.restarts.len() > RESTARTS_MAX {
-            known.restarts.pop_first();
+        if let Some(restart) = restart
+            && let Some(restarted) = member(&restart.target)
+        {
+            // A restart loses one vote. A party could otherwise hold the slot with its own restart, and sign
+            // twice at every height (*consent*).
+            let seen = if history.charter().has_parties() { conflicts } else { &[] };
+            known.excuse(restart.proposal, restarted, next, seen);
         }
         let unexpired = || view.bans().of(cluster).filter(move |ban| now < ban.expires);
         // A ban that has stopped the chain would do so again.
@@ -199,5 +224,29 @@ impl Submission {
         let Self { cluster, target, check, offences } = self;
         let offence = check.verify(target, (&Digest::of(piece), Some(piece)), VERIFY).await?;
         offences.check((cluster, target, offence.id.as_str()), None).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::action::chain::ValidatorName;
+
+    #[test]
+    fn a_restart_excuses_no_height_after_its_first_conflict() {
+        let member: MemberId = "n4".parse().unwrap();
+        let at = |height| Conflict {
+            signer: ValidatorName::Member(member.clone()),
+            height,
+            evidence: Some(Vec::new()),
+        };
+        let [held, next] = [1, 2].map(|byte| ProposalId(Digest::of(&[byte])));
+        let mut known = Accusations::default();
+        known.excuse(held, member.clone(), 6, &[]);
+        known.excuse(held, member.clone(), 7, &[]);
+        known.excuse(held, member.clone(), 8, &[at(7)]);
+        known.excuse(next, member.clone(), 9, &[at(7)]);
+        let counts = [6, 7, 8, 9].map(|height| known.counts(&member, &at(height)));
+        assert_eq!(counts, [false, false, true, false]);
     }
 }
