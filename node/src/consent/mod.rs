@@ -70,7 +70,15 @@ fn way_forward(kind: Kind, operators: &[String]) -> String {
         [] => "its owner lists that operator in consent.operators".to_owned(),
         some => format!("{} proposes it with --approve", some.join(" or ")),
     };
-    format!("{first}, or sets consent.kinds.{kind} = \"allow\" in its agent.toml")
+    let allow = format!("sets consent.kinds.{kind} = \"allow\" in its agent.toml");
+    if kind != Kind::BanPeer {
+        return format!("{first}, or {allow}");
+    }
+    // A second ban of a target that is banned already ends as superseded.
+    format!(
+        "{first} (after an unban-peer, if other hosts enforce the ban), or {allow} and restarts the \
+         agent, which then applies the ban in force"
+    )
 }
 
 /// A host's settings: the table `[consent]`. The default has no operator and the default rules.

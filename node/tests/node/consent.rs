@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_attest::agent_statement::{Answer, Effect};
-use quorate_attest::charter::{Charter, Version};
+use quorate_attest::charter::{Charter, OperatorLine, Version};
 use quorate_attest::id::{Digest, MemberId};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::leaf::{Decision, Leaf};
@@ -21,6 +21,8 @@ use quorate_node::execute::reapply::{self, Checks};
 use quorate_node::hold::Standstill;
 use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::stopper::{Brake, Means, Stopper};
+use quorate_node::trust::{Anchor, Trust};
+use quorate_node::undo::{self, Retries};
 use quorate_node::work::Worker;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
@@ -220,6 +222,75 @@ async fn a_ban_that_this_host_missed_is_applied_only_with_consent() {
         reapply::check_next(&host.stage.executor, &mut Checks::default()).await.expect("no halt");
         assert_eq!(host.stage.target.count(), effects, "{}", String::from_utf8_lossy(evidence));
     }
+}
+
+/// Returns the host of n1 among four parties, one of which may lie. The fourth owns n4.
+fn host_among_four() -> DecidedAction {
+    let mut host = host(Some(of_ana()));
+    amend(&mut host, Some(operator("dana")), |charter| {
+        name_parties(charter);
+        let (domain, key) = ("d".parse().ok(), operator("dana").vkey().clone());
+        charter.member[3].domain.clone_from(&domain);
+        charter.operator.push(OperatorLine { domain, key });
+    });
+    host
+}
+
+/// Logs the reports of n2 and n3 on the first decision. The agent then restarts on its stored state,
+/// executes the undos that are due, and applies a ban that it lacks.
+async fn end_ban(host: &mut DecidedAction, of_n2: Effect) {
+    over_with(&mut host.world, 1, host.index, "n2", (Answer::Applied, of_n2));
+    over_with(&mut host.world, 1, host.index, "n3", EFFECTIVE);
+    host.believe();
+    let pinned = host.world.trust().pinned().expect("a head");
+    let trust = Trust::resume(Anchor::of(&host.world.charter), &pinned).expect("it resumes");
+    host.stage.view.send_replace(trust.view());
+    host.stand_in.0.lock().await.certificate = host.world.certificate(host.index);
+    undo::run_due(&host.stage.executor, &mut Retries::default()).await.expect("no halt");
+    reapply::check_next(&host.stage.executor, &mut Checks::default()).await.expect("no halt");
+}
+
+#[tokio::test]
+async fn one_partys_report_of_harm_lifts_a_ban_only_on_its_own_host() {
+    for (own, of_n2, bans) in
+        [(Behaviour::Works, Effect::Harmful, 1), (Behaviour::Harms, Effect::Effective, 0)]
+    {
+        let mut host = host_among_four();
+        host.plays(own);
+        ban(&mut host, &["n1", "n2", "n3"], FORGED, &others_and(operator("ana")));
+        assert_eq!(outcome(host.execute().await).0, Answer::Applied);
+        let report = host.report(1).await;
+        host.world.outcome(&report);
+        end_ban(&mut host, of_n2).await;
+        assert_eq!(host.stage.target.count(), bans, "n2 reports {of_n2}");
+    }
+}
+
+#[tokio::test]
+async fn a_missed_ban_is_applied_despite_one_partys_report_of_harm() {
+    let mut host = host_among_four();
+    ban(&mut host, &["n2", "n3"], FORGED, &others_and(operator("ana")));
+    end_ban(&mut host, Effect::Harmful).await;
+    assert_eq!(host.stage.target.count(), 1);
+}
+
+#[tokio::test]
+async fn a_ban_that_was_decided_before_the_own_operator_voted_is_applied_once_the_owner_allows_it()
+{
+    let mut host = host(Some(of_ana()));
+    ban(&mut host, &["n1", "n2"], b"a rumour", &others());
+    over_with(&mut host.world, 1, host.index, "n2", EFFECTIVE);
+    host.believe();
+    let Settled::Reported(found) = host.execute().await else { panic!("no report") };
+    let notes = found.told.notes.join("; ");
+    assert!(notes.contains("and restarts the agent, which then applies the ban"), "{notes}");
+    let report = host.report(1).await;
+    host.world.outcome(&report);
+    host.believe();
+    let allowing = of_ana().with_rule(Kind::BanPeer, Rule::Allow);
+    host.stage.executor.adapters = host.stage.executor.adapters.clone().with_consent(allowing);
+    reapply::check_next(&host.stage.executor, &mut Checks::default()).await.expect("no halt");
+    assert_eq!(host.stage.target.count(), 1);
 }
 
 #[tokio::test]
