@@ -448,6 +448,8 @@ pub const ALL: &[Mutant] = &[
         "a suspended agent takes an earlier order, whose abort then resumes it"),
     mutant("order-from-any-party", "consent", "foreign-orders",
         "another party's operator suspends a host"),
+    mutant("one-party-adds-a-host", "consent", "invented-host",
+        "one party keeps the shared hosts waiting after their permits"),
     mutant("one-operator-ends-host-wait", "sign-once", "old-majority",
         "one operator's permit replaces a missing host"),
     mutant("host-permit-unguarded", "sign-once", "old-majority",

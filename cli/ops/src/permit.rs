@@ -135,7 +135,8 @@ fn offer(config: &Config, permit: Signed<Override>) -> Result<BTreeSet<KeyName>,
     let history = own_history(config)?;
     let operators = permit_signers(&permit, history.charter()).map_err(|why| {
         Failure::unverified(format!("the permit is refused: {why}")).help(format!(
-            "{} of the charter each run the `quorate permit sign` that the gate printed",
+            "{} of the charter each run the `quorate permit sign` that the gate printed; if another \
+             shared note hides theirs, they leave out --share and you name their files",
             signers_needed(history.charter())
         ))
     })?;

@@ -4,7 +4,7 @@
 //! sign an incarnation while every other host is off or suspended. So a process that holds the
 //! confirmations of all hosts got the survivor's afterwards, which is impossible.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,6 +12,7 @@ use std::time::Duration;
 use quorate_attest::charter::Charter;
 use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{KeyName, Nonce, Origin};
+use quorate_attest::key::VerifierKey;
 use quorate_attest::mutant;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::{LinesRefused, Signatures, Signed, SignedError};
@@ -64,6 +65,8 @@ struct State {
     /// The newest epoch heard of, and its hosts. A peer may know a newer one than `charter`.
     epoch: u64,
     hosts: BTreeSet<u64>,
+    /// The newer epoch and hosts that each peer has named last.
+    claims: BTreeMap<KeyName, (u64, BTreeSet<u64>)>,
     confirmed: BTreeSet<u64>,
     nonce: Nonce,
     permitted_by: BTreeSet<KeyName>,
@@ -153,7 +156,7 @@ impl Wait {
         self.with_state(|state| {
             if state.charter.host_of(from).is_some() {
                 self.retire(state, &report.incarnation);
-                state.receive(report);
+                state.receive(&self.name, from, report);
             }
             let theirs = report.origin.parse::<Origin>().ok();
             let record = state.record.as_ref().ok().and_then(Option::as_ref);
@@ -194,7 +197,13 @@ impl Wait {
             }
             let keys =
                 signed.verify_strict(Signatures::Verify, |it| charter.full_operator_of_line(it))?;
-            state.permitted_by.extend(keys.into_iter().map(|key| key.name().clone()));
+            for name in keys.into_iter().map(VerifierKey::name) {
+                // Reports count this list, so it holds one operator of each party.
+                let is_colleague = |other| charter.is_same_party(other, name);
+                if !(charter.has_parties() && state.permitted_by.iter().any(is_colleague)) {
+                    state.permitted_by.insert(name.clone());
+                }
+            }
             let signers = charter.count_operators(&state.permitted_by) as usize;
             let is_enough = signers >= HostPermit::operators_needed(&charter);
             if is_enough || mutant::is("one-operator-ends-host-wait") {
@@ -249,6 +258,7 @@ impl State {
             own: charter.host_of(name),
             epoch: charter.epoch.get(),
             hosts: hosts_of(charter),
+            claims: BTreeMap::new(),
             confirmed: BTreeSet::new(),
             nonce: draw_nonce(),
             permitted_by: BTreeSet::new(),
@@ -300,14 +310,29 @@ impl State {
         matches!(self.status(), WaitStatus::Confirmed | WaitStatus::Waiting { .. })
     }
 
-    fn receive(&mut self, report: &HostReport) {
+    fn receive(&mut self, own: &KeyName, from: &KeyName, report: &HostReport) {
         let is_fresh =
             report.answers == self.nonce.to_string() || mutant::is("confirmation-without-nonce");
         if is_fresh && self.is_active() && report.origin == self.charter.origin.to_string() {
-            self.learn_hosts(report.epoch, report.hosts.iter().copied().take(HOSTS_MAX).collect());
+            let claim = (report.epoch, report.hosts.iter().copied().take(HOSTS_MAX).collect());
+            if report.epoch > self.epoch && !self.believes(own, from, &claim) {
+                // Its confirmations do not count either, because they could end the wait without a new host's.
+                return;
+            }
+            self.learn_hosts(claim.0, claim.1);
             let confirmed = report.confirmed.iter().take(HOSTS_MAX);
             self.confirmed.extend(confirmed.filter(|host| self.hosts.contains(host)));
         }
+    }
+
+    /// Records a peer's newer epoch and hosts, and returns whether the own party or f + 1 parties vouch for them.
+    /// One party could otherwise invent a host after every permit, and keep all others waiting (*consent*).
+    fn believes(&mut self, own: &KeyName, from: &KeyName, claim: &(u64, BTreeSet<u64>)) -> bool {
+        self.claims.insert(from.clone(), claim.clone());
+        let peers = self.claims.iter().filter(|(_, said)| *said == claim).map(|(peer, _)| peer);
+        self.charter.is_same_party(own, from)
+            || self.charter.includes_honest_party(peers)
+            || mutant::is("one-party-adds-a-host")
     }
 
     fn report(&self) -> HostReport {

@@ -45,6 +45,7 @@ mod former_host;
 mod gates;
 mod hosts_off;
 mod interrupted;
+mod invented_host;
 mod joining;
 mod lagging;
 mod late_undo;
@@ -216,6 +217,7 @@ pub const ALL: &[Scene] = &[
     scene("interrupted", "the coordinators are recovered while a declaration waits", interrupted::play),
     scene("wrong-data-advice", "operators ask about members with emptied or foreign data", wrong_data_advice::play),
     scene("foreign-orders", "each party's operator orders one party's host to suspend", foreign_orders::play),
+    scene("invented-host", "one party names a shared host that no charter has", invented_host::play),
     scene("two-recoveries", "two survivors plan a recovery each", two_recoveries::play),
     scene("vote-reversal", "a validator changes its mind after a restart", vote_reversal::play),
 ];
