@@ -164,7 +164,7 @@ fn sign(args: SignArgs, env: &Env) -> CommandResult {
             let topic = permit::topic(&request.cluster, &request.member);
             Mailboxes::find(&env.session()?).await.post(&topic, &permit.to_bytes()).await?;
             env.printer
-                .say("Once two operators have signed, run `quorate permit apply` on its host.");
+                .say("Once enough operators have signed, run `quorate permit apply` on its host.");
             Ok(Exit::Ok)
         }));
     }
@@ -197,7 +197,8 @@ pub(super) fn request(
     let apply = ["quorate", "permit", "apply", "--config", &path];
     env.printer.say_lines(format!(
         "gate: {} waits{} for the coordinators, for peer statements or for a permit.\n\
-         Two operators each run, with --context NAME or --key FILE, and save the output:\n  {}\n\
+         Two operators, or with parties those of a quorum, each run this with --context NAME or \
+         --key FILE, and save the output:\n  {}\n\
          If any coordinator answers, they can add --share instead, and you leave out the files.\n\
          Then, on this host:\n  {} {PERMIT_REQUEST_END}",
         config.member,
@@ -277,7 +278,7 @@ pub(super) fn next_step(config: &Config) -> String {
         format!("{} -- COMMAND (in a unit, set {WAIT_VARIABLE}=15m)", shell::command(words))
     };
     format!(
-        "bring back the coordinators or the missing agents, or ask two operators for a permit: \
+        "bring back the coordinators or the missing agents, or ask the operators for a permit: \
          {command}"
     )
 }

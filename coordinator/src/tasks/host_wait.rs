@@ -18,8 +18,9 @@ pub(crate) fn needs_permits(report: &HostReport) -> bool {
     report.status() == HostStatus::Waiting && missing(report).count() * 2 < report.hosts.len()
 }
 
-/// Adds the wait in this coordinator's `report` to a verdict that the wait can explain.
-pub(super) fn explain(mut verdict: Verdict, report: &HostReport) -> Verdict {
+/// Adds the wait in this coordinator's `report` to a verdict that the wait can explain. Permits count
+/// `signers`: operators or parties.
+pub(super) fn explain(mut verdict: Verdict, report: &HostReport, signers: &str) -> Verdict {
     if report.status() != HostStatus::Waiting
         || matches!(verdict.state, ServiceState::Serving | ServiceState::Degraded)
         || matches!(
@@ -37,7 +38,7 @@ pub(super) fn explain(mut verdict: Verdict, report: &HostReport) -> Verdict {
     );
     if needs_permits(report) {
         verdict.summary += &format!(
-            "; to go on without a host that was not recovered alone, {} operators each give a permit",
+            "; to go on without a host that was not recovered alone, {} {signers} each give a permit",
             report.permits_needed
         );
         verdict.command = Some(shell::quorate("hosts permit").into());
@@ -68,17 +69,17 @@ mod tests {
         let mut lost = ClusterReport::new("kv".parse().unwrap(), members, now).verdict();
         (lost.state, lost.cause) = (ServiceState::NotServing, Some(Cause::QuorumLost));
 
-        let majority = explain(lost.clone(), &waiting(&[1, 2]));
+        let majority = explain(lost.clone(), &waiting(&[1, 2]), "operators");
         assert_eq!(majority.command.as_deref(), Some("quorate hosts permit"));
         for words in ["host of coordinator 3,", "2 operators each"] {
             assert!(majority.summary.contains(words), "{}", majority.summary);
         }
-        let minority = explain(lost.clone(), &waiting(&[1]));
+        let minority = explain(lost.clone(), &waiting(&[1]), "operators");
         assert_eq!(minority.command, lost.command);
         assert!(minority.summary.contains("hosts of coordinators 2, 3,"), "{}", minority.summary);
 
-        assert_eq!(explain(lost.clone(), &HostReport::default()), lost);
+        assert_eq!(explain(lost.clone(), &HostReport::default(), "operators"), lost);
         lost.cause = Some(Cause::TwoWriters);
-        assert_eq!(explain(lost.clone(), &waiting(&[1, 2])), lost);
+        assert_eq!(explain(lost.clone(), &waiting(&[1, 2]), "operators"), lost);
     }
 }

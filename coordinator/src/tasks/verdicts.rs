@@ -73,7 +73,8 @@ impl Verdicts {
             let names = names.filter(|name| only.as_ref().is_none_or(|only| only == *name));
             let judge = |name: &ClusterId| {
                 let report = sources.report(name, &restrictions.of(name, now));
-                (name.clone(), host_wait::explain(verdict(&report), &hosts))
+                let signers = ledger.charter().signer_unit();
+                (name.clone(), host_wait::explain(verdict(&report), &hosts, signers))
             };
             names.map(judge).collect()
         });

@@ -87,7 +87,7 @@ impl WaitStatus {
             Self::NotShared | Self::Confirmed => None,
             Self::Waiting { .. } => Some(
                 "start the coordinator or agent there; if it will not return and was not recovered \
-                 alone, two operators each run `quorate hosts permit`",
+                 alone, two operators each run `quorate hosts permit` (with parties, those of a quorum)",
             ),
             Self::Suspended => Some(
                 "finish with `quorate declare-dead` or `quorate recover apply`, or cancel with `quorate recover abort`",

@@ -89,10 +89,9 @@ pub(super) fn install(host: &Host, signed: &Signed<IncarnationStatement>) -> Res
 fn check(plan: &Plan, host: &Host) -> Result<(), Failure> {
     let (id, missing) = (host.config.id, plan.missing_signatures());
     if missing > 0 {
-        return Err(refused(format!(
-            "the plan needs the signatures of {missing} more operator(s)"
-        ))
-        .help("each of them runs `quorate recover sign PLAN`"));
+        let unit = if plan.charter().has_parties() { "party(ies)" } else { "operator(s)" };
+        return Err(refused(format!("the plan needs the signatures of {missing} more {unit}"))
+            .help("each of them runs `quorate recover sign PLAN`"));
     }
     if !plan.charter().coordinator.contains(host.signer.vkey()) {
         return Err(refused(format!("coordinator {id} with this key is not in the plan"))

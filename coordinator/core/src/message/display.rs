@@ -235,6 +235,8 @@ impl Display for RuleRefused {
         }
         match self.lifted_by {
             Lift::Override(1) => f.write_str(" (an operator may override)"),
+            // No rule needs more than two operators, so a higher count is a quorum of parties.
+            Lift::Override(parties @ 3..) => write!(f, " ({parties} parties may override)"),
             Lift::Override(operators) => write!(f, " ({operators} operators may override)"),
             Lift::Acknowledgement => f.write_str(" (an operator may acknowledge)"),
             Lift::Nothing => Ok(()),

@@ -184,7 +184,7 @@ pub enum LeafRefused {
     /// R13: that rule cannot be overridden.
     #[error("the rule {rule} cannot be overridden")]
     NoOverride { rule: RuleName },
-    #[error("{found} operators signed, {need} are needed")]
+    #[error("{found} operators signed, {need} are needed; with parties, each party counts once")]
     TooFewOperators { need: u32, found: u32 },
     #[error("the statement expired at {}, and log time is {}", expires.utc(), time.utc())]
     StatementExpired { expires: LogTime, time: LogTime },
