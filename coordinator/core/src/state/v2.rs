@@ -76,4 +76,16 @@ mod tests {
         assert_eq!(ids, [format!("sha256:{}", "07".repeat(32))]);
         assert_eq!(borsh::to_vec(&sections).unwrap(), frozen);
     }
+
+    #[test]
+    fn the_frozen_section_of_pending_vetoes_opens() {
+        let frozen = include_bytes!("../../../../tests/fixtures/vetoes-1/section");
+        let sections: Sections = borsh::from_slice(frozen).unwrap();
+        let proposal = "sha256:852c6b0f8b1c567e2b76b635daf2eaec617ac433bac494d50ce3c55f730f6ce3";
+        let vetoes: Vec<_> = sections.vetoes.of(proposal.parse().unwrap()).collect();
+        let [(signer, veto)] = vetoes[..] else { panic!("not one veto: {vetoes:?}") };
+        assert_eq!(signer.as_str(), "quorate.example/testnet/operator/ana");
+        assert_eq!(veto.statement.proposal.to_string(), proposal);
+        assert_eq!(borsh::to_vec(&sections).unwrap(), frozen);
+    }
 }
