@@ -16,6 +16,8 @@ use crate::toolkit::text::list;
 
 /// The signal of a node that has no peers while the others go on.
 const ALONE: &str = "no-peers";
+const NOT_COMPARED: &str = "too few other validators' heights are known, so this node may only be \
+                            behind; start or upgrade their agents, and run `quorate doctor`";
 /// Three views of dBFT: block time × (2 + 4 + 8).
 pub(super) const STALL_BLOCKS: u32 = 14;
 
@@ -86,7 +88,7 @@ impl NeoAdapter {
             }
         };
         let configured = chain.validators();
-        let stalled = chain.live().filter(|at| *at >= height).count();
+        let stalled = chain.live().filter(|at| *at == height).count();
         let restore =
             format!("{live} of {needed} live; restore validators: {}", list(chain.silent()));
         let roster = format!("{configured} configured, {on_chain} on the chain");
@@ -98,9 +100,15 @@ impl NeoAdapter {
         );
         let known = usize::try_from(on_chain).is_ok_and(|on_chain| on_chain == configured);
         let stands = own.height == height && own.age >= stall && chain.height() == Some(height);
+        let (held, compared) = if chain.is_compared() {
+            (ConditionResult::Yes, "other validators' heights are known")
+        } else {
+            (ConditionResult::Unknown, NOT_COMPARED)
+        };
         vec![
             Precondition::check("validators-live", live >= needed, restore),
             Precondition::check("roster-known", known, roster),
+            Precondition::new("height-compared", held, compared),
             Precondition::check("height-unchanged", stalled >= needed && stands, still),
         ]
     }

@@ -115,6 +115,7 @@ impl NeoAdapter {
                     presence: match claimed {
                         None => Presence::Down,
                         Some(claimed) if *claimed < height => Presence::Behind,
+                        Some(claimed) if *claimed > height => Presence::Ahead,
                         Some(_) => Presence::Level,
                     },
                     activity: match (is_listening, is_active) {

@@ -58,6 +58,8 @@ pub(super) struct Node {
 pub(super) struct Rpc {
     address: HttpAddress,
     arrival: watch::Sender<Arrival>,
+    /// The height and the hash of the newest block that the node has shown. They outlast its process.
+    last_block: watch::Sender<Option<(u64, String)>>,
 }
 
 #[derive(Debug, Clone)]
@@ -107,7 +109,11 @@ impl Node {
 
 impl Rpc {
     pub(super) fn new(address: HttpAddress) -> Self {
-        Self { address, arrival: watch::Sender::default() }
+        Self { address, arrival: watch::Sender::default(), last_block: watch::Sender::default() }
+    }
+
+    pub(super) fn last_block(&self) -> Option<(u64, String)> {
+        self.last_block.borrow().clone()
     }
 
     pub(super) async fn ask(&self, method: &str, params: Value) -> Option<Value> {
@@ -174,12 +180,14 @@ impl Rpc {
         let height = self.height().await?;
         let header = self.ask("getblockheader", json!([height, true])).await?;
         let (age, dated) = self.ages(height, &header)?;
+        let hash = header["hash"].as_str()?.to_owned();
+        self.last_block.send_replace(Some((height, hash.clone())));
         let peers = self.connections().await?;
         let version = self.ask("getversion", json!([])).await?;
         let protocol = &version["protocol"];
         Some(NodeStatus {
             height,
-            hash: header["hash"].as_str()?.to_owned(),
+            hash,
             age,
             dated,
             primary: header["primary"].as_u64()?,

@@ -16,6 +16,8 @@ pub(super) enum Presence {
     Down,
     Behind,
     Level,
+    /// It has the overdue block, and so takes no part in this round.
+    Ahead,
 }
 
 /// A validator's consensus, as this agent sees it.
@@ -127,6 +129,7 @@ impl Stall {
         let mut groups = vec![
             ("no answer from".to_owned(), self.those(|it| it.presence == Presence::Down)),
             ("behind:".to_owned(), self.those(|it| it.presence == Presence::Behind)),
+            ("ahead:".to_owned(), self.those(|it| it.presence == Presence::Ahead)),
             ("no consensus messages from".to_owned(), lacks(Activity::Silent)),
             ("this node has logged no vote of".to_owned(), lacks(Activity::Unlogged)),
             ("two conflicting Commits from".to_owned(), self.those(|it| it.commits_twice)),

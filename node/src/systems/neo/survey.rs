@@ -19,6 +19,9 @@ pub(super) struct Survey<'a> {
     pub(super) linked: Vec<String>,
     /// The greatest height of the others that no liar can have raised.
     pub(super) confirmed: Option<u64>,
+    /// The number of other validators that are at the own node's height, by their agents' readings or
+    /// their messages. A connection alone shows no height.
+    level: usize,
 }
 
 impl NeoAdapter {
@@ -43,8 +46,17 @@ impl NeoAdapter {
                 None => level.filter(|_| is_heard() || linked.contains(&node.member)),
             }
         };
-        let nodes = self.nodes.iter().map(|node| (node, height(node))).collect();
-        Survey { own, nodes, linked, confirmed: others.height }
+        let nodes = Vec::from_iter(self.nodes.iter().map(|node| (node, height(node))));
+        let is_level = |(node, height): &&(&Node, Option<u64>)| {
+            let Some(own) = own.as_ref().filter(|own| *height == Some(own.height)) else {
+                return false;
+            };
+            node.validator
+                && node.member != self.own.member
+                && (others.get(&node.member).is_some() || self.is_heard(&node.member, own))
+        };
+        let level = nodes.iter().filter(is_level).count();
+        Survey { own, nodes, linked, confirmed: others.height, level }
     }
 
     /// Returns whether `member` is sending messages for the block that the `own` node waits for.
@@ -85,6 +97,13 @@ impl Survey<'_> {
 
     pub(super) fn needed(&self) -> usize {
         quorum(self.validators())
+    }
+
+    /// Returns whether anything shows that the own node is not merely behind. Where too few agents sign
+    /// readings, more than f validators, the own one included, must be seen at its height.
+    pub(super) fn is_compared(&self) -> bool {
+        let faults = self.validators() - self.needed();
+        self.confirmed.is_some() || self.validators() == 1 || self.level >= faults.max(1)
     }
 
     /// Returns the height that the chain is known to have reached.

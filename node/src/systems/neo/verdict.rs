@@ -1,7 +1,7 @@
 //! The witness of an action, and the verdict on its effect.
 //!
 //! The only trace of a view is a finished block: (height − primary) mod N. So the adapter verifies
-//! that the height moved, and that the own node has no other block at the height of the witness.
+//! that the height moved, and that the own node still has the last block that it showed before.
 
 use std::time::Duration;
 
@@ -16,7 +16,9 @@ use crate::host::patience;
 use crate::toolkit::text::list;
 use crate::toolkit::wait::Wait;
 
-const HASH: &str = "hash";
+/// The own node's newest block, even if that node lags or has stopped since.
+const LAST_HEIGHT: &str = "last-height";
+const LAST_HASH: &str = "last-hash";
 const OWN_HEIGHT: &str = "own-height";
 const PEERS: &str = "peers";
 /// How often the height is asked while something is waited for.
@@ -34,9 +36,12 @@ impl NeoAdapter {
         let peers = chain.own.as_ref().map(|own| own.peers.len().to_string());
         let own = chain.own.as_ref().map(|own| own.height.to_string());
         let expected = height.zip(u64::try_from(chain.validators()).ok().filter(|n| *n > 0));
+        let (last_height, last_hash) = self.rpc.last_block().unzip();
         let witness = Witness::default()
             .with(HEIGHT, value(height.map(|height| height.to_string())))
-            .with(HASH, value(top.map(|says| says.hash.clone())))
+            .with("hash", value(top.map(|says| says.hash.clone())))
+            .with(LAST_HEIGHT, value(last_height.map(|height| height.to_string())))
+            .with(LAST_HASH, value(last_hash))
             .with("primary", value(top.map(|says| says.primary.to_string())))
             .with(OWN_HEIGHT, value(own))
             .with("next-primary-view-0", value(expected.map(|(h, n)| ((h + 1) % n).to_string())))
@@ -47,10 +52,10 @@ impl NeoAdapter {
         })
     }
 
-    /// Another block at the witness's height is a fork. One between nodes shows in their state roots.
+    /// Another block in place of the node's last one is a fork. One between nodes shows in their state roots.
     async fn forked(&self, before: &Witness) -> Option<String> {
-        let height: u64 = before.get(HEIGHT).value()?.parse().ok()?;
-        let hash = before.get(HASH).value()?;
+        let height: u64 = before.get(LAST_HEIGHT).value()?.parse().ok()?;
+        let hash = before.get(LAST_HASH).value()?;
         let found = patience::timeout(ASK, self.rpc.hash_at(height)).await.ok()??;
         (found != hash)
             .then(|| format!("{} has {found} at height {height}, not {hash}", self.own.member))

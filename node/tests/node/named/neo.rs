@@ -294,6 +294,44 @@ async fn one_false_reading_prevents_no_view_change_but_a_confirmed_block_does() 
     }
 }
 
+/// The fake node is connected to all others, which does not show whether it lacks their blocks.
+#[tokio::test]
+async fn a_view_change_needs_another_validators_height() {
+    let site = told(r#"{"committed":false}"#).await;
+    let chain = site.adapter.roles().chain.expect("a chain");
+    chain.hear(Arc::default());
+    let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+    let unmet = prepared.unmet().expect("it may be behind");
+    assert_eq!((unmet.name.as_str(), unmet.held), ("height-compared", ConditionResult::Unknown));
+    assert!(unmet.fact.contains("start or upgrade their agents"), "{unmet:?}");
+    assert!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty());
+
+    // The agents of n3 and n4 are too old to sign readings.
+    for (height, wanted) in [(HEIGHT + 1, Some("height-compared")), (HEIGHT, None)] {
+        let n2 = Other { state: OtherState::Runs, height: Some(height) };
+        let members = [("n2".parse().expect("a member"), n2)].into();
+        chain.hear(Arc::new(Others { members, height: None }));
+        let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+        assert_eq!(prepared.unmet().map(|unmet| unmet.name.as_str()), wanted, "{height}");
+    }
+}
+
+#[tokio::test]
+async fn a_validator_that_is_ahead_is_neither_stalled_nor_a_candidate() {
+    let site = told(r#"{"committed":false}"#).await;
+    let (level, ahead) = (Some(HEIGHT), Some(HEIGHT + 1));
+    site.hear([level, level, ahead], level);
+    let found = site.adapter.find(Kind::ForceViewChange, SOON).await;
+    let targets: Vec<&str> = found.iter().map(|stall| stall.target.as_str()).collect();
+    assert_eq!(targets, ["member:n2", "member:n1", "member:n3"]);
+
+    site.hear([level, None, ahead], level);
+    let chain = site.adapter.roles().chain.expect("a chain");
+    let explained = chain.explain_stall(&chain.state(SOON).await.expect("a state"), SOON).await;
+    assert!(explained.contains("ahead: n4. No view change is possible"), "{explained}");
+    assert!(explained.contains("2 of 3 at height 100"), "{explained}");
+}
+
 #[tokio::test]
 async fn the_digest_is_the_state_root() {
     let site = site("").await;
@@ -340,6 +378,27 @@ async fn another_block_at_the_same_height_is_harmful() {
     let verdict = site.adapter.verify(&prepared, SOON).await;
     assert_eq!(verdict.effect, Effect::Harmful, "{verdict:?}");
     assert!(verdict.difference.contains("n1 has"), "{verdict:?}");
+}
+
+#[tokio::test]
+async fn a_lagging_or_stopped_node_that_returns_with_another_block_is_harmful() {
+    for (behind, is_silent) in [(5, false), (0, true)] {
+        let site = site("").await;
+        {
+            let mut net = site.net.lock().await;
+            (net.behind, net.is_silent, net.forks) = (behind, is_silent, true);
+        }
+        site.supervisor.kill(site.supervisor.find().expect("it runs")).await.expect("killed");
+        let restart = action(Kind::Restart, "member:n1");
+        let prepared = try_prepare(&*site.adapter, &restart).await.expect("prepared");
+        assert_eq!(site.adapter.execute(&prepared, &order(SOON)).await.answer, Answer::Applied);
+        site.net.lock().await.is_silent = false;
+        fs::write(site.directory.path().join("signalled"), "").expect("the chain goes on");
+        let verdict = site.adapter.verify(&prepared, SOON).await;
+        assert_eq!(verdict.effect, Effect::Harmful, "{verdict:?}");
+        let place = format!("at height {}", HEIGHT - behind);
+        assert!(verdict.difference.contains(&place), "{verdict:?}");
+    }
 }
 
 #[tokio::test]
