@@ -31,7 +31,7 @@ use crate::sim::draft::Draft;
 use crate::sim::gates::configure;
 use crate::sim::genesis::{MEMBERS, cluster};
 
-use self::State::{Lags, Stopped, Unreadable, Works};
+use self::State::{Lags, Lies, Stopped, Unreadable, Works};
 
 /// The seconds that the voter gets, which are enough for two checks.
 const SECONDS: u32 = 8;
@@ -42,6 +42,8 @@ enum State {
     Works,
     /// It answers, and lacks the newest block.
     Lags,
+    /// It works, and its agent claims a height that no node has.
+    Lies,
     /// Its process runs, but its RPC does not.
     Unreadable,
     Stopped,
@@ -68,6 +70,7 @@ pub(super) fn ban(chance: Seed) -> Vec<String> {
     let cases = [
         case([Works; 5], true),
         case([Works, Works, Works, Works, Lags], true),
+        case([Works, Works, Works, Lies, Works], true),
         case([Works, Works, Works, Lags, Works], false),
         Case { is_listed: false, ..case([Works, Works, Works, Lags, Works], false) },
     ];
@@ -128,7 +131,7 @@ fn approves(chance: Seed, draft: &Draft<'_>, case: &Case) -> bool {
             for _ in 0..SECONDS {
                 // The target comes last, so that the others' failures are known with its own.
                 for (label, state) in MEMBERS.into_iter().zip(case.members) {
-                    let answers = matches!(state, Works | Lags);
+                    let answers = matches!(state, Works | Lags | Lies);
                     let reading = if answers { probe::Reading::Up } else { probe::Reading::Down };
                     let (member, at) = (label.parse().expect("a member"), executor.clock.now());
                     seen.send(Seen { member, reading, at }).await.expect("a running voter");
@@ -151,6 +154,7 @@ fn note(replicas: &Replicas, (label, state): (&str, State)) -> Signed<ReadingNot
     let (source, height, participating) = match state {
         Works => (Source::Running, 100, Some(true)),
         Lags => (Source::Running, 99, Some(true)),
+        Lies => (Source::Running, 9_999, Some(true)),
         Unreadable => (Source::Memory, 90, None),
         Stopped => (Source::Disk, 90, Some(false)),
     };

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate_attest::id::MemberId;
 use quorate_attest::log_time::Span;
+use quorate_attest::mutant;
 use quorate_attest::reading::health::StateDigest;
 use quorate_attest::reading::{AlarmKind, Reading, Source};
 use tokio::sync::watch;
@@ -155,9 +156,14 @@ impl OtherNodes {
 }
 
 /// Returns the greatest of `heights` that a third of them cannot raise.
-fn agreed_height(mut heights: Vec<u64>) -> Option<u64> {
+fn agreed_height(heights: Vec<u64>) -> Option<u64> {
+    height_beyond(heights.len() / 3, heights)
+}
+
+/// Returns the greatest height that more than `faults` of `heights` reach.
+fn height_beyond(faults: usize, mut heights: Vec<u64>) -> Option<u64> {
     heights.sort_unstable();
-    heights.iter().rev().nth(heights.len() / 3).copied()
+    heights.into_iter().rev().nth(if mutant::is("one-reading-sets-height") { 0 } else { faults })
 }
 
 impl Readings {

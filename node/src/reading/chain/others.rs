@@ -12,7 +12,7 @@ use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::{ChainSight, DEADLINE, ticks};
+use super::{ChainSight, DEADLINE, height_beyond, ticks};
 use crate::action::chain::{Chain, Other, OtherState, Others};
 use crate::host::patience::timeout;
 use crate::probe::Reading;
@@ -24,6 +24,8 @@ const SILENT_AFTER: Span = Span::from_secs(10);
 const KEPT: Duration = Duration::from_secs(10);
 /// The blocks for which a stopped validator's votes may still arrive.
 const IN_FLIGHT: u64 = 2;
+/// The time within which a node drops a lost peer. The defaults are 120 s in neo-go and 105 s in CometBFT.
+const LINGERS: Duration = Duration::from_secs(150);
 
 /// Keeps the other members in `sight` and in the adapter current, for ever.
 pub(super) async fn follow(
@@ -93,9 +95,7 @@ fn highest_beyond(faults: usize, claims: impl Iterator<Item = (String, u64)>) ->
         let known = highest.entry(owner).or_default();
         *known = height.max(*known);
     }
-    let mut heights = Vec::from_iter(highest.into_values());
-    heights.sort_unstable();
-    heights.into_iter().rev().nth(faults)
+    height_beyond(faults, highest.into_values().collect())
 }
 
 /// Stands in for the probe of one other member.
@@ -103,29 +103,44 @@ fn highest_beyond(faults: usize, claims: impl Iterator<Item = (String, u64)>) ->
 pub(crate) struct MemberWatch {
     /// Its last vote at the time when its agent stopped saying that it runs.
     voted_before: Option<u64>,
+    /// That time.
+    since: Option<Instant>,
+    /// Whether it has ever been a peer of the own node. One behind sentries has not.
+    was_peer: bool,
 }
 
 impl MemberWatch {
     /// Returns what a probe would find; `None` if nothing is known.
     pub(crate) fn look(&mut self, sight: &ChainSight, member: &MemberId) -> Option<Reading> {
         let said = sight.others.as_ref().and_then(|it| it.members.get(member)).map(|it| it.state);
+        let state = sight.state.as_deref();
+        let mut peers = state.into_iter().flat_map(|state| &state.peers);
+        let is_peer = peers.any(|peer| peer.member.as_ref() == Some(member));
+        self.was_peer |= is_peer;
         if matches!(said, Some(OtherState::Runs | OtherState::Idle)) {
-            self.voted_before = None;
+            (self.voted_before, self.since) = (None, None);
             return Some(Reading::Up);
         }
-        let state = sight.state.as_deref();
-        let votes = state.is_some_and(|state| {
-            let Some(validator) = state.validator(member) else { return false };
-            let Some(voted) = validator.voted else { return false };
-            let before = *self.voted_before.get_or_insert(voted);
-            voted > before.saturating_add(IN_FLIGHT)
-                && state.signs(validator, state.validators.len() as u64)
-                && !state.is_overdue()
+        let validator = state.and_then(|state| state.validator(member));
+        let signs = state.zip(validator).is_some_and(|(state, validator)| {
+            state.signs(validator, state.validators.len() as u64)
         });
-        // The connection to a lost host lingers, so it counts only where no agent signs readings.
-        let mut peers = state.into_iter().flat_map(|state| &state.peers);
-        if votes || said.is_none() && peers.any(|peer| peer.member.as_ref() == Some(member)) {
+        let has_voted = validator.and_then(|it| it.voted).is_some_and(|voted| {
+            voted > self.voted_before.get_or_insert(voted).saturating_add(IN_FLIGHT)
+        });
+        let goes_on = state.is_some_and(|state| !state.is_overdue());
+        let has_lasted = self.since.get_or_insert_with(Instant::now).elapsed() >= LINGERS;
+        let is_silent = said == Some(OtherState::Silent);
+        // The connection to a lost host lingers, and a floor must not count a lost validator.
+        let peer_counts = said.is_none()
+            || is_silent && (validator.is_none() || signs && (has_voted || has_lasted));
+        if signs && has_voted && goes_on || is_peer && peer_counts {
             return Some(Reading::Up);
+        }
+        // The next blocks, or the end of the connection, will tell a stopped agent from a lost host.
+        let awaits_block = goes_on && state.is_some_and(|state| state.overdue_at.is_some());
+        if is_silent && signs && (is_peer || awaits_block && !self.was_peer) {
+            return None;
         }
         let failure =
             if said == Some(OtherState::Stopped) { Reading::Down } else { Reading::Unreachable };
@@ -193,5 +208,34 @@ mod tests {
             assert_eq!(watch.look(&sight(said, chain), &n2), Some(wanted), "{said:?}, {chain:?}");
         }
         assert_eq!(watch.look(&ChainSight::default(), &n2), None, "no coordinator answers");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_silent_agent_makes_no_working_member_unreachable() {
+        let n2: MemberId = "n2".parse().unwrap();
+        let look = |watch: &mut MemberWatch, chain: (u64, u64), change: fn(&mut ChainState)| {
+            let mut sight = sight(Some(OtherState::Silent), chain);
+            change(Arc::make_mut(sight.state.as_mut().unwrap()));
+            watch.look(&sight, &n2)
+        };
+        let stalls: fn(&mut ChainState) = |state| state.age = Duration::from_secs(60);
+        let idles: fn(&mut ChainState) = |state| state.overdue_at = None;
+        let (up, lost) = (Some(Reading::Up), Some(Reading::Unreachable));
+
+        let watch = &mut MemberWatch::default();
+        assert_eq!(look(watch, (100, 100), |state| state.peers.clear()), None, "behind a sentry");
+        assert_eq!(look(watch, (101, 101), |_| ()), None, "it may be lost");
+        assert_eq!(look(watch, (101, 101), |state| state.peers.clear()), lost, "it has hung up");
+        assert_eq!(look(watch, (103, 103), stalls), up, "it has voted since");
+        assert_eq!(look(watch, (120, 103), |_| ()), lost, "only its connection lingers");
+        assert_eq!(look(watch, (120, 103), |state| state.validators.clear()), up, "a full node");
+
+        let watch = &mut MemberWatch::default();
+        assert_eq!(look(watch, (100, 100), idles), None);
+        tokio::time::advance(LINGERS).await;
+        assert_eq!(look(watch, (100, 100), idles), up);
+        let gone: fn(&mut ChainState) =
+            |state| (state.overdue_at, state.peers) = (None, Vec::new());
+        assert_eq!(look(watch, (100, 100), gone), lost);
     }
 }
