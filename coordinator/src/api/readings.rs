@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_attest::{
     id::{ClusterId, MemberId},
     log_time::LogTime,
-    reading::{ClusterAlarm, ClusterReadings, ReadingNote, Role, Source, Verdict},
+    reading::{AlarmKind, ClusterAlarm, ClusterReadings, ReadingNote, Role, Source, Verdict},
     wording::DiskProblem,
 };
 use quorate_core::{Bar, Ledger, Machine};
@@ -29,7 +29,10 @@ pub(crate) fn describe(
     let clusters = ledger.charter().cluster.iter();
     let wanted = clusters.map(|line| &line.name).filter(|it| only.is_none_or(|only| only == *it));
     let described = wanted.filter_map(|cluster| {
+        // The alert rules page on each listed alarm, and a stall that the verdict denies may be a lie.
+        let is_up = judged.get(cluster).is_some_and(notify::is_up);
         let raised = raised.get(cluster).into_iter().flatten();
+        let raised = raised.filter(|alarm| alarm.kind != AlarmKind::Stalled || !is_up);
         let unlisted = judged.get(cluster).map_or(&[][..], |verdict| &verdict.unlisted);
         Some(pb::ClusterReading {
             agent_alarms: raised.map(|alarm| of_alarm(ledger, cluster, alarm)).collect(),

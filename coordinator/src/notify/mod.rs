@@ -37,6 +37,7 @@ use tokio_util::sync::CancellationToken;
 
 #[doc(hidden)]
 pub use self::export::SinksCopy;
+pub(crate) use self::service::is_up;
 pub use self::settings::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE, Settings, SettingsError};
 #[cfg(test)]
 pub(crate) use self::{deliver::ATTEMPT_TIMEOUT, outbox::GIVE_UP_AFTER};

@@ -6,7 +6,10 @@ use quorate_attest::{
     id::{ClusterId, MemberId, Word},
     log_time::{LogTime, Span},
     mutant,
-    reading::{Cause, ClusterReport, Concern, MemberReport, ServiceState, Source, Verdict},
+    reading::{
+        Cause, ClusterReport, Concern, MemberReport, ServiceState, Source, Verdict,
+        health::cause::PLANNED_HALT,
+    },
     shell,
 };
 use quorate_proto::pb::v1::ClusterVerdict;
@@ -25,6 +28,10 @@ pub(super) const PAGED_AFTER: Span = Span::from_secs(14);
 const CONFIRMED_AFTER: Duration = Duration::from_secs(2);
 /// The time after which a quorum that was lost with several hosts is paged, whatever the outage's age.
 const LOST_HOSTS_AFTER: Duration = Duration::from_secs(3);
+/// The time after which a planned halt counts as an upgrade that has failed.
+const HALT_MAX: Duration = Duration::from_secs(3_600);
+/// A planned halt that returns within this time is the same one, as when the new version keeps crashing.
+const HALT_ENDS_AFTER: Duration = Duration::from_secs(300);
 
 /// The meaning of a verdict for a page.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -64,6 +71,11 @@ impl Condition {
             Self::Up | Self::Unclear => 3,
         })
     }
+}
+
+/// Returns whether a cluster serves, or is halted on purpose.
+pub(crate) fn is_up(verdict: &Verdict) -> bool {
+    Condition::of(verdict.state, verdict.cause, true) == Condition::Up
 }
 
 /// Judges a cluster for its page. After a lost quorum, a survivor is idle or stopped, but is not listed
@@ -161,6 +173,8 @@ struct Streak {
     served: Option<LogTime>,
     /// The start of a pause in the writes that began like an election, until it is known as an outage.
     paused: Option<LogTime>,
+    /// The first and the last sight of the newest planned halt.
+    halted: Option<(Instant, Instant)>,
     concerns: Concerns,
 }
 
@@ -171,6 +185,7 @@ impl Streak {
             began,
             served: None,
             paused: None,
+            halted: None,
             concerns: Concerns::new(),
         }
     }
@@ -191,6 +206,22 @@ impl Streak {
         {
             (verdict.state, verdict.cause) = (ServiceState::NotServing, Some(Cause::NoWrites));
             verdict.since = Some(since);
+        }
+        verdict
+    }
+
+    /// Makes an outage of a planned halt that does not end. No decision and no timer would end it.
+    fn limit_halt(&mut self, mut verdict: Verdict, now: Instant) -> Verdict {
+        let is_planned = verdict.member_causes.iter().any(|cause| cause.as_str() == PLANNED_HALT);
+        if verdict.cause != Some(Cause::Halted) || !is_planned {
+            return verdict;
+        }
+        let same = self.halted.filter(|(_, last)| now - *last < HALT_ENDS_AFTER);
+        let first = same.map_or(now, |(first, _)| first);
+        self.halted = Some((first, now));
+        if now - first >= HALT_MAX {
+            verdict.cause = Some(Cause::NoWrites);
+            verdict.summary = format!("its halt has lasted over an hour; {}", verdict.summary);
         }
         verdict
     }
@@ -233,7 +264,8 @@ impl Streaks {
         let mut services = Services::new();
         for (cluster, verdict) in all {
             let streak = self.0.entry(cluster.clone()).or_insert_with(|| Streak::new(now));
-            let verdict = &streak.join_elections(verdict.clone(), time);
+            let verdict = streak.limit_halt(verdict.clone(), now.0);
+            let verdict = &streak.join_elections(verdict, time);
             let is_settled = streak.see(verdict.state, verdict.cause, now);
             let (condition, changed) = (streak.condition, streak.began.1);
             // The start determines the page's id, so no two outages may share it.
@@ -355,6 +387,33 @@ mod tests {
                 assert_eq!(is_out, !has_write && second >= 44, "{second}");
                 tokio::time::advance(Duration::from_secs(1)).await;
             }
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_planned_halt_pages_after_an_hour_unless_the_chain_has_gone_on() {
+        let cluster: ClusterId = "kv".parse().unwrap();
+        let mut verdict = ClusterReport::new(cluster.clone(), Vec::new(), LogTime::MIN).verdict();
+        for (cause, serving, paged) in [
+            (PLANNED_HALT, 0..0, Some(61)),
+            (PLANNED_HALT, 30..32, Some(61)),
+            (PLANNED_HALT, 30..40, Some(101)),
+            ("busy", 0..0, None),
+        ] {
+            verdict.member_causes = [cause.parse().unwrap()].into();
+            let (mut streaks, mut found) = (Streaks::default(), None);
+            for minute in 0..120 {
+                (verdict.state, verdict.cause) = if serving.contains(&minute) {
+                    (ServiceState::Serving, None)
+                } else {
+                    (ServiceState::NotServing, Some(Cause::Halted))
+                };
+                let all = BTreeMap::from([(cluster.clone(), verdict.clone())]);
+                let now = LogTime::MIN.saturating_add(Span::from_secs(minute * 60));
+                found = found.or(streaks.see(&all, now)[&cluster].is_out().then_some(minute));
+                tokio::time::advance(Duration::from_secs(60)).await;
+            }
+            assert_eq!(found, paged, "{cause}, serving in the minutes {serving:?}");
         }
     }
 

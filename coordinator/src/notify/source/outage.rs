@@ -141,14 +141,18 @@ fn is_stall(event: &Event) -> bool {
 }
 
 /// Returns whether a new event has to wait. A stall's alarm waits for the page that it is about to
-/// cause. Backups and drills fail in every outage, and are announced if they still do after it.
+/// cause, and for as long as the verdict contradicts it, because its agent may lie. Backups and drills
+/// fail in every outage, and are announced if they still do after it.
 pub(super) fn is_held(scene: &Inputs, pages: &Pages, event: &Event) -> bool {
     let has_page = pages.contains_key(&event.cluster);
     let service = event.cluster.parse::<ClusterId>().ok().and_then(|it| scene.services.get(&it));
     if matches!(topic_kind(event), "backup" | "drill") {
         return has_page || service.is_some_and(|service| is_near_outage(service, scene.now));
     }
-    !has_page && is_stall(event) && service.is_some_and(|it| it.condition == Condition::Down)
+    let holds = |it: &Service| {
+        it.condition == Condition::Up || it.condition == Condition::Down && !has_page
+    };
+    is_stall(event) && service.is_some_and(holds)
 }
 
 /// Returns whether an outage may be about to get its page, or may have just ended.

@@ -437,18 +437,20 @@ impl ClusterReport {
         self.declares || !notes().any(tells) || notes().any(follower_serves)
     }
 
-    /// Returns whether a quorum of a chain's validators takes part and reports no stall. The rest
-    /// may be lying. An agent without health may be too old to report one, so it does not count.
+    /// Returns whether the validators that report a stall may all be lying, while more than that take
+    /// part and report none. An agent without health may be too old to report one, so it does not count.
     pub(super) fn denies_stall(&self) -> bool {
-        let is_calm = |note: &ReadingNote| {
-            self.is_of_chain(note)
-                && note.reading.participating == Some(true)
-                && note.reading.alarms.iter().all(|alarm| alarm.kind != AlarmKind::Stalled)
+        let reports = |note: &ReadingNote| {
+            note.reading.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Stalled)
         };
+        let is_calm = |note: &ReadingNote| {
+            self.is_of_chain(note) && note.reading.participating == Some(true) && !reports(note)
+        };
+        let reporters = self.voters().filter(|one| one.running_note(self.now).is_some_and(reports));
         let calm = self.voters().filter(|one| {
             one.live_health().is_some() && one.running_note(self.now).is_some_and(is_calm)
         });
-        votes(calm) >= self.needed()
+        votes(reporters) <= self.spare() && votes(calm) > self.spare()
     }
 
     /// Returns whether most voters are ahead of `member`, which then knows nothing of their progress.

@@ -223,6 +223,9 @@ fn a_state_differs_only_from_more_members_than_may_lie() {
 fn one_of_four_validators_can_fake_neither_a_stall_nor_a_planned_halt() {
     let stalled = |by: &[(usize, &str)]| with_states(chain("c+ c+ c+ c+", by), "a a a a");
     assert_eq!(outline(&stalled(&[(3, "a lie")])), "serving -");
+    let beside = |members| outline(&with_states(chain(members, &[(3, "late")]), "a a a a"));
+    assert_eq!(beside("cx c+ c+ c+"), "degraded member-missing");
+    assert_eq!(beside("cx cx c+ c+"), "not-serving stalled", "the denial may be the lie");
     let mut report = stalled(&[(0, "late"), (1, "late")]);
     assert_eq!(outline(&report), "not-serving stalled");
     for (index, wanted) in [(3, "not-serving stalled"), (2, "not-serving halted")] {

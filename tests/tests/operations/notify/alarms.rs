@@ -42,7 +42,9 @@ impl FakeAgents {
                         tokio::time::sleep(Duration::from_millis(500)).await;
                         let alarms = script.borrow().get(member).cloned();
                         let Some(alarms) = alarms else { continue };
-                        let mut note = ReadingNote::new(names.clone(), now(), Reading::at(Some(7)));
+                        // The others have left n3 behind, so the verdict denies a stall that it reports.
+                        let own = Reading::at(Some(if member == "n3" { 6 } else { 7 }));
+                        let mut note = ReadingNote::new(names.clone(), now(), own);
                         note.reading.alarms = alarms;
                         let reading = agent.signer().signed(note.bounded()).to_bytes();
                         let request = CheckInWithReadingRequest { reading, ..Default::default() };
@@ -192,6 +194,24 @@ async fn alarms_are_merged_and_shown_everywhere_until_their_agents_are_silent() 
     }
     until_reports(&deployment, 0).await;
     assert!(listed(&deployment, CLOSED).is_empty(), "nothing shows that they have ended");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stall_that_the_verdict_denies_is_neither_announced_nor_listed() {
+    let (deployment, fake, agents) = start().await;
+    wait::until_true("the cluster serves", WITHIN, || {
+        json_of(&deployment, "quorate status")["readings"][0]["verdict"]["state"]
+            == "SERVICE_STATE_SERVING"
+    })
+    .await;
+    let lie = alarm(AlarmKind::Stalled, AlarmSubject::Cluster, "a lie");
+    agents.report("n3", &[lie, alarm(AlarmKind::DoubleSign, member("n2"), "at height 5")]);
+    fake.event(RAISED).await;
+    // This outlasts the wait of a stall's alarm for the verdict.
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    assert_eq!(listed(&deployment, RAISED).len(), 1);
+    assert_eq!(until_reports(&deployment, 1).await[0]["kind"], "double-sign");
+    assert!(!metrics(&deployment, 2).await.contains("kind=\"stalled\""));
 }
 
 #[tokio::test(flavor = "multi_thread")]
