@@ -298,6 +298,8 @@ def start(node: Node) -> None:
             pass
 
     socketserver.ThreadingTCPServer.allow_reuse_address = True
+    # Otherwise a halted process would wait for its peers to hang up.
+    socketserver.ThreadingTCPServer.daemon_threads = True
     socketserver.TCPServer.request_queue_size = 128
     p2p = node.config["p2p"]
     servers = [
