@@ -276,7 +276,7 @@ fn draw_recovery(recovery: &Recovery, has_guide: bool, paper: &mut Paper) {
             .iter()
             .map(|survivor| survivor_row(survivor, recovery, paper))
             .collect();
-        paper.table(&["survivor", "state", "agent", "last revision", "as of", ""], rows);
+        paper.table(&["survivor", "state", "agent", "last position", "as of", ""], rows);
     }
     if !recovery.next.is_empty() {
         paper.heading("Next");
