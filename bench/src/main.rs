@@ -39,7 +39,7 @@ enum Command {
     Overload(OverloadArgs),
     /// Measure goodput and the time to a certificate at tenfold overload
     Priority(PriorityArgs),
-    /// Compare simultaneous recoveries in a fifth of a fleet's clusters with one alone
+    /// Time simultaneous recoveries in a fifth of a fleet's clusters, and count its idle calls
     Fleet(FleetArgs),
     /// Measure recoveries of real systems, such as etcd after losing two of three members
     Recover(RecoverArgs),
@@ -146,7 +146,7 @@ struct FleetArgs {
     /// Guarded clusters, each with ten agents
     #[arg(long, default_value_t = 100, value_name = "N", value_parser = clap::value_parser!(u8).range(20..=200))]
     clusters: u8,
-    /// End with 1 if the target is missed
+    /// End with 1 if a limit is missed
     #[arg(long)]
     assert: bool,
     #[command(flatten)]

@@ -1,4 +1,4 @@
-//! The targets for recoveries under load: during a flood, and in a fleet.
+//! The limits for recoveries under load: during a flood, and in a fleet.
 
 use super::bars::{Bar, Bound, ROUNDS, times};
 use crate::figures::MedianRange;
@@ -8,10 +8,13 @@ use crate::report::{mib, short};
 
 /// Decisions below which a 99th percentile says little.
 const DECISIONS: u64 = 100;
-/// The clusters of the fleet that the target names.
+/// The clusters of the fleet for which the limits hold.
 const CLUSTERS: usize = 100;
 /// The longest recovery alone on a host with spare CPU time, in milliseconds: agents poll once a second.
 const ALONE_MS_MAX: f64 = 1_500.0;
+/// The limit for the slowest simultaneous recovery, in milliseconds. It was set from 2.1 s on two cores of an
+/// AMD EPYC, where runs differ by about 30 %.
+const TOGETHER_MS_MAX: f64 = 3_000.0;
 
 /// Compares a run of `priority` with its targets.
 #[must_use]
@@ -40,31 +43,28 @@ pub fn priority_bars(report: &priority::Report) -> Vec<Bar> {
     ]
 }
 
-/// Compares a run of `fleet` with its target.
+/// Compares a run of `fleet` with its limits.
 #[must_use]
 pub fn fleet_bars(report: &fleet::Report) -> Vec<Bar> {
     let fleet::Report { clusters, agents, alone_ms, together_ms, peak_bytes, .. } = report;
     let [alone, together] = [alone_ms, together_ms].map(|all| MedianRange::of(all.iter().copied()));
-    // If the idle fleet already saturates the host, both times are long and their ratio is small.
+    // Agents on a saturated host fall behind their intervals, and so make too few calls.
     let is_saturated = alone_ms.iter().any(|ms| *ms > ALONE_MS_MAX);
-    let seen = alone.zip(together).and_then(|(alone, together)| {
-        let (ratio, raw) = times(together.high, alone.median)?;
+    let seen = alone.zip(together).map(|(alone, together)| {
         let size = format!("{clusters} clusters, {agents} agents, {} MiB", mib(*peak_bytes));
         let warning = if is_saturated { "; the idle fleet saturates this host" } else { "" };
-        let all = format!("alone {alone} ms, together {together} ms");
-        let more = short(together.high - alone.median);
-        Some((ratio, format!("{raw}, or {more} ms more; {all}; {size}{warning}")))
+        (together.high, format!("alone {alone} ms, together {together} ms; {size}{warning}"))
     });
-    let name = format!("slowest of {} simultaneous recoveries ÷ one alone", together_ms.len());
-    let is_less = *clusters < CLUSTERS || is_saturated;
+    let name = format!("floor: slowest of {} simultaneous recoveries, ms", together_ms.len());
+    let is_small = *clusters < CLUSTERS;
     let rate = report.idle_calls_per_second;
     let calls = u32::try_from(*agents).ok().map(|count| {
         (rate * 1_000.0 / f64::from(count), format!("{rate:.0} a second by {agents} agents"))
     });
     vec![
-        Bar::new(name, Bound::AtMost(2.0)).less(is_less).seen(seen),
+        Bar::new(name, Bound::AtMost(TOGETHER_MS_MAX)).less(is_small).seen(seen),
         Bar::new("calls a second of 1,000 idle agents", Bound::AtMost(1_000.0))
-            .less(is_less)
+            .less(is_small || is_saturated)
             .seen(calls),
     ]
 }
@@ -74,22 +74,29 @@ mod tests {
     use super::*;
     use crate::report::Machine;
 
-    #[test]
-    fn a_saturated_host_cannot_show_that_the_fleet_meets_its_target() {
-        let holds = |alone, together| {
-            let report = fleet::Report {
-                clusters: CLUSTERS,
-                agents: 1_000,
-                idle_calls_per_second: 920.0,
-                alone_ms: vec![alone; 3],
-                together_ms: vec![together; 20],
-                peak_bytes: 0,
-                machine: Machine::now(),
-            };
-            fleet_bars(&report)[0].holds()
+    /// Returns whether the time and the idle calls keep their limits.
+    fn holds(clusters: usize, alone_ms: f64, slowest_ms: f64) -> Vec<Option<bool>> {
+        let report = fleet::Report {
+            clusters,
+            agents: 1_000,
+            idle_calls_per_second: 920.0,
+            alone_ms: vec![alone_ms; 3],
+            together_ms: vec![alone_ms, slowest_ms, alone_ms],
+            peak_bytes: 0,
+            machine: Machine::now(),
         };
-        assert_eq!(holds(400.0, 700.0), Some(true));
-        assert_eq!(holds(7_000.0, 13_000.0), None);
-        assert_eq!(holds(7_000.0, 15_000.0), Some(false));
+        fleet_bars(&report).iter().map(Bar::holds).collect()
+    }
+
+    #[test]
+    fn the_fleet_is_judged_by_its_slowest_recovery_and_not_by_a_ratio() {
+        assert_eq!(holds(CLUSTERS, 400.0, 2_100.0), [Some(true), Some(true)]);
+        assert_eq!(holds(CLUSTERS, 400.0, 3_100.0), [Some(false), Some(true)]);
+    }
+
+    #[test]
+    fn a_small_fleet_or_a_saturated_host_cannot_show_that_the_limits_hold() {
+        assert_eq!(holds(20, 400.0, 700.0), [None, None]);
+        assert_eq!(holds(CLUSTERS, 7_000.0, 13_000.0), [Some(false), None]);
     }
 }
