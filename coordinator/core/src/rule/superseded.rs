@@ -12,12 +12,16 @@ use crate::rule::Context;
 pub(crate) enum ActionPurpose {
     /// The target was unhealthy at opening. If it recovers, the action is not needed.
     ToRepair,
-    /// The target was healthy, or its health unknown.
+    /// The target was healthy, its health unknown, or its restart is planned.
     Deliberate,
 }
 
 /// Derives the purpose from the facts at opening.
 pub(crate) fn need(context: &Context<'_>) -> ActionPurpose {
+    // A planned restart may be for a new program or certificate, which a recovery does not load.
+    if context.charter().is_v4() && context.proposal.is_planned_restart() {
+        return ActionPurpose::Deliberate;
+    }
     let Some(target) = context.proposal.target_member() else { return ActionPurpose::Deliberate };
     match context.health(&target) {
         Health::Down | Health::Unreachable => ActionPurpose::ToRepair,
