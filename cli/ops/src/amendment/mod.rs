@@ -10,6 +10,7 @@ mod parties;
 mod review;
 mod risk;
 mod settings;
+mod watched;
 
 use quorate_attest::charter::{Charter, Version};
 use quorate_attest::quorum::coordinator_threshold;
@@ -23,6 +24,7 @@ pub use review::{Change, Review};
 pub use risk::{Risk, RiskKind, risks};
 pub(crate) use risk::{min_healthy, operators_to_declare, pinned_playbooks, storm_percent};
 pub use settings::{Setting, set, settings};
+pub(crate) use watched::ungated_former_hosts;
 
 use crate::failure::{Failure, chain};
 use crate::session::Session;

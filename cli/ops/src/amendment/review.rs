@@ -9,7 +9,7 @@ use quorate_node::playbook::Playbook;
 use serde::Serialize;
 
 use super::risk::{Risk, RiskKind, risks};
-use super::{parties, settings};
+use super::{parties, settings, watched};
 use crate::names::last;
 
 /// One value that differs between two charters.
@@ -66,6 +66,7 @@ impl Review {
         let mut warnings: Vec<String> =
             added.map(|risk| format!("{}; {}", risk.message, risk.fix)).collect();
         warnings.extend(parties::warnings(old, new));
+        warnings.extend(watched::warnings(old, new));
         if new.version() > old.version() {
             warnings.push(format!(
                 "rules version {} cannot be undone; upgrade every coordinator and agent first",

@@ -1,16 +1,16 @@
-//! The replaced hosts that may have no gate.
+//! The replaced and removed hosts that may have no gate.
 
 use quorate_attest::charter::{Charter, RETIRED_OFF};
 use quorate_attest::id::ClusterId;
 use quorate_attest::shell;
 
-/// Returns a warning and its remedy for each replaced host of a watched cluster, until operators attest
+use crate::amendment::ungated_former_hosts;
+
+/// Returns a warning and its remedy for each former host of a watched cluster, until operators attest
 /// that it is gone. Such a host may have no gate, and could then revive the old cluster (*dead-stays-dead*).
 #[doc(hidden)]
 pub fn ungated_hosts(charter: &Charter, cluster: &ClusterId) -> Vec<(String, String)> {
-    let open = charter.retired_keys().filter(|(of, _, value)| {
-        *of == cluster && charter.is_watched(cluster) && *value != RETIRED_OFF
-    });
+    let open = ungated_former_hosts(charter).filter(|(of, ..)| *of == cluster);
     let describe = |(_, key, member)| {
         let attest = format!("{cluster}/retired-{key}={RETIRED_OFF}");
         (

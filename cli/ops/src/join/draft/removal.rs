@@ -84,6 +84,11 @@ impl Editor<'_> {
                 let (cluster, member) = (name.cluster_in(self.old)?, name.member);
                 self.old.member(&cluster, &member).ok_or_else(|| removal.unknown())?;
                 remove_member(&mut self.charter, &cluster, &member);
+                // Its host may have no gate, so `status` goes on naming it, like a replaced one.
+                let agent = self.old.agents(&cluster).find(|line| line.member == member);
+                if let Some(agent) = agent.filter(|_| self.old.is_watched(&cluster)) {
+                    self.charter.retire_agent(agent);
+                }
                 self.warnings.push(format!(
                     "no later recovery stops {member} or asks about it. Make sure that its system \
                      has removed it, and stop it and its agent for good"
