@@ -144,8 +144,7 @@ pub(super) fn stopper(
     standstill: watch::Sender<Standstill>,
     told: watch::Receiver<Option<StopDelivery>>,
 ) -> Stopper {
-    let brake =
-        Brake::new(config.member.clone(), means(config, adapters), None).checking(config.remains());
+    let brake = Brake::of(config, means(config, adapters));
     if !brake.is_there() {
         let keys = crate::toolkit::service::MANAGERS;
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");

@@ -124,10 +124,19 @@ pub(crate) fn all() -> impl Iterator<Item = Stat> {
 
 /// Returns whether the environment of `pid` contains `entry`, written `NAME=value`.
 pub(crate) fn carries(pid: i32, entry: &str) -> bool {
+    has_entry_beginning(pid, &format!("{entry}\0"))
+}
+
+/// Returns whether the environment of `pid` has the variable `name`.
+pub(crate) fn has_variable(pid: i32, name: &str) -> bool {
+    has_entry_beginning(pid, &format!("{name}="))
+}
+
+fn has_entry_beginning(pid: i32, beginning: &str) -> bool {
     let bytes = read_after_exec(pid, "environ", |image| image.has_environment || !image.is_loaded);
     // A scan asks this of every process on the host, so it avoids a loop over single bytes.
-    let delimited = |text: &[u8]| [&[0], text, &[0]].concat();
-    memchr::memmem::find(&delimited(&bytes), &delimited(entry.as_bytes())).is_some()
+    let entries = [&[0], bytes.as_slice(), &[0]].concat();
+    memchr::memmem::find(&entries, format!("\0{beginning}").as_bytes()).is_some()
 }
 
 /// Returns the command line of `pid`, or the title that the process has put in its place.

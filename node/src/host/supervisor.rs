@@ -10,6 +10,7 @@ mod family;
 mod freeze;
 mod pid_file;
 mod postmaster;
+pub(crate) mod stray;
 
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -128,6 +129,30 @@ pub enum SupervisorError {
 
 fn denied((pid, source): SignalFailure) -> SupervisorError {
     SupervisorError::Signal { pid, source }
+}
+
+/// Sends `signals` to `family`, and kills what is left of it after `grace`.
+async fn end(
+    mut family: Family<'_>,
+    signals: &[Signal],
+    mut grace: Duration,
+) -> Result<(), SupervisorError> {
+    if signals.contains(&Signal::TERM) {
+        let (begin, wakes) = (Instant::now(), signals.contains(&Signal::CONT));
+        family.interrupt(postmaster::is_postmaster, wakes, grace).await.map_err(denied)?;
+        grace = grace.saturating_sub(begin.elapsed());
+    }
+    signals.iter().try_for_each(|signal| family.signal(*signal)).map_err(denied)?;
+    if family.oldest().is_none() || family.ends_within(grace).await {
+        return Ok(());
+    }
+    let dying = patience::for_process(Duration::from_millis(KILL_GRACE_MS), None);
+    match family.kill(dying).await.map_err(denied)? {
+        Some(Running { pid, .. }) => {
+            Err(SupervisorError::Unkillable { pid, grace_ms: KILL_GRACE_MS })
+        }
+        None => Ok(()),
+    }
 }
 
 /// Finds, stops and starts the one process it was configured for.
@@ -313,24 +338,8 @@ impl Supervisor {
         if root.is_some_and(|root| !root.is_alive()) && self.find().is_some() {
             return Ok(());
         }
-        let mut family = self.family(root);
-        let mut grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
-        if signals.contains(&Signal::TERM) {
-            let (begin, wakes) = (Instant::now(), signals.contains(&Signal::CONT));
-            family.interrupt(postmaster::is_postmaster, wakes, grace).await.map_err(denied)?;
-            grace = grace.saturating_sub(begin.elapsed());
-        }
-        signals.iter().try_for_each(|signal| family.signal(*signal)).map_err(denied)?;
-        if family.oldest().is_none() || family.ends_within(grace).await {
-            return Ok(());
-        }
-        let dying = patience::for_process(Duration::from_millis(KILL_GRACE_MS), None);
-        match family.kill(dying).await.map_err(denied)? {
-            Some(Running { pid, .. }) => {
-                Err(SupervisorError::Unkillable { pid, grace_ms: KILL_GRACE_MS })
-            }
-            None => Ok(()),
-        }
+        let grace = grace.min(Duration::from_millis(self.config.stop_grace_ms));
+        end(self.family(root), signals, grace).await
     }
 
     /// Starts the process in a group of its own and writes the pid file. Children that a crashed

@@ -15,6 +15,7 @@ use crate::action::Halted;
 use crate::host::launch::Container;
 use crate::host::locks::locked_file;
 use crate::host::program::Program;
+use crate::host::supervisor::stray;
 use crate::probe::{Presence, Probe};
 
 /// The time limit of one look at the member's addresses.
@@ -96,6 +97,19 @@ impl Remains {
                 (RemainsStatus::Nothing { .. }, _) => return halted,
             }
         }
+    }
+
+    /// Stops a member that was started past its manager. Returns `None` if there is no such process.
+    pub(crate) async fn stop_stray(&self) -> Option<Halted> {
+        let (probe, directory) = self.probe.as_ref().zip(self.directory.as_deref())?;
+        let grace = self.manager.as_ref()?.grace();
+        if probe.presence(LOOK).await != Presence::Somebody {
+            return None;
+        }
+        let found = stray::find(&Vec::from_iter(probe.authorities()), directory)?;
+        tracing::warn!(pid = found.pid, "the member was started past its closed gate; stopping it");
+        let stopped = stray::stop(found, grace).await;
+        Some(stopped.map_or_else(|why| Halted::Runs(why.to_string()), |()| Halted::Stopped))
     }
 
     /// Checks, without any effect, that nothing remains. Returns whether the addresses confirm that.

@@ -1,14 +1,19 @@
 //! A member is not where its agent or its gate takes it to be (*dead-stays-dead*, *one-survivor*).
 
 use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
+use std::process::Command;
 
+use quorate_node::config::Config;
 use quorate_node::host::launch::Launch;
 use quorate_node::host::{ProcessConfig, Supervisor};
 use quorate_node::stopper::{Brake, Means};
 use tokio::net::TcpListener;
 use tokio::runtime::Runtime;
 
+use super::replicas::Replicas;
 use crate::seed::Seed;
+use crate::sim::gates::configure;
 
 /// The agent stops a real process. The member, a FAKE that only listens, is not among its children.
 pub(super) fn wrapper(_: Seed) -> Vec<String> {
@@ -42,6 +47,42 @@ pub(super) fn wrapper(_: Seed) -> Vec<String> {
     });
     let wrong = "dead-stays-dead: a stop is confirmed for a member that accepts connections";
     is_confirmed.then(|| wrong.to_owned()).into_iter().collect()
+}
+
+/// A dead member is started by hand. It and its look-alikes are FAKES: `sleep` with a listening socket.
+pub(super) fn start_by_hand(chance: Seed) -> Vec<String> {
+    let replicas = Replicas::found(chance, |_| {});
+    let mut violations = Vec::new();
+    for (who, folder, has_address, is_spared) in [
+        ("the member", "member", true, false),
+        ("a proxy at the member's address", "proxy", true, true),
+        ("a rescue on another port", "member", false, true),
+    ] {
+        let listen = || std::net::TcpListener::bind("127.0.0.1:0").expect("a port");
+        let (own, file) = (listen(), configure(&replicas.genesis, "n1").file);
+        let text = format!(
+            "{}[probe]\naddress = \"tcp://{}\"\n[gate]\ndirectory = \"member\"\n\
+             [member_process]\ncommand = [\"/bin/false\"]\npid_file = \"n1.pid\"\n",
+            std::fs::read_to_string(&file).expect("agent.toml"),
+            own.local_addr().expect("an address")
+        );
+        std::fs::write(&file, text).expect("agent.toml");
+        let (config, folder) = (Config::load(&file).expect("a file"), file.with_file_name(folder));
+        std::fs::create_dir_all(&folder).expect("a directory");
+        let socket = OwnedFd::from(if has_address { own } else { listen() });
+        let started = Command::new("sleep").arg("60").current_dir(folder).stdin(socket).spawn();
+        let mut process = started.expect("sleep starts");
+        let managed = config.member_process.clone().expect("its table");
+        let brake = Brake::of(&config, Means::Process(Supervisor::new(managed, "east/n1")));
+        real_time().block_on(brake.keeps_out(true));
+        match (process.try_wait().expect("its status").is_none(), is_spared) {
+            (true, false) => violations.push(format!("dead-stays-dead: {who} goes on")),
+            (false, true) => violations.push(format!("no-harm: {who} is stopped")),
+            (true, true) | (false, false) => {}
+        }
+        process.kill().and_then(|()| process.wait()).expect("its end");
+    }
+    violations
 }
 
 /// A unit's flags are lost, so etcd would found a cluster in the directory of its environment.

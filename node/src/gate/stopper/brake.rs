@@ -9,10 +9,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
+use quorate_attest::mutant;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
 use crate::action::{Adapter, Halted};
+use crate::config::Config;
 use crate::host::{Found, Supervisor};
 use crate::probe::Probe;
 use crate::toolkit::remains::Remains;
@@ -69,9 +71,11 @@ impl Brake {
         Self { member, means, remains, known: Mutex::default(), obstacle }
     }
 
-    /// Sets what else must be gone before the member counts as stopped.
-    pub(crate) fn checking(self, remains: Remains) -> Self {
-        Self { remains, ..self }
+    /// Creates the brake of an agent, which also knows its member's container and data directory.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn of(config: &Config, means: Means) -> Self {
+        Self { remains: config.remains(), ..Self::new(config.member.clone(), means, None) }
     }
 
     /// Returns the lasting reason, if there is one, why the stop is not confirmed.
@@ -93,8 +97,31 @@ impl Brake {
     /// Like [`Self::stands_still`]. If the log `tracks_hosts`, a stop covers only this host, so it may
     /// also be confirmed where the member has never run.
     pub(super) async fn confirms(&self, tracks_hosts: bool) -> bool {
+        self.confirms_after(self.end_processes(tracks_hosts)).await
+    }
+
+    /// Like `confirms`, for a member that a decision has shut out. Beside its successor it would be a
+    /// second writer, so it is also stopped if somebody has started it past its manager.
+    #[doc(hidden)]
+    pub async fn keeps_out(&self, tracks_hosts: bool) -> bool {
+        let end_all = async {
+            let halted = self.end_processes(tracks_hosts).await;
+            // A manager that fails or refuses may well have the process, and would start it again.
+            let has_no_process = matches!(
+                (&halted, &self.means),
+                (Halted::Ended(_), _) | (Halted::Unknown(_), Means::Process(_))
+            );
+            if !has_no_process || mutant::is("start-by-hand-goes-on") {
+                return halted;
+            }
+            self.remains.stop_stray().await.unwrap_or(halted)
+        };
+        self.confirms_after(Box::pin(end_all)).await
+    }
+
+    async fn confirms_after(&self, end_processes: impl Future<Output = Halted>) -> bool {
         let mut known = self.known.lock().await;
-        match Box::pin(self.remains.stop(STOP, self.end_processes(tracks_hosts))).await {
+        match Box::pin(self.remains.stop(STOP, end_processes)).await {
             Halted::Stopped => known.stopped = true,
             Halted::Runs(why) => {
                 known.stopped = false;

@@ -71,14 +71,14 @@ impl Stopper {
         let dead = dead.filter(|_| !is_spared(Topic::Life));
         let is_dead = dead == Some(true);
         let tracks_hosts = view.history().is_some_and(|log| log.charter().version() >= Version::V3);
+        let is_shut_out =
+            stops_for_log && (is_dead || self.is_isolated(view) && !is_spared(Topic::Gate));
         let Some(hold) = self.adopted().await? else {
-            let stopped = is_dead && stops_for_log && self.brake.confirms(tracks_hosts).await;
-            if stops_for_log && self.is_isolated(view) && !is_spared(Topic::Gate) {
-                self.brake.confirms(tracks_hosts).await;
-            } else if dead == Some(false) {
+            let stopped = is_shut_out && self.brake.keeps_out(tracks_hosts).await;
+            if !is_shut_out && dead == Some(false) {
                 self.brake.let_go().await;
             }
-            self.say(if stopped { Standstill::Stopped(None) } else { Standstill::Free });
+            self.say(if stopped && is_dead { Standstill::Stopped(None) } else { Standstill::Free });
             return Ok(false);
         };
         match (hold.stage, dead) {
@@ -99,7 +99,13 @@ impl Stopper {
             }
             (Stage::Holding, _) | (Stage::Buried, _) | (Stage::Releasing(_), None) => {}
         }
-        let is_so = self.gates_know() && self.brake.confirms(tracks_hosts).await;
+        // Under a mere hold, a start past the manager may be a repair. It only withdraws the stop.
+        let is_so = self.gates_know()
+            && if is_shut_out {
+                self.brake.keeps_out(tracks_hosts).await
+            } else {
+                self.brake.confirms(tracks_hosts).await
+            };
         let said = Standstill::Stopped(Some(hold.digest()));
         self.say(if is_so { said } else { Standstill::Free });
         Ok(!is_dead)

@@ -249,7 +249,7 @@ fn activating_a_region_fences_a_primary_that_still_works() {
 
 #[test]
 #[ignore = "needs root, PostgreSQL and fence-agents; about 2 min"]
-fn a_member_that_its_agent_cannot_stop_is_powered_off_and_on_by_its_device() {
+fn a_member_that_was_started_by_hand_is_stopped_once_isolated_and_its_device_cuts_its_power() {
     let mut site = Site::start();
     // Somebody restarts n3 by hand, so that its agent no longer knows the process.
     let pg_ctl = Hosts::program("pg_ctl");
@@ -263,7 +263,11 @@ fn a_member_that_its_agent_cannot_stop_is_powered_off_and_on_by_its_device() {
         site.guarded.deployment.agent_log("n3").contains("\"reported\"")
     });
     assert!(site.logs().contains("its address still accepts connections"), "{}", site.logs());
-    assert_eq!((site.count(EFFECTIVE), rows(&site, 2)), (0, Some(0)));
+    assert_eq!(site.count(EFFECTIVE), 0);
+    site.wait("its gate is closed, so its agent stops it all the same", || {
+        site.guarded.deployment.agent_log("n3").contains("started past its closed gate")
+            && rows(&site, 2).is_none()
+    });
 
     site.decide(&format!("{isolate} --executor n1"), &[]);
     assert_eq!((site.read("n3.power"), rows(&site, 2)), ("off".into(), None));
