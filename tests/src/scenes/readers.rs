@@ -1,16 +1,18 @@
-//! The systems' own adapters on files that a crash, a wipe or a restore has left. No program runs.
+//! The systems' own adapters on files that a crash, a wipe or a restore has left. No member runs.
 
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use quorate_attest::reading::Reading;
-use quorate_attest::reading::data::{DiskClass, KnownData, Mark};
+use quorate_attest::reading::data::{DiskClass, KnownData, Mark, stranger};
 use quorate_attest::remediation::Kind;
 use quorate_node::adapters::{Action, Adapter as _, Adapters, EtcdAdapter, EtcdConfig};
 use quorate_node::config::Config;
 use quorate_node::gate::Permits;
 use quorate_node::plan::plan_of;
+use tokio::sync::watch;
 
+use super::checks::TABLES;
 use super::replicas::Replicas;
 use super::stops::real_time;
 use crate::seed::Seed;
@@ -40,6 +42,22 @@ pid_file = "n1.pid"
 home = "home"
 nodes = [{ member = "n1", rpc = "http://127.0.0.1:1", p2p = "127.0.0.1:2" }]
 "#;
+
+/// A FAKE system that lists its logs, as ZooKeeper's file does.
+const LISTS_LOGS: &str = r#"
+data = "/var/lib/store"
+command = "false"
+probe = "false {host} {port}"
+[read]
+running = "false"
+stopped = 'for log in {data}/log.*; do echo "log_file=${log##*.} $log"; done; echo position=45'
+[alone]
+arguments = ["--alone"]
+"#;
+/// An agent's memory of `log.1`, which begins with `ZKLG` and ends at 40.
+const KNOWN_FILES: &str = include_str!("../../../node/tests/fixtures/system-files-v1");
+/// The time at which that agent last listed its member.
+const LISTED: Duration = Duration::from_secs(1_798_966_000);
 
 pub(super) fn write(path: &Path, bytes: &[u8]) {
     std::fs::create_dir_all(path.parent().expect("a parent")).expect("a directory");
@@ -72,6 +90,43 @@ pub(super) fn etcd_disks(_: Seed) -> Vec<String> {
         let class = known.classify(&"kv".parse().expect("a name"), disk.as_ref().ok());
         if class != expected {
             violations.push(format!("{guarantee}: {disk:?} is {class}, not {expected}"));
+        }
+    }
+    violations
+}
+
+/// A gate meets logs that the member has written, and others (*known-data*).
+pub(super) fn listed_files(chance: Seed) -> Vec<String> {
+    let replicas = Replicas::found(chance, |_| {});
+    let file = configure(&replicas.genesis, "n1").file;
+    write(&file, (std::fs::read_to_string(&file).expect("agent.toml") + TABLES).as_bytes());
+    write(&file.with_file_name("system.toml"), LISTS_LOGS.as_bytes());
+    let (config, data) = (Config::load(&file).expect("a file"), file.with_file_name("../member"));
+    let memory = KNOWN_FILES.replace("/data", &data.display().to_string());
+    let mut violations = Vec::new();
+    for (first_log, second_written, is_foreign) in [
+        (Some("ZKLG"), LISTED, false),
+        (Some("else"), LISTED, true),
+        (Some("ZKLG"), LISTED / 2, true),
+        (None, LISTED, true),
+    ] {
+        drop(std::fs::remove_dir_all(&data));
+        first_log.iter().for_each(|head| write(&data.join("log.1"), head.as_bytes()));
+        write(&data.join("log.41"), b"ZKLG");
+        let second = std::fs::File::open(data.join("log.41")).expect("a log");
+        second.set_modified(SystemTime::UNIX_EPOCH + second_written).expect("its time");
+        write(&config.data_dir.join("system.files"), memory.as_bytes());
+        let adapters = config.adapters(&Permits::default()).expect("its adapters");
+        adapters.attach(watch::channel(replicas.trust().view()).1, &config.data_dir);
+        let system = adapters.of(Kind::DeclareDead).expect("the system's adapter");
+        let opener = system.roles().reader.and_then(|it| it.disk_opener()).expect("a reader");
+        let disk = real_time().block_on(async {
+            opener.open_at_gate().await;
+            opener.read_at_gate().await
+        });
+        if disk.as_ref().map(|disk| stranger(disk).is_some()) != Ok(is_foreign) {
+            let guarantee = if is_foreign { "known-data" } else { "never-worse" };
+            violations.push(format!("{guarantee}: {first_log:?} and a later log give {disk:?}"));
         }
     }
     violations

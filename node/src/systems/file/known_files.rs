@@ -10,6 +10,7 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use data_encoding::HEXLOWER;
+use quorate_attest::mutant;
 use quorate_proto::file;
 use serde::{Deserialize, Serialize};
 
@@ -204,8 +205,9 @@ impl KnownFiles {
     /// Describes the first sign that the listed files are not the member's, or lack committed writes.
     pub(super) fn fault(&self, listing: &Listing) -> Option<String> {
         self.changed_log(listing)
-            .or_else(|| self.added_file(listing))
-            .or_else(|| self.missing_log(listing))
+            .filter(|_| !mutant::is("changed-log-starts"))
+            .or_else(|| self.added_file(listing).filter(|_| !mutant::is("added-file-starts")))
+            .or_else(|| self.missing_log(listing).filter(|_| !mutant::is("missing-log-starts")))
     }
 
     /// Returns the newest listed file, if it follows all that the member is known to have written.
