@@ -57,11 +57,21 @@ fn a_block_that_is_dated_ahead_hides_no_stall() {
 }
 
 #[test]
-#[ignore = "needs neo-go; about 1 min"]
+#[ignore = "needs neo-go; about 2 min"]
 fn a_validator_with_another_state_root_is_named_and_left_alone() {
-    let chain = Chain::start(Options { missed_fork: Some(10), ..Options::default() });
-    let status = chain.until_printed(&["status"], "n4 has diverged (state-differs: at height ");
-    assert!(status.contains("its state differs from that of n1, n2, n3"), "{status}");
+    let mut chain = Chain::start(Options { missed_fork: Some(10), ..Options::default() });
+    // Nothing is announced without a sink.
+    let deployment = &mut chain.guarded.deployment;
+    for id in 1..=3 {
+        let path = deployment.path(&format!("coordinator-{id}/coordinator.toml"));
+        let text = std::fs::read_to_string(&path).expect("coordinator.toml");
+        let sink = "[notify.sinks.script]\ntype = \"exec\"\ncommand = [\"/bin/cat\"]";
+        std::fs::write(path, format!("{text}\n{sink}\n")).expect("written");
+        deployment.restart_coordinator(id);
+    }
+    // Two of the others are enough for the finding, and the third one's digest may come later.
+    let status = chain.until_printed(&["status"], "its state differs from that of n1, n2, n3");
+    assert!(status.contains("n4 has diverged (state-differs: at height "), "{status}");
     assert!(!chain.guarded.deployment.quorate(&["status", "--check"]).status.success());
     chain.until_printed(&["doctor"], "n4 has diverged");
     chain.until_printed(&["notify", "list", "-o", "json"], "state-differs");

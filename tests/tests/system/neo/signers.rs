@@ -22,6 +22,8 @@ fn a_needed_validator_that_signs_without_rpc_is_restarted_only_by_an_operator() 
 
     chain.until_printed(&["status", "-o", "json"], "\"busy\"");
     chain.until_printed(&["status"], "its process runs");
+    // Its reading must become stale first, because no agent probes another's node.
+    chain.until_printed(&["status"], "The host of n4 is silent");
     for _ in 0..8 {
         let status = chain.until_printed(&["status"], "n1 does not answer, but may still sign");
         assert!(!status.contains("lost quorum") && !status.contains("not serving"), "{status}");
