@@ -288,15 +288,21 @@ impl Session {
     /// # Errors
     /// No coordinator answers, or the response is not a charter.
     pub async fn charter(&self) -> Result<Charter, Failure> {
-        let response = self
-            .client
-            .get_charter(GetCharterRequest {
-                epoch: 0,
-                consistency: self.consistency,
-                view: View::Full.into(),
-            })
-            .await?;
-        let note = response.charter.unwrap_or_default().note;
+        self.read_charter(self.consistency).await
+    }
+
+    /// Learns the TLS authorities of parties that have joined. Call it before a call that needs the
+    /// leader or every coordinator, which also reports any failure.
+    #[doc(hidden)]
+    pub async fn learn_authorities(&self) {
+        if self.authorities.as_ref().is_some_and(|authorities| authorities.are_pinned) {
+            drop(Box::pin(self.read_charter(Consistency::Stale.into())).await);
+        }
+    }
+
+    async fn read_charter(&self, consistency: i32) -> Result<Charter, Failure> {
+        let request = GetCharterRequest { epoch: 0, consistency, view: View::Full.into() };
+        let note = self.client.get_charter(request).await?.charter.unwrap_or_default().note;
         let charter = Signed::parse(&note).map(|signed| signed.statement).map_err(|error| {
             Failure::unverified(format!("the coordinator sent an invalid charter: {error}"))
         })?;

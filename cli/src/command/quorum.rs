@@ -86,6 +86,7 @@ pub(crate) struct TransferArgs {
 
 pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
     let session = env.session()?;
+    session.learn_authorities().await;
     match verb {
         Verb::List => {
             let request = ListCoordinatorsRequest { consistency: session.consistency };

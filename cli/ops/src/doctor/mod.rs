@@ -72,7 +72,10 @@ pub async fn examine(request: &Request) -> Result<Report, Failure> {
         Ok(session) => Some(session),
     };
     let survey = match session {
-        Some(session) => Survey::take(session, options.timeout).await,
+        Some(session) => {
+            session.learn_authorities().await;
+            Survey::take(session, options.timeout).await
+        }
         None => Survey::default(),
     };
     let pinned = context.charter.iter().chain(local.charters());

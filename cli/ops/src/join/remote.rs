@@ -5,11 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::charter::{AgentLine, Charter, CoordinatorAddress};
-use quorate_attest::history::verify_amendment;
-use quorate_attest::mutant;
 use quorate_attest::operator_statement::{Act, ActKind};
-use quorate_attest::quorum::Electorate;
 use quorate_attest::signed::Signed;
+use quorate_client::authorities;
 use quorate_proto::client::request_id;
 use quorate_proto::pb::v1::{GetCharterRequest, ListCoordinatorsRequest, SubmitActRequest, View};
 
@@ -45,6 +43,7 @@ pub async fn standing(session: &Session, in_force: &Signed<Charter>) -> Result<S
             .help("use a client configuration whose context has `charter`")
     })?;
     let mut trusted = files::read_charter(pinned)?;
+    session.learn_authorities().await;
     let request = ListCoordinatorsRequest { consistency: session.consistency };
     let listed = session.client.list_coordinators(request).await?.coordinators.into_iter();
     let listed =
@@ -83,31 +82,7 @@ pub async fn standing(session: &Session, in_force: &Signed<Charter>) -> Result<S
 /// # Errors
 /// The reason why `new` is neither.
 pub fn check_successor(old: &Charter, new: &Signed<Charter>) -> Result<(), String> {
-    let next = &new.statement;
-    if next.origin == old.origin {
-        return verify_amendment(old, new).map_err(|error| chain(&error));
-    }
-    let is_won = has_enough_signers(old, new)?;
-    if (is_won || mutant::is("join-trusts-any-recovery")) && next.previous == Some(old.id()) {
-        return Ok(());
-    }
-    Err(format!(
-        "too few operators signed epoch {} as the successor of epoch {}",
-        next.epoch, old.epoch
-    ))
-}
-
-/// Returns whether as many operators of `charter` have signed `signed` as an amendment needs.
-pub(super) fn has_enough_signers(
-    charter: &Charter,
-    signed: &Signed<Charter>,
-) -> Result<bool, String> {
-    let ring = charter.operator_ring();
-    let signers = signed.verify(&ring).map_err(|error| chain(&error))?;
-    let signers: BTreeSet<_> = signers.into_iter().map(|key| key.name().clone()).collect();
-    Ok(Electorate::of_charter(charter).is_some_and(|operators| {
-        operators.tally(&signers, &BTreeSet::new(), &BTreeSet::new()).is_won()
-    }))
+    authorities::check_successor(old, new).map_err(|error| chain(&*error))
 }
 
 fn untrusted(pinned: &Path, why: &str) -> Failure {

@@ -7,9 +7,9 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
+use quorate_client::authorities::has_enough_signers;
 
 use super::grant::{Envelope, Grant};
-use super::remote::has_enough_signers;
 use super::request::Request;
 use crate::failure::{Failure, chain};
 use crate::signing::Signer;
@@ -82,7 +82,7 @@ pub(crate) fn sign(grant: Grant, request: &Request, signer: &Signer) -> Result<V
 
 /// Returns the operator who has signed `grant`, if enough operators have signed its `charter`.
 pub(super) fn signer(grant: &Grant, charter: &Signed<Charter>) -> Result<KeyName, String> {
-    if !has_enough_signers(&charter.statement, charter)? {
+    if !has_enough_signers(&charter.statement, charter).map_err(|why| chain(&why))? {
         return Err("too few operators have signed its charter".to_owned());
     }
     approval(grant, &charter.statement).map(|(signer, _)| signer)
@@ -116,7 +116,8 @@ pub(crate) fn verify(bytes: &[u8], request: &Request, pinned: Digest) -> Result<
     if pin(&charter) != pinned {
         return Err("its deployment or its operators are not those of --pin".to_owned());
     }
-    if !has_enough_signers(&charter, &signed)? || !request.is_listed_in(&charter) {
+    let is_approved = has_enough_signers(&charter, &signed).map_err(|why| chain(&why))?;
+    if !is_approved || !request.is_listed_in(&charter) {
         return Err("too few operators have signed a charter with this host's keys".to_owned());
     }
     let (signer, answered) = approval(&grant, &charter)?;

@@ -119,9 +119,10 @@ impl Client {
         let answer =
             self.calls.get_charter(pb::GetCharterRequest { epoch, consistency, view }).await;
         let note = answer.ok().and_then(|answer| answer.charter).unwrap_or_default().note;
-        if let Ok(newest) = Signed::<Charter>::parse(&note) {
-            self.authorities.catch_up(&self.calls, &newest.statement).await;
-            self.epoch.fetch_max(epoch, Ordering::Relaxed);
+        if let Ok(newest) = Signed::<Charter>::parse(&note)
+            && self.authorities.catch_up(&self.calls, &newest.statement).await
+        {
+            self.epoch.fetch_max(newest.statement.epoch.get(), Ordering::Relaxed);
         }
     }
 

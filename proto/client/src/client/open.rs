@@ -7,8 +7,9 @@ use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::charter::Charter;
+use quorate_attest::id::KeyName;
 use quorate_attest::signed::Signed;
-use quorate_proto::client::Transport;
+use quorate_proto::client::{Endpoint, Transport};
 use quorate_proto::file::{self, TEXT_BYTES_MAX};
 use quorate_proto::tls::TlsMaterial;
 use tokio::sync::Mutex;
@@ -80,6 +81,7 @@ fn open(path: &Path, options: &Options) -> Result<Client, Error> {
     }
     let learned = DirectoryCache::new(&charter_path, &endpoints);
     let removed = learned.extend(&mut endpoints);
+    put_own_party_first(&mut endpoints, &charter, &identity.key_name());
     let timeouts = config::timeouts(options.timeout, endpoints.len());
     let all = endpoints.iter().chain(&removed).cloned();
     let calls = quorate_proto::client::Client::new(all, &transport, timeouts)
@@ -92,6 +94,12 @@ fn open(path: &Path, options: &Options) -> Result<Client, Error> {
     let epoch = Arc::new(AtomicU64::new(charter.epoch.get()));
     let log = Arc::new(Mutex::new(VerifiedLog::new(charter)));
     Ok(Client { calls, identity, key: folder.join("key.pem"), voter, log, authorities, epoch })
+}
+
+/// A watch stays at the first coordinator that answers, and another party's could withhold proposals.
+fn put_own_party_first(endpoints: &mut [Endpoint], charter: &Charter, own: &KeyName) {
+    let party = charter.party_of(own);
+    endpoints.sort_by_key(|endpoint| charter.party_of_coordinator(endpoint.id) != party);
 }
 
 fn read_context(path: &Path, name: Option<&str>) -> Result<ContextEntry, Error> {
@@ -128,4 +136,19 @@ fn read_identity(folder: &Path) -> Result<(TlsMaterial, Transport), Error> {
 
 fn invalid(path: &Path, why: impl Display) -> Error {
     Error::new(ErrorKind::Configuration, format!("{}: {why}", path.display()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_program_asks_its_own_partys_coordinator_first() {
+        let note = include_bytes!("../../tests/frozen/charter.leaf");
+        let charter = Signed::<Charter>::parse(note).unwrap().statement;
+        let mut endpoints = [1, 2, 3, 4].map(|id| Endpoint { id, address: String::new() });
+        let own = "example.org/prod/operator/org3".parse().unwrap();
+        put_own_party_first(&mut endpoints, &charter, &own);
+        assert_eq!(endpoints.map(|endpoint| endpoint.id), [3, 1, 2, 4]);
+    }
 }
