@@ -8,10 +8,12 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args, Subcommand};
 use quorate_attest::charter::{Charter, Gate, Version};
+use quorate_attest::id::Domain;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
+use quorate_ops::amendment::Review;
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files::playbook;
 use quorate_ops::names::short;
@@ -156,6 +158,9 @@ pub(crate) struct SignArgs {
     /// Leave the note with the coordinators for `charter approve`, instead of printing it
     #[arg(long)]
     share: bool,
+    /// Sign new keys of this party although it has not signed, such as after it has lost its own
+    #[arg(long, value_name = "PARTY")]
+    on_behalf_of: Vec<Domain>,
     #[command(flatten)]
     comparison: Comparison,
 }
@@ -366,24 +371,26 @@ fn warn(charter: &Charter, env: &Env) {
 async fn sign(args: &SignArgs, env: &Env) -> CommandResult {
     let read = files::read_amendment(&args.charter)?;
     let signer = Signer::open(&args.key)?;
-    args.comparison.explain(&read.statement, env).await?;
+    let compared = args.comparison.explain(&read.statement, env).await?;
     if read.statement.previous.is_none() {
         amendment::describe_parties(&read.statement).iter().for_each(|it| env.printer.explain(it));
+    } else if compared.is_none() && read.statement.has_parties() {
+        return Err(Failure::usage(
+            "the charter has parties, so its changes must be checked first",
+        )
+        .help("add --previous FILE; `quorate charter show --note` prints the charter in force"));
     }
     if read.statement.settlement().is_some_and(|it| !it.entries.is_empty()) {
         env.printer.explain(crate::view::settlement::ATTEST_ONE_WRITER);
     }
-    env.printer.say(format!(
-        "{} signed charter {} of epoch {}",
-        signer.name(),
-        read.statement.id(),
-        read.statement.epoch
-    ));
-    warn(&read.statement, env);
-    let mut lines = read.lines;
     let own = signer.try_sign(read.statement)?;
-    lines.extend(own.lines);
-    let signed = Signed::new(own.statement, lines);
+    let signed = Signed::new(own.statement, [read.lines, own.lines].concat());
+    if let Some((_, old)) = &compared {
+        Review::check_owners_signed(old, &signed, &args.on_behalf_of)?;
+    }
+    let (id, epoch) = (signed.statement.id(), signed.statement.epoch);
+    env.printer.say(format!("{} signed charter {id} of epoch {epoch}", signer.name()));
+    warn(&signed.statement, env);
     if args.share {
         return shared::post(&signed, env).await;
     }
@@ -455,6 +462,7 @@ pub(super) async fn send(
     // An outer command has shown the changes before its own prompt.
     let is_shown = env.printer.is_nested();
     let review = if is_shown { None } else { comparison.explain(&signed.statement, env).await? };
+    let review = review.map(|(review, _)| review);
     quorate_ops::upgrade::check_coordinators(&session, &signed.statement).await?;
     let request = |validate_only, request_id: String| AmendCharterRequest {
         note: signed.to_bytes(),

@@ -1,11 +1,15 @@
-//! Describes the parties of a charter to its signers.
+//! Describes the parties of a charter to its signers, and keeps them from signing away another's vote.
 
 use std::collections::BTreeSet;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Domain;
 use quorate_attest::key::VerifierKey;
+use quorate_attest::signed::Signed;
+use quorate_attest::text::Statement as _;
 
+use super::review::Review;
+use crate::failure::Failure;
 use crate::names::last;
 
 /// Says what each party owns, and how many dishonest parties the charter tolerates.
@@ -32,26 +36,58 @@ pub fn describe_parties(charter: &Charter) -> Vec<String> {
         .collect()
 }
 
-/// Warns of new weaknesses, and of each party that `new` gives another key or authority. Anybody can
-/// make a request in a party's name, and would then hold that party's vote beside their own.
+/// Warns of new weaknesses, and of each party that `new` gives another key or authority.
 pub(super) fn warnings(old: &Charter, new: &Charter) -> Vec<String> {
     let warning = |party: &Domain| {
-        let before = BTreeSet::from_iter(keys_of(old, party).into_iter().map(VerifierKey::public));
-        let added = keys_of(new, party).into_iter().filter(|key| !before.contains(key.public()));
-        let mut added = Vec::from_iter(added.map(|key| role_and_id(new, key)));
-        if new.authority_of(party).is_some_and(|pin| Some(pin) != old.authority_of(party)) {
-            added.push("a new TLS authority".to_owned());
-        }
-        (!added.is_empty()).then(|| {
-            let added = added.join(", ");
-            format!(
-                "{added} will act for the party {party}; sign only if {party} has asked for that"
-            )
-        })
+        let added = additions(old, new, party)?;
+        Some(format!(
+            "{added} will act for the party {party}; sign only if {party} has asked for that"
+        ))
     };
     let known = old.party_warnings();
     let weaknesses = new.party_warnings().into_iter().filter(|warning| !known.contains(warning));
     old.parties().iter().filter_map(warning).chain(weaknesses).collect()
+}
+
+impl Review {
+    /// Refuses an amendment that gives a party another key or authority, unless that party has signed it
+    /// or is `excused`. Anybody can make a request in a party's name, and would then hold that party's
+    /// vote beside their own. Signers call this, because a dishonest drafter or submitter would not.
+    #[doc(hidden)]
+    pub fn check_owners_signed(
+        old: &Charter,
+        signed: &Signed<Charter>,
+        excused: &[Domain],
+    ) -> Result<(), Failure> {
+        let text = signed.statement.text();
+        let keys = signed.lines.iter().filter_map(|line| {
+            old.full_operator_of_line(line).filter(|key| line.signs_text(key, &text))
+        });
+        let signers = old.parties_of(keys.map(VerifierKey::name));
+        for party in old.parties().difference(&signers).filter(|party| !excused.contains(party)) {
+            if let Some(added) = additions(old, &signed.statement, party) {
+                return Err(Failure::unverified(format!(
+                    "the amendment lets {added} act for the party {party}, which has not signed it"
+                ))
+                .help(format!(
+                    "have an operator of {party} sign first, and then sign that note. If none can, confirm \
+                     the keys with {party} directly, and use `quorate charter sign --on-behalf-of {party}`"
+                )));
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Lists the keys and the authority that `new` adds to `party`, if there are any.
+fn additions(old: &Charter, new: &Charter, party: &Domain) -> Option<String> {
+    let before = BTreeSet::from_iter(keys_of(old, party).into_iter().map(VerifierKey::public));
+    let added = keys_of(new, party).into_iter().filter(|key| !before.contains(key.public()));
+    let mut added = Vec::from_iter(added.map(|key| role_and_id(new, key)));
+    if new.authority_of(party).is_some_and(|pin| Some(pin) != old.authority_of(party)) {
+        added.push("a new TLS authority".to_owned());
+    }
+    (!added.is_empty()).then(|| added.join(", "))
 }
 
 fn keys_of<'a>(charter: &'a Charter, party: &Domain) -> Vec<&'a VerifierKey> {

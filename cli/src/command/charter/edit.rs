@@ -6,7 +6,7 @@ use clap::Args;
 use quorate_attest::charter::Charter;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_ops::amendment::{self, Setting};
+use quorate_ops::amendment::{self, Review, Setting};
 use quorate_ops::failure::Failure;
 use serde::Serialize;
 
@@ -117,7 +117,9 @@ impl DraftArgs {
             return Box::pin(sign_and_pass_on(&old, next, &self.keys, &self.submission, env)).await;
         }
         if !self.keys.is_empty() {
-            return submit(&signed_by(draft, &self.keys)?, &self.submission, None, env).await;
+            let signed = signed_by(draft, &self.keys)?;
+            Review::check_owners_signed(&old, &signed, &[])?;
+            return submit(&signed, &self.submission, None, env).await;
         }
         let playbooks = review::playbooks(&self.submission.playbooks, &draft)?;
         let review = Some(review::show(&old, &draft, &playbooks, env));

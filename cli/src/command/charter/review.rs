@@ -41,18 +41,19 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Prints the changes of `draft` on standard error, or why they cannot be shown.
+    /// Prints the changes of `draft` on standard error, or why they cannot be shown. Returns them
+    /// with the charter that it amends.
     pub(super) async fn explain(
         &self,
         draft: &Charter,
         env: &Env,
-    ) -> Result<Option<Review>, Failure> {
+    ) -> Result<Option<(Review, Charter)>, Failure> {
         let playbooks = playbooks(&self.playbooks, draft)?;
         if draft.previous.is_none() && self.previous.is_none() {
             return Ok(None);
         }
         match self.predecessor(draft, env).await {
-            Ok(old) => Ok(Some(show(&old, draft, &playbooks, env))),
+            Ok(old) => Ok(Some((show(&old, draft, &playbooks, env), old))),
             Err(failure) if self.previous.is_some() => Err(failure),
             Err(failure) => {
                 env.printer.explain(format!(

@@ -8,6 +8,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::CharterId;
 use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
+use quorate_ops::amendment::Review;
 use quorate_ops::failure::Failure;
 use quorate_ops::join::check_successor;
 use quorate_ops::mailbox::Mailboxes;
@@ -75,6 +76,7 @@ pub(in crate::command) async fn sign_and_pass_on(
     lines.sort_by(|one, other| one.name.cmp(&other.name));
     lines.dedup_by(|one, other| one.name == other.name);
     let signed = Signed::new(next, lines);
+    Review::check_owners_signed(old, &signed, &[])?;
     if check_successor(old, &signed).is_err() {
         return post(&signed, env).await;
     }

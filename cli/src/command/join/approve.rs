@@ -9,6 +9,7 @@ use quorate_attest::history::History;
 use quorate_attest::leaf::Leaf;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement as _;
+use quorate_ops::amendment::Review;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::join::{
     self, Cluster, Draft, Grant, Issuer, Offer, Query, Removal, Request, Standing, materials,
@@ -232,7 +233,9 @@ pub(super) async fn approve(args: &ApproveArgs, env: &Env) -> CommandResult {
         return Ok(exit);
     } else {
         let draft = amend(&args.draft, &standing, &requests, env)?;
-        (charter::signed_by(draft.charter, &args.keys)?, draft.warnings)
+        let signed = charter::signed_by(draft.charter, &args.keys)?;
+        Review::check_owners_signed(&standing.charter, &signed, &[])?;
+        (signed, draft.warnings)
     };
     // Issue first: a failure after the amendment would leave coordinators that cannot start.
     let granting = GrantInputs { deployment, own_ca: args.own_ca, signed: &signed, env };

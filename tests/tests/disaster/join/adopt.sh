@@ -21,7 +21,10 @@ follows_the_log prod/agent-n3
 # A request that names no party gets that of what it replaces, and no certificate from another party.
 stop prod/coordinator-3 prod/agent-n3
 quorate join request new --network "$NETWORK" --coordinator "$(at 10)" --agent "n3=$(at 24)" --out new.request
-eventually quorate join approve new.request --replace coordinator/3,agent/n3 "${KEYS[@]}"
+replace() { quorate join approve new.request --replace coordinator/3,agent/n3 "${KEYS[@]}" "$@"; }
+eventually refused 'act for the party c, which has not signed it' replace
+eventually refused 'act for the party c, which has not signed it' replace --share
+eventually replace --key prod/operators/chen/key.pem
 says 'member kv n3 c .* party-2 b rule . party-4 c' quorate charter show --text
 digest=$(quorate join accept new new.grant --dry-run -o json | jq -r .digest)
 quorate join accept new new.grant "--confirm=$digest"
