@@ -12,6 +12,7 @@ use quorate_store::StoreFile;
 
 use super::{Coordinator, Running, StartError, files::Files, io_error};
 use crate::runtime::config::{Config, TlsFiles};
+use crate::storage::ignored;
 use crate::tasks::inspections::Inspections;
 
 const REREAD_EVERY: Duration = Duration::from_secs(1);
@@ -77,6 +78,15 @@ pub fn inspect(config: &Config, tls: Option<&TlsMaterial>) -> Inspection {
     let mut checks = vec![files, inspection::disk(&config.data_dir)];
     checks.extend(inspection::fsync(&config.data_dir));
     checks.extend(inspection::certificates(tls, [certificate, key, ca]));
+    // The check `files` reports a data directory that cannot be read.
+    checks.extend(ignored::read(&config.data_dir).into_iter().flatten().map(|id| {
+        let fact = format!("it ignores coordinator {id}, which counts as down for it");
+        let fix = format!(
+            "once that one is trusted again or has left the charter, run `quorate coordinator \
+             ignore {id} --undo` on this host"
+        );
+        HostCheck::warning("ignored-peer", fact, fix)
+    }));
     Inspection::of_this_host(checks)
 }
 

@@ -1,7 +1,10 @@
 //! Loads the owner's consent, keeps what the host adopts from a charter, and checks it for `doctor`.
 
+use std::io;
+
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
+use quorate_proto::blocking;
 use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::watch;
 
@@ -37,9 +40,10 @@ impl Running {
     ) {
         let (tls, consent) = (self.reloader.tls.clone(), self.reloader.adapters.consent().clone());
         let (name, file) = (config.name.clone(), AdoptedOperators::in_directory(&config.data_dir));
+        let mut is_kept = file.path.exists();
         consent.follow(pinned, &name);
         let following = async move {
-            let (mut followed, mut is_kept) = (None, file.path.exists());
+            let mut followed = None;
             loop {
                 let newest = view.borrow_and_update().clone();
                 if let Some(log) = newest.history().filter(|it| followed != Some(it.charter_id())) {
@@ -48,7 +52,9 @@ impl Running {
                     consent.follow(log.charter(), &name);
                 }
                 if let Some(operators) = consent.adopted().filter(|_| !is_kept) {
-                    match file.write(operators) {
+                    let (to, operators) = (file.clone(), operators.to_vec());
+                    let written = blocking::run(move || to.write(&operators)).await;
+                    match written.map_err(io::Error::other).and_then(|result| result) {
                         Ok(()) => is_kept = true,
                         Err(why) => {
                             tracing::error!(path = %file.path.display(), %why, "cannot record this host's operators; trying again");
@@ -78,7 +84,10 @@ pub(super) fn check(config: &Config, charter: &Charter, adapters: &Adapters) -> 
         if names.is_empty() { "nothing".to_owned() } else { names.join(", ") }
     };
     let (needs_vote, refused) = (kinds(Rule::Operator), kinds(Rule::Refuse));
-    let fact = format!("its own operator must vote for {needs_vote}; it refuses {refused}");
+    let last = adapters.consent().last_refused();
+    let last = last.map(|it| format!("its owner's settings have refused {it}; "));
+    let last = last.unwrap_or_default();
+    let fact = format!("{last}its own operator must vote for {needs_vote}; it refuses {refused}");
     let is_listed = charter.operator.iter().any(|line| consent.operators().contains(&line.key));
     Some(if is_listed || !Kind::ALL.iter().any(|kind| consent.rule(*kind) == Rule::Operator) {
         HostCheck::passed("consent", fact)

@@ -12,6 +12,7 @@ use quorate_attest::preflight;
 use quorate_attest::proof::TlogProof;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
+use tokio::sync::watch;
 
 use super::{Consent, Facts, Refusal, is_verifiable};
 use crate::log::quorum::Quorum;
@@ -23,11 +24,25 @@ pub(crate) struct HostConsent {
     /// The operators of the host's party in the first charter with parties. Before that charter the
     /// host obeyed any decision, so believing it widens nothing.
     adopted: Arc<OnceLock<Vec<VerifierKey>>>,
+    /// The newest decision that the settings have refused since the agent started, for `doctor`.
+    last_refused: watch::Sender<Option<String>>,
 }
 
 impl HostConsent {
     pub(crate) fn new(settings: Consent) -> Self {
-        Self { settings: Some(Arc::new(settings)), adopted: Arc::default() }
+        Self { settings: Some(Arc::new(settings)), ..Self::default() }
+    }
+
+    /// Remembers that the settings have refused `decision`.
+    pub(crate) fn note_refused(&self, decision: &Decision) {
+        let Proposal { kind, target, .. } = &decision.proposal;
+        let text = format!("decision {} ({kind} {target})", decision.token());
+        self.last_refused.send_replace(Some(text));
+    }
+
+    /// Describes the decision that they have refused last.
+    pub(crate) fn last_refused(&self) -> Option<String> {
+        self.last_refused.borrow().clone()
     }
 
     /// Returns the adopted operators, once a charter has had parties.

@@ -49,7 +49,10 @@ impl Executor {
             return None;
         }
         let view = self.view.borrow().clone();
-        self.judge_consent(&self.consent(&view)?, &view, order.decision(), prepared).await.err()
+        let consent = self.consent(&view)?;
+        let why = self.judge_consent(&consent, &view, order.decision(), prepared).await.err()?;
+        self.adapters.consent().note_refused(order.decision());
+        Some(why)
     }
 
     /// Checks a ban that is to be applied outside the slot. `was_applied` says that this host has

@@ -43,6 +43,10 @@ pub(super) fn check(survey: &Survey, charter: &Charter, findings: &mut Findings)
 
 /// Warns if the coordinators differ in whom they notify, because each sends only to its own sinks.
 fn sinks(survey: &Survey, charter: &Charter, findings: &mut Findings) {
+    // Each party has its own sinks, and must not copy another's secrets.
+    if charter.has_parties() {
+        return;
+    }
     let listed = survey.answered().filter(|(id, _)| charter.node_ids().any(|listed| listed == *id));
     let all: Vec<_> = listed.filter_map(|(_, answers)| answers.sinks.as_ref()).collect();
     let Some(first) = all.first() else { return };

@@ -19,6 +19,7 @@ pub const CHECKS: &[&str] = &[
     "certification",
     "charter",
     "clock",
+    "consent",
     "coordinator",
     "declare-dead",
     "disk",
@@ -34,6 +35,7 @@ pub const CHECKS: &[&str] = &[
     "has-data",
     "history",
     "hosts",
+    "ignored-peer",
     "inspection",
     "key",
     "limit",
@@ -48,6 +50,7 @@ pub const CHECKS: &[&str] = &[
     "participation",
     "pause",
     "peer-minimum",
+    "pinned-authority",
     "playbooks",
     "position",
     "probe",
@@ -239,6 +242,11 @@ impl Findings {
         for check in checks {
             let result = match check.result() {
                 HostCheckResult::Unspecified => Outcome::Unknown,
+                // The owner's settings are no fault, but they explain why an action does not happen.
+                HostCheckResult::Passed if check.name == "consent" => {
+                    self.note(&check.name, subject, check.fact.clone());
+                    continue;
+                }
                 HostCheckResult::Passed => Outcome::Passed,
                 HostCheckResult::Warning => Outcome::Warning,
                 HostCheckResult::Failed => Outcome::Failed,

@@ -20,6 +20,14 @@ fn ignore(stage: &Stage, id: u64, arguments: &[&str]) -> std::process::Output {
     binary::run(&[&command[..], arguments].concat(), None)
 }
 
+/// Returns what `doctor` warns of on the host of coordinator `id`, about ignored coordinators.
+fn ignored_by(stage: &Stage, id: u64) -> Vec<String> {
+    let path = stage.deployment.coordinators[&id].folder.join("coordinator.toml");
+    let config = quorate_coordinator::Config::load(&path).expect("a configuration");
+    let checks = quorate_coordinator::app::inspect(&config, None).checks.into_iter();
+    checks.filter(|check| check.name == "ignored-peer").map(|check| check.fact).collect()
+}
+
 /// Returns the amendment that removes the leader, signed by all operators.
 fn removal(stage: &Stage) -> AmendCharterRequest {
     let charter = &stage.deployment.charter.statement;
@@ -43,6 +51,10 @@ async fn the_owners_together_remove_a_censoring_leader_and_one_alone_changes_not
     // One owner only cuts off its own coordinator, whose pre-votes the others refuse.
     let listed = ignore(&stage, first, &["1"]).stdout;
     assert_eq!(String::from_utf8_lossy(&listed), "coordinator 2 ignores coordinator 1\n");
+    assert_eq!(
+        ignored_by(&stage, first),
+        ["it ignores coordinator 1, which counts as down for it"]
+    );
     let (_, refusal) = stage.faulty.feed_of(first).refused().await;
     assert!(refusal.contains("coordinator ignore 1 --undo"), "{refusal}");
     stage.faulty.feed_of(second).beats(ELECTION_BEATS).await;
@@ -50,6 +62,7 @@ async fn the_owners_together_remove_a_censoring_leader_and_one_alone_changes_not
         assert_ne!(stage.status(id).await.role(), CoordinatorRole::Leader);
     }
     assert!(ignore(&stage, first, &["1", "--undo"]).status.success());
+    assert!(ignored_by(&stage, first).is_empty());
     stage.faulty.feed_of(first).beats(3).await;
     assert!(HONEST.iter().all(|id| !stage.faulty.feed_of(*id).progress().deposed));
 
