@@ -40,21 +40,21 @@ impl AdoptedOperators {
 
 #[cfg(test)]
 mod tests {
-    use quorate_world::note_signer;
-
     use super::*;
 
     #[test]
-    fn the_file_has_one_key_a_line_and_damage_is_an_error() {
+    fn the_frozen_file_opens_and_damage_is_an_error() {
+        let frozen = include_str!("../../tests/fixtures/consent-operators-v1");
         let directory = tempfile::tempdir().unwrap();
         let file = AdoptedOperators::in_directory(directory.path());
         assert_eq!(file.read().unwrap(), None);
-        let key = note_signer("operator", "ana").vkey().clone();
-        file.write(std::slice::from_ref(&key)).unwrap();
-        let text = std::fs::read_to_string(&file.path).unwrap();
-        assert_eq!(text, format!("quorate-consent-operators/v1\n{key}\n"));
-        assert_eq!(file.read().unwrap(), Some(vec![key]));
-        for damaged in ["", &text[..text.len() - 9]] {
+        std::fs::write(&file.path, frozen).unwrap();
+        let keys = file.read().unwrap().unwrap();
+        let names = Vec::from_iter(keys.iter().map(|key| key.name().as_str()));
+        assert_eq!(names, ["example.org/prod/operator/org1", "example.org/prod/operator/org2"]);
+        file.write(&keys).unwrap();
+        assert_eq!(std::fs::read_to_string(&file.path).unwrap(), frozen);
+        for damaged in ["", &frozen[..frozen.len() - 9], &frozen.replace("s/v1", "s/v2")] {
             std::fs::write(&file.path, damaged).unwrap();
             assert!(file.read().is_err(), "{damaged:?}");
         }
