@@ -44,7 +44,7 @@ impl Site {
 
     /// Enrols the program `auditor`, and returns its folder.
     fn enrol(&self) -> PathBuf {
-        self.succeeds("join request auditor --network example.org/prod --validator auditor --out auditor.request");
+        self.succeeds("join request auditor --network example.org/prod --validator auditor --vote-only --out auditor.request");
         self.amend("join approve auditor.request");
         self.succeeds("join accept auditor auditor.grant");
         self.place.path().join("auditor/operator")

@@ -17,10 +17,13 @@ follow run-a-consortium 'Add a party' "$patient"
 accept_and_start 5
 eventually voters 1 2 3 4 5
 says 'faults 1 threshold 4' by 5 charter show --text
-eventually reports n5 ''
+# The agent reports, although the fifth party runs no node here.
+eventually says 'n5 chain/n5 org5 observer down' quorate agent list
 # The founders' operators have never seen the authority of the new leader.
 eventually by 5 quorum transfer-leader --to 5
 eventually says 'party-5 org5' by 2 charter show --text
+# Only the leader answers this.
+eventually by 3 quorum list
 
 says 'quorate charter approve' step Leave 'join approve'
 id=$(grep -oE 'charter approve sha256:[0-9a-f]+' said)
