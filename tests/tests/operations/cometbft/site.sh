@@ -21,6 +21,8 @@ guard() {
     local n
     init --adapter cometbft --cometbft-home 'chain/{member}' --hosts 192.0.2.254 --full-nodes n5 \
         --members "$(for n in 1 2 3 4 5; do echo "n$n=192.0.2.$n:26657"; done | paste -sd ,)"
+    # Nothing is announced without a sink.
+    printf '\n[notify.sinks.script]\ntype = "exec"\ncommand = ["/bin/cat"]\n' | tee -a prod/coordinator-?/coordinator.toml > /dev/null
     start_coordinators
     for n in 1 2 3 4 5; do start_behind "$(config "$n")" ip netns exec "n$n"; done
     start_members 1 2 3 4 5
