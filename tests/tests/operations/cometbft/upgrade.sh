@@ -19,6 +19,9 @@ holds '.readings[0].verdict.cause == "halted"' status
 holds '.decisions // [] | length == 0' decision list
 holds '[.notifications // [] | .[] | select(.type | test("outage|alarm"))] == []' notify list
 
-# The fake keeps no blocks, so the chain cannot go on. But without the setting, its nodes may start again.
+# The nodes have ended cleanly, so they stay stopped without the setting too, until their operators start them.
 rm chain/n?/config/app.toml
-eventually says 'restart member:n' quorate decision list
+eventually holds '.readings[0].verdict.cause != "halted"' status
+eventually says 'stopped by hand' quorate status
+has 'quorate agent start-member'
+decisions 0
