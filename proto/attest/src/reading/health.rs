@@ -40,6 +40,8 @@ pub mod cause {
     pub const DISK_FULL: &str = "disk-full";
     /// The member does not answer, but works on its disk or waits for it.
     pub const BUSY: &str = "busy";
+    /// A chain's node runs, but refuses the connections to its RPC.
+    pub const RPC_CLOSED: &str = "rpc-closed";
     /// One of the member's certificates has expired.
     pub const CERTIFICATE_EXPIRED: &str = "certificate-expired";
     /// The member runs, but has no contact with enough of the others.

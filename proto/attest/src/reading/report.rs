@@ -174,7 +174,9 @@ impl MemberReport {
                 | MemberCondition::Crashed
                 | MemberCondition::Hung,
             ) => Some(false),
-            Some(_) if self.has_cause(&[cause::BUSY, cause::GATE_CLOSED]) => Some(false),
+            Some(_) if self.has_cause(&[cause::BUSY, cause::RPC_CLOSED, cause::GATE_CLOSED]) => {
+                Some(false)
+            }
             // A member that turns its agent away may still serve its clients.
             Some(_)
                 if self.trouble().is_some()

@@ -20,6 +20,11 @@ fn may_sign(member: &Member) -> bool {
     member.has_agent() && !has_ended && !member.is_held
 }
 
+/// A node without RPC shows life only when it writes a block, so it may count as hung in between.
+fn lives(member: &Member) -> bool {
+    member.is_alive() || member.trouble().is_some_and(|it| it.cause.as_str() == cause::RPC_CLOSED)
+}
+
 impl ClusterState {
     pub(super) fn chain(&self) -> Option<RecoveryPlan> {
         let mut missing = self.select(|member| !member.status.removed && member.is_failing());
@@ -28,8 +33,9 @@ impl ClusterState {
         if missing.is_empty() {
             return None;
         }
-        // A validator that may still sign is restarted last, when the chain can spare it.
-        missing.sort_by_key(|member| (may_sign(member), !member.has_agent()));
+        // A validator that may still sign is restarted last, when the chain can spare it. One that
+        // lives comes after one that hangs.
+        missing.sort_by_key(|member| (may_sign(member), !member.has_agent(), lives(member)));
         let steps = missing.iter().map(|member| self.revive_validator(member)).collect();
         let is_outage = self.cause() == Some(Cause::QuorumLost);
         Some(RecoveryPlan::new(Situation::ChainLacks(ids(&missing)), is_outage, steps))

@@ -107,14 +107,16 @@ impl ClusterState {
 
     /// Puts the known cures before the steps that they may make needless.
     pub(super) fn cure_first(&self, plan: &mut RecoveryPlan) {
-        use Situation::{NotStarted, PrimaryLost, Recovering, Strays};
+        use Situation::{ChainLacks, NotStarted, PrimaryLost, Recovering, Strays};
         if matches!(plan.situation, NotStarted | Recovering { .. } | Strays(_)) {
             return;
         }
         let needs_starts = if let PrimaryLost { primary, .. } = &plan.situation {
             !self.member(primary.as_str()).is_some_and(Member::runs)
         } else {
-            plan.is_outage && !self.has_majority(Member::runs)
+            // A validator that lives may still sign, so the chain needs the others first.
+            matches!(plan.situation, ChainLacks(_))
+                || plan.is_outage && !self.has_majority(Member::runs)
         };
         let mut curable = self.curable();
         // A member is expected to be out while an action or its agent brings it back.

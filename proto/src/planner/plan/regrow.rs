@@ -30,6 +30,8 @@ impl ClusterState {
         if missing.is_empty() && idle.is_empty() {
             return None;
         }
+        // The restart of a member that lives must not keep the slot from one that is hung.
+        missing.sort_by_key(|member| member.is_alive());
         let mut steps = Vec::from_iter(missing.iter().flat_map(|member| self.bring_back(member)));
         let needs_host = missing.iter().any(|member| member.is_dead() && !member.has_agent());
         let by_hand = steps.iter_mut().find(|it| matches!(it.operation, Operation::Enrol { .. }));
