@@ -132,6 +132,14 @@ impl Adapters {
         self.remains.directory.as_deref()
     }
 
+    /// Returns the directories whose disks the member needs. A chain's node usually has no gate to name one.
+    pub(crate) async fn watched_directories(&self) -> Vec<std::path::PathBuf> {
+        match (self.data_directory(), self.chain()) {
+            (None, Some(chain)) => chain.data_directories().await,
+            (directory, _) => Vec::from_iter(directory.map(ToOwned::to_owned)),
+        }
+    }
+
     /// Returns whether the member is known to be stopped, by its manager or by its closed addresses.
     pub(crate) async fn is_member_stopped(&self) -> bool {
         match Service::leaving(self.remains.clone()) {

@@ -130,6 +130,13 @@ impl Rehearsal<'_> {
         Service::leaving(self.adapters.remains.clone())
     }
 
+    /// Returns whether the member is a chain's node with neither a gate's table nor a fence.
+    fn is_plain_chain(&self) -> bool {
+        self.adapters.chain().is_some()
+            && self.site.gate.directory.is_none()
+            && self.fence.is_none()
+    }
+
     /// Checks that the member's start passes the gate. Only a declaration depends on that.
     async fn gate(&self, declares: bool) -> HostCheck {
         let Some(service) = self.service() else {
@@ -165,6 +172,9 @@ impl Rehearsal<'_> {
                 "set [gate] directory, and restart the agent",
             ),
             Ok(true) => HostCheck::passed("gate", "the member's start passes the gate"),
+            Ok(false) if !declares && self.is_plain_chain() => {
+                HostCheck::passed("gate", "a chain's node needs no gate unless it fails over")
+            }
             Ok(false) if is_script(&command) => {
                 let fact = format!("{setting} runs a script, which may or may not call the gate");
                 HostCheck::unknown("gate", fact, fix)

@@ -1,6 +1,6 @@
 //! The search for the cause of a member's trouble, and the causes that any system can have.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
@@ -52,8 +52,10 @@ pub(super) async fn search(
 ) {
     loop {
         let phase = *phases.borrow_and_update();
-        let directory = adapters.data_directory().map(Path::to_owned);
-        let disk = blocking::run(move || Volume::all_of(&directory?).iter().find_map(of_volume));
+        let directories = adapters.watched_directories().await;
+        let disk = blocking::run(move || {
+            directories.iter().flat_map(|it| Volume::all_of(it)).find_map(|it| of_volume(&it))
+        });
         let disk = disk.await.ok().flatten();
         found.send_modify(|it| {
             let system = it.system.take().filter(|_| it.phase == phase);
@@ -151,6 +153,13 @@ async fn expired(adapters: &Adapters, probe: &Probe) -> Option<Trouble> {
 pub(super) fn busy() -> Option<Trouble> {
     let cure = "let it finish, and check the disk if that takes too long";
     Trouble::new(cause::BUSY, "it works on its disk or waits for it", cure)
+}
+
+pub(super) fn rpc_closed(address: &str) -> Option<Trouble> {
+    let detail = format!("its process runs, but its RPC at {address} refuses connections");
+    let cure = "enable RPC at that address in the node's configuration, or give its agent the \
+                right address; a node that still starts or synchronises needs only time";
+    Trouble::new(cause::RPC_CLOSED, detail, cure)
 }
 
 pub(super) fn too_many_connections(limit: usize) -> Option<Trouble> {

@@ -193,6 +193,7 @@ impl HealthWatch {
         let failed_start = self.failed_start(track.follow_answers(&signs), health.condition);
         self.has_failed_start.store(failed_start.is_some(), Ordering::Relaxed);
         let is_loop = track.follow_restarts(&signs, agent.is_executing());
+        let closed_rpc = self.closed_rpc(probed, &signs);
         health.trouble = if process == ProcessState::AtGate || is_shut_out {
             disk.or_else(causes::gate_closed)
         } else if is_loop && health.condition == MemberCondition::Alive && !self.awaits_cold_start()
@@ -209,10 +210,10 @@ impl HealthWatch {
         ) {
             let is_busy = track.work.was_busy(self.timeout * 3, is_silent);
             let named = system.clone().filter(|it| !is_symptom(it)).or(certificate).or(system);
-            disk.or(named).or_else(|| self.symptom(&signs, is_busy))
+            disk.or(named).or(closed_rpc).or_else(|| self.symptom(&signs, is_busy))
         } else {
             let failed_start = failed_start.map(|general| start_failure.unwrap_or(general));
-            system.or(disk).or(certificate).or(failed_start)
+            system.or(disk).or(certificate).or(failed_start).or(closed_rpc)
         };
         health.peers = self.identified(track.peers(reading));
         health.states.clone_from(&agent.chain().borrow().digests);
@@ -263,6 +264,18 @@ impl HealthWatch {
             Manager::Commands(_) => None,
         });
         named.unwrap_or_else(|| "its log".to_owned())
+    }
+
+    /// Explains a chain's node that keeps refusing its probe. It writes blocks without its RPC, so work
+    /// on its disk is no reason for that.
+    fn closed_rpc(&self, probed: Probed, signs: &Signs) -> Option<Trouble> {
+        let is_closed = self.adapters.chain().is_some()
+            && signs.process == ProcessState::Runs
+            && !signs.is_stopped
+            && probed.reading == Reading::Down
+            && !probed.has_answered
+            && self.silence() > self.timeout;
+        causes::rpc_closed(self.probe.authorities().next().filter(|_| is_closed)?)
     }
 
     /// Returns what can be said of a living member for which no cause was found.

@@ -24,8 +24,7 @@ pub(super) async fn inspect(config: &Config, adapters: &Adapters) -> Vec<HostChe
         ),
         None => Default::default(),
     };
-    let directories =
-        Vec::from_iter(adapters.data_directory().map(Path::to_owned).into_iter().chain(further));
+    let directories = [adapters.watched_directories().await, further].concat();
     let read = blocking::run(move || files(&directories, &certificates)).await;
     let read = read.unwrap_or_else(|why| {
         vec![HostCheck::unknown("member-disk", why.to_string(), "read the agent's log")]

@@ -1,15 +1,17 @@
 //! The role [`Chain`], with the charter's names for validators and peers.
 
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
-use quorate_proto::resolve;
+use quorate_proto::{blocking, resolve};
 
 use super::CometAdapter;
 use super::rpc::{Link, Node, within};
+use super::settings::Settings;
 use super::snapshot::Look;
 use crate::action::chain::{Chain, ChainState, Conflict, Others, Peer, Validator, ValidatorName};
 use crate::host::join::join_all;
@@ -39,6 +41,16 @@ impl Chain for CometAdapter {
             peers: self.name_peers(&links, deadline / 2).await,
             peer_minimum: None,
         })
+    }
+
+    async fn data_directories(&self) -> Vec<PathBuf> {
+        let Some(home) = self.home.clone() else { return Vec::new() };
+        let find = move || {
+            let settings = Settings::read(&home).ok().flatten();
+            let database = settings.and_then(|it| Some(home.join(it.text("db_dir")?)));
+            Vec::from_iter([home].into_iter().chain(database))
+        };
+        blocking::run(find).await.unwrap_or_default()
     }
 
     async fn conflicts(&self, deadline: Duration) -> Vec<Conflict> {

@@ -208,6 +208,16 @@ impl Files {
         database.read().map_err(failed)
     }
 
+    /// Returns the directory of the node's database, if this host has it. This call blocks.
+    pub(super) fn database_directory(&self) -> Option<PathBuf> {
+        let database = self.config().ok()?.database?.below(&self.base);
+        let is_here = self.is_direct || database.path().exists();
+        is_here.then(|| match database {
+            Database::Level(folder) => folder,
+            Database::Bolt(path) => file::parent(&path).to_owned(),
+        })
+    }
+
     /// Returns the file that holds the node's consensus messages.
     pub(super) fn log(&self) -> Result<PathBuf, String> {
         let config = self.config()?;

@@ -97,17 +97,22 @@ impl SavedContext {
         }
     }
 
-    /// Returns whether the validator has committed to the block after `height`. This call blocks.
-    ///
-    /// Only a context of a recent block shows that the node saves it. A validator may skip a few
-    /// blocks, which arrive before it has committed.
-    pub(super) fn has_committed(&self, height: u64, validators: usize) -> Result<bool, String> {
+    /// Returns the directory of the node's data. This call blocks.
+    pub(super) fn data_directory(&self) -> Result<PathBuf, String> {
         // Without its file, a restarted neo-rs would join MainNet.
         let config = self.config.as_deref().map(NeoRsConfig::read).transpose()?;
         let data = self.storage.clone().or_else(|| config?.data_dir).ok_or(
             "neo-rs's data directory is unknown; set its storage.data_dir and adapter.neo.config_file",
         )?;
-        let path = self.directory.join(data).join(CONTEXT);
+        Ok(self.directory.join(data))
+    }
+
+    /// Returns whether the validator has committed to the block after `height`. This call blocks.
+    ///
+    /// Only a context of a recent block shows that the node saves it. A validator may skip a few
+    /// blocks, which arrive before it has committed.
+    pub(super) fn has_committed(&self, height: u64, validators: usize) -> Result<bool, String> {
+        let path = self.data_directory()?.join(CONTEXT);
         let failed = |why: String| {
             format!(
                 "neo-rs's saved context {} {why}; check its storage.data_dir, or restart this \

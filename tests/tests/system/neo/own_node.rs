@@ -1,8 +1,12 @@
 //! Each agent asks only its own node, and trusts no date in its blocks.
 
+use std::path::PathBuf;
+use std::process::Command;
+
 use quorate_harness::neo::Options;
 use quorate_harness::process::write_executable;
 use quorate_tests::{binary, wall_clock};
+use rustix::process::{Pid, Signal, kill_process};
 
 use super::chain::{Chain, OFFENDER};
 
@@ -78,9 +82,8 @@ fn a_validator_with_another_state_root_is_named_and_left_alone() {
     assert_eq!(chain.decisions(), Vec::<String>::new());
 }
 
-#[test]
-#[ignore = "needs neo-go; about 1 min"]
-fn without_automation_the_command_takes_the_agents_candidate() {
+/// Starts a chain whose agents propose nothing.
+fn without_automation() -> Chain {
     let mut chain = Chain::start(Options::default());
     for at in 0..chain.guarded.network.validators() {
         let path = chain.guarded.agent_config(at);
@@ -91,6 +94,65 @@ fn without_automation_the_command_takes_the_agents_candidate() {
         chain.guarded.restart_agent(at);
     }
     chain.until_printed(&["status"], SERVING);
+    chain
+}
+
+#[test]
+#[ignore = "needs neo-go; about 1 min"]
+fn a_closed_rpc_is_named_and_a_hung_validator_comes_first() {
+    let chain = without_automation();
+    let network = &chain.guarded.network;
+    network.stop_rpc(0);
+    let refuses = format!("its RPC at {} refuses connections", network.validator(0).rpc);
+    chain.until_printed(&["status"], &refuses);
+
+    let frozen = i32::try_from(network.pid(1)).ok().and_then(Pid::from_raw).expect("a pid");
+    kill_process(frozen, Signal::STOP).expect("a running node");
+    chain.until_printed(&["status", "-o", "json"], "\"hung\"");
+    let status = chain.until_printed(&["status"], "quorate restart n2");
+    let (before, _) = status.split_once("quorate restart n2").expect("the step");
+    assert!(!before.contains("quorate restart n1"), "{status}");
+    assert!(status.contains("quorate restart n1"), "{status}");
+}
+
+#[test]
+#[ignore = "needs neo-go and root; about 1 min"]
+fn the_disk_of_the_database_is_watched_without_a_gate() {
+    let chain = Chain::start(Options::default());
+    let doctor = chain.until_printed(&["doctor", "-o", "json"], "n1.db");
+    assert!(!doctor.contains("starts without the gate"), "{doctor}");
+
+    // A folder in the database counts too, and needs no copy of the data.
+    let folder = chain.guarded.network.validator(0).config.with_extension("db").join("volume");
+    std::fs::create_dir(&folder).expect("a folder");
+    let volume = Tmpfs::mount(folder);
+    std::fs::write(volume.0.join("filler"), vec![1; 2 << 20]).expect_err("a full disk");
+    chain.until_printed(&["status"], "disk-full");
+    chain.until_printed(&["doctor"], "the disk is full");
+}
+
+/// A file system of 1 MiB, until it is dropped.
+struct Tmpfs(PathBuf);
+
+impl Tmpfs {
+    fn mount(at: PathBuf) -> Self {
+        let mut mount = Command::new("mount");
+        mount.args(["-t", "tmpfs", "-o", "size=1m", "none"]).arg(&at);
+        assert!(mount.status().expect("mount").success());
+        Self(at)
+    }
+}
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        let _status = Command::new("umount").arg("--lazy").arg(&self.0).status();
+    }
+}
+
+#[test]
+#[ignore = "needs neo-go; about 1 min"]
+fn without_automation_the_command_takes_the_agents_candidate() {
+    let chain = without_automation();
     chain.guarded.network.stick(&[2, 3]);
     chain.until_printed(&["status"], "quorate view-change");
     assert_eq!(chain.decisions(), Vec::<String>::new());
