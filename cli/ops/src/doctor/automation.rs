@@ -52,10 +52,17 @@ fn bars(survey: &Survey, cluster: &str, findings: &mut Findings) {
     if standing.is_empty() {
         findings.pass("bar", cluster, "no proposal that was turned down bars the next one");
     }
+    let cosigning = survey.charter.as_ref().map_or("", Charter::cosigning_advice);
     for AutomationBar { kind, target, command, .. } in standing {
         let message =
             format!("automation may not propose {kind} {target}, because that was turned down");
-        findings.add(Outcome::Warning, "bar", cluster, message, format!("run `{command}`"));
+        findings.add(
+            Outcome::Warning,
+            "bar",
+            cluster,
+            message,
+            format!("run `{command}`{cosigning}"),
+        );
     }
 }
 

@@ -251,7 +251,9 @@ fn budgets(survey: &Survey, findings: &mut Findings) {
         let message = "the coordinators did not list the budgets";
         return findings.add(Outcome::Unknown, "budget", "deployment", message, "run this again");
     };
-    let blocking: Vec<_> = budgets.iter().filter_map(|it| Some((it, blocks(it)?))).collect();
+    let cosigning = survey.charter.as_ref().map_or("", Charter::cosigning_advice);
+    let blocking: Vec<_> =
+        budgets.iter().filter_map(|it| Some((it, blocks(it, cosigning)?))).collect();
     if blocking.is_empty() {
         findings.pass("budget", "deployment", "every budget has a unit left and no cooldown");
     }
@@ -264,7 +266,7 @@ fn budgets(survey: &Survey, findings: &mut Findings) {
 }
 
 /// Returns why a budget would refuse a decision now, and the remedy.
-fn blocks(budget: &Budget) -> Option<(String, String)> {
+fn blocks(budget: &Budget, cosigning: &str) -> Option<(String, String)> {
     const LIFT: &str =
         "wait, or lift it for one proposal with `quorate override sign --rule budget`";
     if budget.breaker_open {
@@ -274,7 +276,7 @@ fn blocks(budget: &Budget) -> Option<(String, String)> {
             "its attempts have reached the retry cap, so no further one is made".to_owned();
         return Some((
             message,
-            format!("find the cause, then run `{}`", reset.option("--reason", "TEXT")),
+            format!("find the cause, then run `{}`{cosigning}", reset.option("--reason", "TEXT")),
         ));
     }
     // A fencing token does not name its cluster.
@@ -284,7 +286,7 @@ fn blocks(budget: &Budget) -> Option<(String, String)> {
         None => budget.last_used_by.clone(),
     };
     let ack = shell::quorate("decision ack").argument(decision);
-    let ack = format!("wait, or end it with `{}`", ack.option("--comment", "TEXT"));
+    let ack = format!("wait, or end it with `{}`{cosigning}", ack.option("--comment", "TEXT"));
     match (budget.next_allowed, budget.cooldown_until) {
         (Some(next), _) => Some((format!("it is used up until {next}"), LIFT.to_owned())),
         (None, Some(end)) => Some((format!("its cooldown lasts until {end}"), ack)),

@@ -141,7 +141,10 @@ fn of_cluster(machine: &Machine, cluster: &ClusterId, now: LogTime) -> Option<pb
 fn escalations(machine: &Machine) -> Vec<pb::Alarm> {
     let Some(ledger) = machine.state().ledger() else { return Vec::new() };
     let alarm = |(cluster, id, incident): (&ClusterId, &IncidentId, &Incident)| {
-        Some(escalation_alarm(cluster, id, incident.target.as_str(), incident.escalated?))
+        let mut alarm =
+            escalation_alarm(cluster, id, incident.target.as_str(), incident.escalated?);
+        alarm.message += ledger.charter().cosigning_advice();
+        Some(alarm)
     };
     ledger.history().incidents().filter_map(alarm).collect()
 }
@@ -159,7 +162,7 @@ fn escalation_alarm(
         message: format!(
             "{cluster}: {severity} {id}: decision {number} on {target} has failed; close the \
              incident with `{}` once it is solved",
-            shell::quorate("incident close").argument(id)
+            shell::quorate("incident close").argument(id).option("--reason", "WHY")
         ),
         since: Some(since.into()),
     }
@@ -191,8 +194,9 @@ fn unverified(machine: &Machine) -> Vec<pb::Alarm> {
             name: "unverified".to_owned(),
             message: format!(
                 "{cluster}: {id}: decision {number} on {target} worked, and its agent kept no record; \
-                 close it with `{}` once you have looked",
-                shell::quorate("incident close").argument(id)
+                 close it with `{}` once you have looked{}",
+                shell::quorate("incident close").argument(id).option("--reason", "WHY"),
+                ledger.charter().cosigning_advice()
             ),
             since: Some(unverified.since.into()),
         })
@@ -294,7 +298,7 @@ mod tests {
         assert_eq!(
             escalation_alarm(&cluster, &id, "member:n5", escalation).message,
             "store: p2 s1-7: decision 3 on member:n5 has failed; close the incident with \
-             `quorate incident close s1-7` once it is solved"
+             `quorate incident close s1-7 --reason WHY` once it is solved"
         );
     }
 }

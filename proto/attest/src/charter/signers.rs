@@ -64,6 +64,16 @@ impl Charter {
         if mutant::is("one-party-objects") { 1 } else { self.party_faults() + 1 }
     }
 
+    /// Returns the clause that ends the advice to run an act, which is empty if one operator is enough.
+    #[doc(hidden)]
+    pub fn cosigning_advice(&self) -> &'static str {
+        if self.objectors_needed() > 1 {
+            "; that writes a file for other parties to cosign"
+        } else {
+            ""
+        }
+    }
+
     /// Returns the plural noun for what [`Charter::count_operators`] counts.
     pub fn signer_unit(&self) -> &'static str {
         if self.has_parties() { "parties" } else { "operators" }
