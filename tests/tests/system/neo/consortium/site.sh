@@ -50,8 +50,9 @@ mv away/* .
 mv elsewhere chain
 is_public -r prod ./*.request ./*.note ./*.grant
 
-# org2 keeps its own start command and node configuration.
-mv chain/n2.yml chain/own.yml
+# org2 keeps its own start command and node configuration, and binds its RPC to localhost.
+sed s/10.0.0.2:10332/127.0.0.1:10332/ chain/n2.yml > chain/own.yml
+rm chain/n2.yml
 printf '#!/bin/sh\ntouch own-command-ran\nexec neo-go node --config-file own.yml\n' > start-validator
 chmod +x start-validator
 awk '/^```/ { inside = $0 == "```toml"; next } inside' docs/how-to/run-a-consortium.md |
@@ -64,7 +65,7 @@ step 'Found the deployment' '^export '
 sha256sum --check --quiet keys
 eventually voters 1 2 3 4
 for n in 1 2 3 4; do
-    eventually ip netns exec "org$n" quorate agent start-member --config "org$n/agent/agent.toml"
+    step 'Found the deployment' 'start-member' "s/org1/org$n/; s/^/eventually ip netns exec org$n /"
 done
 eventually healthy 4
 [ -e chain/own-command-ran ]
