@@ -413,7 +413,8 @@ impl Guide<'_> {
         let has_advice = agenda.other_steps().next().is_some();
         let is_plain = needs_hold && !has_acted && !agenda.is_unsure;
         // Just after a loss, the last readings still show a cluster that serves.
-        let may_lag = if is_whole { has_advice } else { !is_plain };
+        let has_begun = has_acted || self.reporter.has_reported();
+        let may_lag = if is_whole { has_advice || !has_begun } else { !is_plain };
         let is_awaited = is_whole && agenda.is_proposed && self.is_settling_for(30);
         if is_awaited || (may_lag && self.is_settling()) {
             self.reporter.note("waiting: the agents' newest reports".to_owned());
@@ -437,7 +438,7 @@ impl Guide<'_> {
         let join =
             join.option("--network", &charter.origin.network).option("--coordinator", "HOST");
         let are_few = charter.coordinators() < 3;
-        if has_acted || self.reporter.has_reported() {
+        if has_begun {
             let why = "Fewer than three coordinators tolerate no failure. Add more:";
             let add = Next::new(Place::NewHost, None, why, &join).with_placeholders(&["HOST"]);
             next.extend(are_few.then(|| add.optional(true)));
