@@ -91,6 +91,14 @@ fn fall(
         other.highest.is_none() && other.reading.position.is_some_and(|it| it >= highest)
     };
     let (result, fix) = match readings.current().find(|(_, other)| has_it(other)) {
+        Some((other, its))
+            if note.reading.problem.is_some() && !note.reading.is_related_to(&its.reading) =>
+        {
+            (
+                Outcome::Warning,
+                format!("its history differs from {other}'s; follow `quorate status`"),
+            )
+        }
         Some((other, _)) => (Outcome::Warning, format!("let it catch up with {other}")),
         None => (
             Outcome::Failed,

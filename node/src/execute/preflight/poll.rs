@@ -192,7 +192,7 @@ impl Poller {
         let why = match timeout(self.deadline * 2, reader.read_running(self.deadline)).await {
             Ok(Ok(mut reading)) => {
                 *disk = Disk::Unread;
-                self.adapters.agent().chain().borrow().raise_alarms(&mut reading);
+                self.adapters.agent().chain().borrow().add_faults(&mut reading);
                 return Attempt::Running(reading);
             }
             Ok(Err(why)) => why,

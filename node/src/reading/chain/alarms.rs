@@ -1,7 +1,9 @@
-//! The alarms of a chain: a stall, and conflicting signatures.
+//! The faults that the sight of a chain adds to a reading: a wrong network, a stall, and conflicting
+//! signatures.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject, Reading};
 
 use super::ChainSight;
@@ -11,8 +13,13 @@ use crate::action::chain::ValidatorName;
 const TELL_OPERATOR: &str = "ask its operator to find and stop the second signer";
 
 impl ChainSight {
-    /// Adds the alarms to the reading of the running member.
-    pub(crate) fn raise_alarms(&self, reading: &mut Reading) {
+    /// Adds the faults to the reading of the running member.
+    pub(crate) fn add_faults(&self, reading: &mut Reading) {
+        if let Some(trouble) = self.wrong_network(reading) {
+            reading.participating = Some(false);
+            reading.problem = Some(format!("{}; {}", trouble.detail, trouble.cure));
+            reading.trouble = Some(Box::new(trouble));
+        }
         // A node that lags knows nothing about the newest block.
         if let Some(why) = self.stall.as_ref().filter(|_| reading.participating != Some(false)) {
             reading.alarms.push(Alarm::new(AlarmKind::Stalled, AlarmSubject::Cluster, why));
@@ -25,6 +32,17 @@ impl ChainSight {
         for ((signer, are_votes), heights) in heights {
             reading.alarms.extend(conflict_alarm(signer, are_votes, &heights));
         }
+    }
+
+    /// No adapter can tell this, because the heights of another network are hidden from it.
+    fn wrong_network(&self, reading: &Reading) -> Option<Trouble> {
+        let own = reading.history.as_ref().filter(|own| !self.networks.contains(own))?;
+        let theirs = self.networks.first()?;
+        Trouble::new(
+            "wrong-network",
+            format!("its network's magic or chain id is {own}, but most others have {theirs}"),
+            format!("if {theirs} is right, restart it with that network's configuration and data"),
+        )
     }
 }
 
@@ -68,7 +86,7 @@ mod tests {
     fn lines(sight: &ChainSight, participating: Option<bool>) -> Vec<String> {
         let mut reading = Reading::default();
         reading.participating = participating;
-        sight.raise_alarms(&mut reading);
+        sight.add_faults(&mut reading);
         reading.alarms.iter().map(|it| format!("{} {}: {}", it.kind, it.subject, it.text)).collect()
     }
 
@@ -78,6 +96,18 @@ mod tests {
         assert_eq!(lines(&sight, Some(true)), ["stalled cluster: n3 is missing"]);
         assert_eq!(lines(&sight, None), ["stalled cluster: n3 is missing"]);
         assert!(lines(&sight, Some(false)).is_empty());
+    }
+
+    #[test]
+    fn a_node_on_another_network_is_out_and_reports_no_stall() {
+        let (stall, networks) = (Some("overdue".to_owned()), vec!["7".parse().unwrap()]);
+        let sight = ChainSight { stall, networks, ..ChainSight::default() };
+        for (own, wanted) in [("7", (None, 1)), ("8", (Some(false), 0))] {
+            let mut reading = Reading::default();
+            reading.history = own.parse().ok();
+            sight.add_faults(&mut reading);
+            assert_eq!((reading.participating, reading.alarms.len()), wanted);
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod others;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_attest::id::MemberId;
+use quorate_attest::id::{MemberId, Word};
 use quorate_attest::log_time::Span;
 use quorate_attest::mutant;
 use quorate_attest::reading::health::StateDigest;
@@ -45,6 +45,8 @@ pub(crate) struct ChainSight {
     pub(crate) conflicts: Arc<Vec<Conflict>>,
     /// The other members, unless the coordinators do not list their readings.
     others: Option<Arc<Others>>,
+    /// The history that most of them share, if the liars alone cannot have named it; several in a tie.
+    networks: Vec<Word>,
     pub(crate) digests: Arc<Vec<StateDigest>>,
 }
 

@@ -1,19 +1,19 @@
 //! The other members of a chain. No agent asks another's node: it goes by their signed readings, and by
 //! the votes and peers that its own node shows.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::id::{ClusterId, MemberId, Word};
 use quorate_attest::log_time::Span;
 use quorate_attest::reading::{ClusterReadings, ReadingNote, Source};
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::{ChainSight, DEADLINE, height_beyond, ticks};
-use crate::action::chain::{Chain, Other, OtherState, Others};
+use crate::action::chain::{Chain, ChainState, Other, OtherState, Others};
 use crate::host::patience::timeout;
 use crate::probe::Reading;
 use crate::reading::Readings;
@@ -36,23 +36,36 @@ pub(super) async fn follow(
     let (mut tick, mut listed) = (ticks(), Instant::now());
     loop {
         tick.tick().await;
-        let others = fetch(readings).await.map(Arc::new);
+        let (others, networks) = fetch(readings).await.unzip();
+        let others = others.map(Arc::new);
         if others.is_some() {
             listed = Instant::now();
         } else if listed.elapsed() < KEPT {
             continue;
         }
         chain.hear(others.clone().unwrap_or_default());
-        sight.send_modify(|it| it.others = others);
+        sight.send_modify(|it| (it.others, it.networks) = (others, networks.unwrap_or_default()));
     }
 }
 
-async fn fetch(readings: &Readings) -> Option<Others> {
+/// Returns the other members, and the networks that most of them are on.
+async fn fetch(readings: &Readings) -> Option<(Others, Vec<Word>)> {
     let all = timeout(DEADLINE, Box::pin(readings.of_chain())).await.ok()?.ok()?;
     let view = readings.view.borrow().clone();
     let charter = view.history()?.charter();
-    let members = describe(&all, &charter.agent(&readings.name)?.member);
-    Some(Others { height: confirmed(&members, (charter, &readings.cluster)), members })
+    let (own, cluster) = (&charter.agent(&readings.name)?.member, &readings.cluster);
+    let (members, faults) = (describe(&all, own), faults(charter, cluster));
+    let owner = |member: &MemberId| {
+        let party = charter.party_of_member(cluster, member).filter(|_| charter.has_parties());
+        party.map_or_else(|| member.to_string(), |it| it.to_string())
+    };
+    // An old reading still shows a height that an honest member has reached.
+    let heights = members.iter().filter_map(|(member, it)| Some((owner(member), it.height?)));
+    let height = highest_beyond(faults, heights);
+    let others = all.iter().filter(|(member, _)| *member != own);
+    let networks =
+        others.filter_map(|(member, note)| Some((owner(member), note?.reading.history.clone()?)));
+    Some((Others { members, height }, commonest_beyond(faults, networks)))
 }
 
 fn describe(all: &ClusterReadings, own: &MemberId) -> BTreeMap<MemberId, Other> {
@@ -71,21 +84,24 @@ fn describe(all: &ClusterReadings, own: &MemberId) -> BTreeMap<MemberId, Other> 
     others.filter_map(|(member, note)| Some((member.clone(), other(note?)))).collect()
 }
 
-/// Returns the greatest height that an honest member has reached. An old reading shows that too.
-fn confirmed(
-    members: &BTreeMap<MemberId, Other>,
-    (charter, cluster): (&Charter, &ClusterId),
-) -> Option<u64> {
-    let faults = if charter.has_parties() {
+/// Returns the number of parties, or else of members, that may lie.
+fn faults(charter: &Charter, cluster: &ClusterId) -> usize {
+    if charter.has_parties() {
         usize::try_from(charter.party_faults()).unwrap_or(usize::MAX)
     } else {
         charter.quorum_members(cluster).count().saturating_sub(1) / 3
-    };
-    let claims = members.iter().filter_map(|(member, other)| {
-        let party = charter.party_of_member(cluster, member).filter(|_| charter.has_parties());
-        Some((party.map_or_else(|| member.to_string(), |it| it.to_string()), other.height?))
-    });
-    highest_beyond(faults, claims)
+    }
+}
+
+/// Returns the networks that the most owners claim, if those are more than `faults`.
+fn commonest_beyond(faults: usize, claims: impl Iterator<Item = (String, Word)>) -> Vec<Word> {
+    let mut owners: BTreeMap<Word, BTreeSet<String>> = BTreeMap::new();
+    for (owner, network) in claims {
+        owners.entry(network).or_default().insert(owner);
+    }
+    let most = owners.values().map(BTreeSet::len).max().filter(|most| *most > faults);
+    owners.retain(|_, owners| Some(owners.len()) == most);
+    owners.into_keys().collect()
 }
 
 /// Returns the greatest height that more than `faults` owners claim.
@@ -101,9 +117,9 @@ fn highest_beyond(faults: usize, claims: impl Iterator<Item = (String, u64)>) ->
 /// Stands in for the probe of one other member.
 #[derive(Debug, Default)]
 pub(crate) struct MemberWatch {
-    /// Its last vote at the time when its agent stopped saying that it runs.
+    /// The height up to which its votes are no sign of life.
     voted_before: Option<u64>,
-    /// That time.
+    /// The time at which its agent stopped saying that it runs.
     since: Option<Instant>,
     /// Whether it has ever been a peer of the own node. One behind sentries has not.
     was_peer: bool,
@@ -112,7 +128,8 @@ pub(crate) struct MemberWatch {
 impl MemberWatch {
     /// Returns what a probe would find; `None` if nothing is known.
     pub(crate) fn look(&mut self, sight: &ChainSight, member: &MemberId) -> Option<Reading> {
-        let said = sight.others.as_ref().and_then(|it| it.members.get(member)).map(|it| it.state);
+        let other = sight.others.as_ref().and_then(|it| it.members.get(member));
+        let said = other.map(|it| it.state);
         let state = sight.state.as_deref();
         let mut peers = state.into_iter().flat_map(|state| &state.peers);
         let is_peer = peers.any(|peer| peer.member.as_ref() == Some(member));
@@ -125,12 +142,21 @@ impl MemberWatch {
         let signs = state.zip(validator).is_some_and(|(state, validator)| {
             state.signs(validator, state.validators.len() as u64)
         });
+        let is_silent = said == Some(OtherState::Silent);
+        let last_read = other.and_then(|it| it.height);
+        let was_elsewhere = is_silent && last_read.is_none_or(|it| Some(it) > self.voted_before);
+        // A height from another network does not compare, and no vote ages in a stall.
+        if was_elsewhere || !is_peer && state.is_some_and(ChainState::is_overdue) {
+            self.voted_before = None;
+        }
         let has_voted = validator.and_then(|it| it.voted).is_some_and(|voted| {
-            voted > self.voted_before.get_or_insert(voted).saturating_add(IN_FLIGHT)
+            // An own node that catches up shows old votes for the first time.
+            let reached = sight.others.as_ref().and_then(|it| it.height).max(last_read);
+            let before = self.voted_before.get_or_insert(voted.max(reached.unwrap_or(0)));
+            voted > before.saturating_add(IN_FLIGHT)
         });
         let goes_on = state.is_some_and(|state| !state.is_overdue());
         let has_lasted = self.since.get_or_insert_with(Instant::now).elapsed() >= LINGERS;
-        let is_silent = said == Some(OtherState::Silent);
         // The connection to a lost host lingers, and a floor must not count a lost validator.
         let peer_counts = said.is_none()
             || is_silent && (validator.is_none() || signs && (has_voted || has_lasted));
@@ -159,7 +185,7 @@ impl ChainSight {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::action::chain::{ChainState, Peer, Validator, ValidatorName};
+    use crate::action::chain::{Peer, Validator, ValidatorName};
 
     #[test]
     fn a_liar_raises_no_height_however_many_members_it_owns() {
@@ -169,6 +195,18 @@ mod tests {
         assert_eq!(height(&[("a", 9_999), ("b", 100), ("c", 90)]), Some(100));
         assert_eq!(height(&[("a", 9_999), ("a", 9_999), ("b", 100)]), Some(100));
         assert_eq!(height(&[("a", 9_999)]), None);
+    }
+
+    #[test]
+    fn a_network_counts_if_more_than_the_liars_claim_it_and_no_other_has_more() {
+        let networks = |claims: &[(&str, &str)]| {
+            let claims =
+                claims.iter().map(|(owner, it)| ((*owner).to_owned(), it.parse().unwrap()));
+            commonest_beyond(1, claims).iter().map(Word::as_str).collect::<String>()
+        };
+        assert_eq!(networks(&[("a", "7"), ("b", "7"), ("c", "8")]), "7");
+        assert_eq!(networks(&[("a", "8"), ("a", "8"), ("b", "7")]), "");
+        assert_eq!(networks(&[("a", "7"), ("b", "7"), ("c", "8"), ("d", "8")]), "78");
     }
 
     /// A FAKE chain at `height`. Its validator n2 is a peer of the own node.
@@ -208,6 +246,22 @@ mod tests {
             assert_eq!(watch.look(&sight(said, chain), &n2), Some(wanted), "{said:?}, {chain:?}");
         }
         assert_eq!(watch.look(&ChainSight::default(), &n2), None, "no coordinator answers");
+    }
+
+    #[test]
+    fn a_vote_from_before_a_silence_or_a_stall_is_no_sign_of_life() {
+        let n2: MemberId = "n2".parse().unwrap();
+        let look = |watch: &mut MemberWatch, chain: (u64, u64), age: u64| {
+            let mut sight = sight(Some(OtherState::Silent), chain);
+            let state = Arc::make_mut(sight.state.as_mut().unwrap());
+            (state.peers, state.age) = (Vec::new(), Duration::from_secs(age));
+            watch.look(&sight, &n2) == Some(Reading::Up)
+        };
+        let watch = &mut MemberWatch::default();
+        assert!(!look(watch, (0, 0), 0) && !look(watch, (101, 100), 0), "the own node catches up");
+        assert!(look(watch, (110, 110), 0));
+        assert!(!look(watch, (110, 110), 60) && !look(watch, (111, 110), 0), "a stall has ended");
+        assert!(look(watch, (113, 113), 0));
     }
 
     #[tokio::test(start_paused = true)]
