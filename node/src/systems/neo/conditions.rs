@@ -7,6 +7,7 @@ use quorate_proto::blocking;
 use serde_json::{Value, json};
 
 use super::consensus_log::{self, Round};
+use super::reading::{GIVE_KEY, NO_KEY};
 use super::survey::Survey;
 use super::{ASK, HEIGHT, NeoAdapter, VERIFY_BLOCKS};
 use crate::action::{Action, ConditionResult, Finding, Precondition, PrepareRefused};
@@ -192,6 +193,10 @@ impl NeoAdapter {
         let mut conditions = self.stalled(chain, height);
         // Only the validator's own agent can know, and it is asked again before the effect.
         if self.is_own(action) {
+            if self.lacks_key(height, true).await {
+                let why = format!("{NO_KEY}; {GIVE_KEY}");
+                conditions.push(Precondition::check("validator-key", false, why));
+            }
             conditions.push(self.not_committed(height).await);
         }
         Ok(conditions)

@@ -20,6 +20,8 @@ const COMMITTING: &str = "sending Commit";
 const PERSISTED: &str = "persisted to disk";
 const PROPOSAL: &str = "received PrepareRequest";
 const STARTING: &str = "starting consensus service";
+const STOPPING: &str = "stopping consensus service";
+const NODE_STARTED: &str = "node started";
 
 /// The state of the consensus service.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -76,6 +78,19 @@ pub(super) fn read(path: &Path, height: u64) -> Result<Round, String> {
 pub(super) fn read_from(path: &Path, start: u64, height: u64) -> Round {
     let tail = tail(path, start, TAIL_BYTES_MAX).unwrap_or_default();
     Round::of(tail.lines().filter_map(entry), height)
+}
+
+/// Returns the block of the running consensus's newest round, if it has no validator's key in it. Only
+/// in a round that `is_long` can other lines have pushed its start out of the usual tail. This call blocks.
+pub(super) fn watches_only(path: &Path, is_long: bool) -> Option<u64> {
+    const MARKS: [&str; 5] = [INITIALIZING, CHANGING_VIEW, STARTING, STOPPING, NODE_STARTED];
+    let newest = |limit: u64| {
+        let log = tail(path, 0, limit).ok()?;
+        log.lines().rev().filter(|line| MARKS.iter().any(|it| line.contains(it))).find_map(entry)
+    };
+    let (_, fields) =
+        newest(TAIL_BYTES).or_else(|| is_long.then_some(TAIL_BYTES_MAX).and_then(newest))?;
+    fields["height"].as_u64().filter(|_| fields["role"] == "WatchOnly")
 }
 
 /// Returns the block and the own index for each recent proposal that another node made with this
@@ -155,9 +170,9 @@ impl Round {
 
     fn follow(&mut self, message: &str, fields: &Value, height: u64) {
         match message {
-            "node started" => self.service = Service::Unsynchronized,
+            NODE_STARTED => self.service = Service::Unsynchronized,
             STARTING => self.service = Service::Started,
-            "stopping consensus service" => self.service = Service::Stopped,
+            STOPPING => self.service = Service::Stopped,
             "skip change view" | "request change view" => self.service = Service::Working,
             COMMITTING => self.has_committed |= fields["height"].as_u64() > Some(height),
             INITIALIZING | CHANGING_VIEW => {

@@ -10,6 +10,7 @@ use super::message::Key;
 use super::stall::{Activity, Presence, Seat, Stall};
 use super::survey::Survey;
 use super::{HEIGHT, NeoAdapter};
+use crate::action::chain::OtherState;
 use crate::action::{Finding, Precondition};
 
 /// The signal of a stall that this validator may end.
@@ -98,6 +99,12 @@ impl NeoAdapter {
 
     pub(super) async fn diagnose(&self, chain: &Survey<'_>, height: u64) -> Diagnosis {
         let log = self.round(height).await.ok();
+        let (lacks_key, others) =
+            (self.lacks_key(height, true).await, self.others.borrow().clone());
+        let is_idle = |member: &str| {
+            lacks_key && member == self.own.member
+                || others.get(member).is_some_and(|it| it.state == OtherState::Idle)
+        };
         let (block, now) = (height.saturating_add(1), Instant::now());
         let keys = self.listener.read(|traffic| traffic.keys().to_vec());
         let order = self.in_order(chain, &keys, log.as_ref().and_then(|log| log.own));
@@ -116,6 +123,7 @@ impl NeoAdapter {
                         None => Presence::Down,
                         Some(claimed) if *claimed < height => Presence::Behind,
                         Some(claimed) if *claimed > height => Presence::Ahead,
+                        Some(_) if is_idle(member) => Presence::Idle,
                         Some(_) => Presence::Level,
                     },
                     activity: match (is_listening, is_active) {

@@ -5,20 +5,24 @@
 use std::time::Duration;
 
 use async_trait::async_trait;
+use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
 use quorate_proto::blocking;
 use quorate_proto::pb::v1::HostCheck;
 
-use super::NeoAdapter;
 use super::message::Key;
 use super::nodes::{LAG_MAX, Tip};
 use super::traffic::Traffic;
+use super::{NeoAdapter, consensus_log};
 use crate::action::chain::missed_max;
 use crate::action::{LIMIT, MemberReader};
 use crate::host::patience;
 
 pub(super) const NO_BLOCK: &str = "its JSON-RPC gives no newest block";
+pub(super) const NO_KEY: &str = "its wallet holds no validator key";
+pub(super) const GIVE_KEY: &str = "put the validator's wallet into Consensus.UnlockWallet and restart \
+                                   it, or have its key elected";
 const NOT_ELECTED: &str = "its key in [evidence] is not in the validator set; have it elected, or \
                            put its new key there on every agent";
 const NOT_SIGNING: &str = "it follows the chain, but has not been seen voting for two turns as the \
@@ -44,6 +48,12 @@ impl MemberReader for NeoAdapter {
             };
             reading.problem =
                 (!keeps_up).then(|| format!("it is {lag} blocks behind the others; {next}"));
+        }
+        let is_long = tip.age > tip.block_time.saturating_mul(LAG_MAX);
+        if reading.participating != Some(false) && self.lacks_key(tip.height, is_long).await {
+            reading.participating = Some(false);
+            reading.problem = Some(format!("{NO_KEY}; {GIVE_KEY}"));
+            reading.trouble = Trouble::new("no-validator-key", NO_KEY, GIVE_KEY).map(Box::new);
         }
         if reading.participating == Some(true)
             && let Some(why) = self.missing_vote(&tip)
@@ -102,6 +112,14 @@ impl NeoAdapter {
             String::new()
         };
         format!("its process runs, but {NO_BLOCK}; read its log, and {CHECK}{late}")
+    }
+
+    /// Returns whether the own validator's log shows that it only watches the rounds at `height`.
+    pub(super) async fn lacks_key(&self, height: u64, is_long: bool) -> bool {
+        let Some(files) = self.files.clone().filter(|_| self.own.validator) else { return false };
+        let read = blocking::run(move || consensus_log::watches_only(&files.log().ok()?, is_long));
+        // Another block is from a log that this process does not write.
+        read.await.ok().flatten().is_some_and(|block| block.abs_diff(height) <= u64::from(LAG_MAX))
     }
 
     /// Explains why the own validator has no part in a chain that goes on.

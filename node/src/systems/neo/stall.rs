@@ -16,6 +16,8 @@ pub(super) enum Presence {
     Down,
     Behind,
     Level,
+    /// It is at the height, but its agent knows a cause that no view change removes.
+    Idle,
     /// It has the overdue block, and so takes no part in this round.
     Ahead,
 }
@@ -130,6 +132,7 @@ impl Stall {
             ("no answer from".to_owned(), self.those(|it| it.presence == Presence::Down)),
             ("behind:".to_owned(), self.those(|it| it.presence == Presence::Behind)),
             ("ahead:".to_owned(), self.those(|it| it.presence == Presence::Ahead)),
+            ("not participating:".to_owned(), self.those(|it| it.presence == Presence::Idle)),
             ("no consensus messages from".to_owned(), lacks(Activity::Silent)),
             ("this node has logged no vote of".to_owned(), lacks(Activity::Unlogged)),
             ("two conflicting Commits from".to_owned(), self.those(|it| it.commits_twice)),
@@ -153,6 +156,7 @@ impl Stall {
             self.block
         );
         let offenders = self.those(|it| it.commits_twice);
+        let idle = self.those(|it| it.presence == Presence::Idle);
         match cure {
             Cure::Wait | Cure::Locked if !offenders.is_empty() => format!(
                 "Nodes that hold a false Commit may be unable to finish the block, and no view change \
@@ -169,6 +173,10 @@ impl Stall {
                 "View changes restart {} one at a time, until enough have committed in view {}. {CHECK}",
                 self.names(helpers),
                 target.view
+            ),
+            Cure::Wait | Cure::Locked if !idle.is_empty() => format!(
+                "No view change would help; `quorate status` gives the cure for {}",
+                self.names(&idle)
             ),
             Cure::Wait => "No restart would help, because the validators that answer are at work; \
                            check their P2P links"

@@ -768,6 +768,31 @@ async fn without_a_listener_the_log_tells_the_kind_of_stall_and_what_is_done() {
 }
 
 #[tokio::test]
+async fn a_validator_that_only_watches_is_out_and_gets_no_view_change() {
+    const WATCHES: &str =
+        "INFO\tinitializing dbft\t{\"height\": 101, \"index\": -1, \"role\": \"WatchOnly\"}";
+    let (old, noise) = (WATCHES.replace("101", "50"), "INFO\tnew peer connected\n".repeat(4_000));
+    for (log, lacks_key) in [
+        (&[ROUND_100, WATCHES][..], true),
+        (&[ROUND_100, WATCHES, noise.as_str()], true),
+        (&[ROUND_100, WATCHES, "INFO\tnode started\t{\"blockHeight\": 100}"], false),
+        (&[ROUND_100, WATCHES, ROUND_101], false),
+        (&[old.as_str()], false),
+    ] {
+        let (site, _files) = logging("", log).await;
+        let reader = site.adapter.roles().reader.expect("a reader");
+        let reading = reader.read_running(SOON).await.expect("a reading");
+        assert_eq!(reading.participating, Some(!lacks_key), "{reading:?}");
+        assert_eq!(reading.trouble.is_some(), lacks_key);
+        let prepared = try_prepare(&*site.adapter, &force()).await.expect("prepared");
+        assert_eq!(prepared.unmet().is_some_and(|it| it.name == "validator-key"), lacks_key);
+        if lacks_key {
+            assert!(site.adapter.find(Kind::ForceViewChange, SOON).await.is_empty());
+        }
+    }
+}
+
+#[tokio::test]
 async fn a_stall_without_a_quorum_names_the_missing_validators() {
     let site = told(r#"{"committed":false}"#).await;
     site.hear([Some(HEIGHT), None, None], Some(HEIGHT));
