@@ -29,6 +29,12 @@ async fn a_validator_at_the_best_height_participates_also_in_a_stall() {
     assert_eq!(running.history, guarded.network.magic().to_string().parse().ok());
     assert_eq!((running.role, running.serving), (Some(Role::NotApplicable), None));
 
+    // An agent that is lost before its first reading confirms no height.
+    wait::until_true("all agents report", TIMEOUT, || {
+        let status = guarded.deployment.json(&["status"]);
+        (0..4).all(|at| status["readings"][0]["members"][at]["participating"] == true)
+    })
+    .await;
     guarded.kill_host(2);
     guarded.kill_host(3);
     // The newest block becomes older than two block times.
