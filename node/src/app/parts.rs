@@ -144,7 +144,7 @@ pub(super) fn stopper(
     standstill: watch::Sender<Standstill>,
     told: watch::Receiver<Option<StopDelivery>>,
 ) -> Stopper {
-    let brake = Brake::of(config, means(config, adapters));
+    let brake = Brake::of(config, means(config, adapters)).with_adapters(adapters.clone());
     if !brake.is_there() {
         let keys = crate::toolkit::service::MANAGERS;
         tracing::warn!(member = %config.member, keys, "this agent cannot stop a member that is declared dead");

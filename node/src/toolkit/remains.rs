@@ -100,13 +100,21 @@ impl Remains {
     }
 
     /// Stops a member that was started past its manager. Returns `None` if there is no such process.
-    pub(crate) async fn stop_stray(&self) -> Option<Halted> {
-        let (probe, directory) = self.probe.as_ref().zip(self.directory.as_deref())?;
-        let grace = self.manager.as_ref()?.grace();
+    /// `of_system` gives the member's data directories if the gate has none, as on PostgreSQL.
+    pub(crate) async fn stop_stray(
+        &self,
+        of_system: impl Future<Output = Vec<PathBuf>>,
+    ) -> Option<Halted> {
+        let (probe, grace) = (self.probe.as_ref()?, self.manager.as_ref()?.grace());
         if probe.presence(LOOK).await != Presence::Somebody {
             return None;
         }
-        let found = stray::find(&Vec::from_iter(probe.authorities()), directory)?;
+        let directories = match &self.directory {
+            Some(directory) => vec![directory.clone()],
+            None => of_system.await,
+        };
+        let addresses = Vec::from_iter(probe.authorities());
+        let found = directories.iter().find_map(|data| stray::find(&addresses, data))?;
         tracing::warn!(pid = found.pid, "the member was started past its closed gate; stopping it");
         let stopped = stray::stop(found, grace).await;
         Some(stopped.map_or_else(|why| Halted::Runs(why.to_string()), |()| Halted::Stopped))

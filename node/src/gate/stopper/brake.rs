@@ -13,7 +13,8 @@ use quorate_attest::mutant;
 use tokio::sync::{Mutex, watch};
 use tokio::time::Instant;
 
-use crate::action::{Adapter, Halted};
+use crate::action::{Adapter, Halted, PREFLIGHT_MAX};
+use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{Found, Supervisor};
 use crate::probe::Probe;
@@ -42,6 +43,8 @@ pub struct Brake {
     member: MemberId,
     means: Means,
     remains: Remains,
+    /// They know the member's data directories, also where `[gate]` names none.
+    adapters: Adapters,
     known: Mutex<StopProgress>,
     obstacle: watch::Sender<Option<String>>,
 }
@@ -68,7 +71,8 @@ impl Brake {
     #[must_use]
     pub fn new(member: MemberId, means: Means, probe: Option<Probe>) -> Self {
         let (remains, obstacle) = (Remains::at(probe), watch::Sender::new(None));
-        Self { member, means, remains, known: Mutex::default(), obstacle }
+        let adapters = Adapters::none();
+        Self { member, means, remains, adapters, known: Mutex::default(), obstacle }
     }
 
     /// Creates the brake of an agent, which also knows its member's container and data directory.
@@ -76,6 +80,11 @@ impl Brake {
     #[must_use]
     pub fn of(config: &Config, means: Means) -> Self {
         Self { remains: config.remains(), ..Self::new(config.member.clone(), means, None) }
+    }
+
+    /// Sets the adapters, which are asked for the member's data directories.
+    pub(crate) fn with_adapters(self, adapters: Adapters) -> Self {
+        Self { adapters, ..self }
     }
 
     /// Returns the lasting reason, if there is one, why the stop is not confirmed.
@@ -114,7 +123,11 @@ impl Brake {
             if !has_no_process || mutant::is("start-by-hand-goes-on") {
                 return halted;
             }
-            self.remains.stop_stray().await.unwrap_or(halted)
+            let of_system = async {
+                let Some(reader) = self.adapters.reader() else { return Vec::new() };
+                reader.directories(PREFLIGHT_MAX).await
+            };
+            self.remains.stop_stray(of_system).await.unwrap_or(halted)
         };
         self.confirms_after(Box::pin(end_all)).await
     }
