@@ -8,6 +8,9 @@ start_etcd
 write 1 before
 exits 7 quorate declare-dead
 has CLUSTER_SERVES
+# A wait that is shorter than the watch gives the same answer.
+exits 7 quorate declare-dead --wait=2s
+has CLUSTER_SERVES
 
 stop prod/agent-n2 prod/agent-n3
 # Neither a missing terminal nor --confirm stands for the attestation.

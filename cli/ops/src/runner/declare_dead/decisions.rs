@@ -99,6 +99,10 @@ impl Guide<'_> {
         renderer.is_guided = true;
         let outlook = Box::new(Outlook { agenda: Agenda::of(&state), state, renderer });
         let agenda = &outlook.agenda;
+        // The reports about a loss get their full time, however late the loss shows.
+        if !agenda.serves && std::mem::take(&mut self.memory.has_watched) {
+            self.memory.settling = None;
+        }
         // The choice of the survivor depends on what the stopped members hold.
         if !agenda.serves && agenda.proposals.is_empty() && !self.memory.has_read_disks {
             let is_due = |member: &Member| member.awaits_reading() || member.is_damaged();
@@ -414,9 +418,11 @@ impl Guide<'_> {
         let is_plain = needs_hold && !has_acted && !agenda.is_unsure;
         // Just after a loss, the last readings still show a cluster that serves.
         let has_begun = has_acted || self.reporter.has_reported();
-        let may_lag = if is_whole { has_advice || !has_begun } else { !is_plain };
+        let watches = !has_begun && self.reporter.can_pause();
+        let may_lag = if is_whole { has_advice || watches } else { !is_plain };
         let is_awaited = is_whole && agenda.is_proposed && self.is_settling_for(30);
         if is_awaited || (may_lag && self.is_settling()) {
+            self.memory.has_watched = is_whole;
             self.reporter.note("waiting: the agents' newest reports".to_owned());
             return self.reporter.pause().await;
         }

@@ -218,6 +218,8 @@ struct Memory {
     growth: growth::Progress,
     /// The start of the wait for the agents' reports to catch up.
     settling: Option<Instant>,
+    /// Whether that wait began while the cluster still seemed to serve.
+    has_watched: bool,
 }
 
 /// The cluster at one turn, and what the planner makes of it.

@@ -167,4 +167,9 @@ impl<'a> Reporter<'a> {
         tokio::time::sleep(POLL).await;
         Ok(Turn::Again)
     }
+
+    /// Returns whether `--wait` leaves time for another [pause](Self::pause).
+    pub(super) fn can_pause(&self) -> bool {
+        self.since.elapsed() + POLL < self.args.limit
+    }
 }
