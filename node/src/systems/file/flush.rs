@@ -3,6 +3,9 @@
 //! A position is on the disk once the log is flushed as far as it was written when that position was read.
 
 use quorate_attest::reading::Reading;
+use quorate_proto::pb::v1::HostCheck;
+
+use crate::action::LIMIT;
 
 /// The values of `log_written` and `log_flushed`.
 #[derive(Debug, Clone, Copy)]
@@ -11,15 +14,24 @@ pub(super) struct Log {
     pub(super) flushed: u64,
 }
 
-/// The reading that awaits its flush, with the end of the log at that time.
+/// What the readings of a running member have said about its flushes.
 #[derive(Debug, Default)]
-pub(super) struct Flushes(Option<(Reading, u64)>);
+pub(super) struct Flushes {
+    /// The reading that awaits its flush, with the end of the log at that time.
+    waiting: Option<(Reading, u64)>,
+    /// Whether any reading has said what is flushed. `None` until the member participates.
+    is_reported: Option<bool>,
+}
 
 impl Flushes {
     /// Takes in a reading of the running member, and returns a position that has now been flushed.
     pub(super) fn advance(&mut self, now: &Reading, log: Option<Log>) -> Option<u64> {
-        let waiting = self.0.take();
-        let log = log.filter(|_| now.participating == Some(true) && now.position.is_some())?;
+        let waiting = self.waiting.take();
+        if now.participating != Some(true) || now.position.is_none() {
+            return None;
+        }
+        self.is_reported = self.is_reported.max(Some(now.flushed.is_some() || log.is_some()));
+        let log = log?;
         if log.flushed >= log.written {
             return now.position;
         }
@@ -28,8 +40,17 @@ impl Flushes {
             then.history == now.history && then.position <= now.position && *written <= log.written
         });
         let flushed = waiting.take_if(|(_, written)| *written <= log.flushed);
-        self.0 = waiting.or_else(|| Some((now.clone(), log.written)));
+        self.waiting = waiting.or_else(|| Some((now.clone(), log.written)));
         flushed?.0.position
+    }
+
+    /// Returns a warning if the member has participated, and no reading has said what is flushed.
+    pub(super) fn finding(&self) -> Option<HostCheck> {
+        let fact =
+            "its readings do not say what is flushed, so an older copy of its disk would start";
+        let fix = "give `flushed` in the system file's [read]; until then, rejoin a member instead of \
+                   restoring its disk";
+        (self.is_reported == Some(false)).then(|| HostCheck::warning(LIMIT, fact, fix))
     }
 }
 
@@ -56,6 +77,19 @@ mod tests {
                 expected,
                 "{written}"
             );
+        }
+    }
+
+    #[test]
+    fn a_member_that_participates_and_never_reports_a_flush_gets_a_warning() {
+        let mut flushes = Flushes::default();
+        for (participates, flushed, warns) in
+            [(false, None, false), (true, None, true), (true, Some(5), false), (true, None, false)]
+        {
+            let mut now = Reading::at(Some(7));
+            (now.participating, now.flushed) = (Some(participates), flushed);
+            flushes.advance(&now, None);
+            assert_eq!(flushes.finding().is_some(), warns, "{participates} {flushed:?}");
         }
     }
 }

@@ -104,6 +104,7 @@ impl FileAdapter {
         found.extend(directories.err().map(|why| HostCheck::failed(LIMIT, why, EDIT)));
         found.extend(list);
         found.extend(self.files.finding().await);
+        found.extend(self.flushes.borrow().finding());
         found.extend(self.here.file.warnings.iter().map(|it| HostCheck::warning(LIMIT, it, EDIT)));
         found
     }
