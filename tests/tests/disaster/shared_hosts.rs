@@ -95,7 +95,7 @@ fn the_how_to_recovers_a_rebooted_survivor_that_lags() {
     script.push("kill $(jobs -p) $(cut -d ' ' -f 1 host?/agent/data/member.pid)".to_owned());
     let said = manual::transcript(&manual::run(&script));
     let expected = [
-        "run `quorate recover collect --out survivor.collection`",
+        "or `quorate recover collect --out survivor.collection` on a surviving",
         "  quorate recover plan survivor.collection --out recovery.plan --sign\n",
         "  quorate recover sign recovery.plan\n",
         "  quorate recover apply recovery.plan\n",

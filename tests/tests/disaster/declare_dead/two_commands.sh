@@ -39,7 +39,10 @@ for who in ana ben; do
     if has 'epoch|incarnation|leaf|origin|f = |bump-revision'; then exit 1; fi
     grep 'Cluster kv serves' "$who.log"
 done
-diff <(labels < ana.log) <(labels < "$ROOT/docs/how-to/recover-shared-hosts.md")
+# The manual shows the first lines of the screen.
+labels < "$ROOT/docs/how-to/respond-to-an-outage.md" > documented
+[ "$(wc -l < documented)" -ge 6 ]
+diff <(labels < ana.log | head -n "$(wc -l < documented)") documented
 [ -z "$(find ana ben -name '*.plan*' -o -name '*.collection*')" ]
 
 # Both old hosts boot together: first cut off from the survivor, then beside it.

@@ -64,7 +64,7 @@ fn the_how_to_reports_a_new_deployment_as_ready() {
         &follow("check-readiness", start, on_host),
         &[
             "Recovery not tried (failed 0, not checked 0, ",
-            "Ready to recover, with warnings (failed 0, not checked 0, ",
+            "Ready to recover (failed 0, not checked 0, ",
             "coordinators 1, 2, 3 run on one machine",
             "gate:agent/n3  the member's start passes the gate",
             "declare-dead:agent/n3  the adapter's preflight passes",

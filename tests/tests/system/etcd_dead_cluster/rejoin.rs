@@ -98,9 +98,11 @@ async fn a_failed_join_is_undone_and_a_new_host_replaces_the_lost_one() {
     lose_host(&mut stage, "n3").await;
     // The host comes back without its disk.
     start_agent(&mut stage, "n3");
-    let agent = &stage.deployment.agents["n3"].process;
-    let declines = || agent.log_text().contains("has-data");
-    wait::until_true("the automatic restart is declined", WITHIN, declines).await;
+    let is_named = || {
+        let status = stage.deployment.quorate("o1", &["status"]).stdout;
+        String::from_utf8_lossy(&status).contains("n3 has lost its data")
+    };
+    wait::until_true("the empty disk is named", WITHIN, is_named).await;
     assert!(!seat.data.exists(), "automation has started nothing");
     // Its service manager runs the first start command, which the gate holds back.
     let gated = &mut stage.deployment.members.get_mut("n3").expect("n3").process;

@@ -8,7 +8,8 @@ found "$SHORT"
 before=$(revision 1)
 power_off host2 host3
 quorate recover collect "$(on host1)" --out collection
-says 'such as Kubernetes.*--param bump-revision=' quorate recover plan collection --out plain.plan
+# A plan cannot know whether the survivor can bump revisions, so it does not advise that.
+says 'such as Kubernetes.*restart them afterwards' quorate recover plan collection --out plain.plan
 
 quorate recover plan collection "${BUMP[@]}" --out recovery.plan --sign "$CONFIRM" | tee plan.out
 planned 'parameters .*bump-revision 1000000000'
