@@ -398,7 +398,7 @@ async fn etcd_members_that_could_not_survive_are_found_before_the_outage() {
             (
                 &format!("members:{}", deployment.cluster),
                 "failed",
-                "proposal create declare-dead --survivor n1",
+                "it has lost quorum: n2 and n3 do not answer; n1 is left",
             ),
             ("declare-dead:agent/n1", "passed", ""),
             ("disk:agent/n3", "failed", "1 MiB are free"),
