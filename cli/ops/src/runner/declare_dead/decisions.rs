@@ -99,9 +99,8 @@ impl Guide<'_> {
         renderer.is_guided = true;
         let outlook = Box::new(Outlook { agenda: Agenda::of(&state), state, renderer });
         let agenda = &outlook.agenda;
-        // The reports about a loss get their full time, however late the loss shows.
-        if !agenda.serves && std::mem::take(&mut self.memory.has_watched) {
-            self.memory.settling = None;
+        if !agenda.serves {
+            self.notice_loss();
         }
         // The choice of the survivor depends on what the stopped members hold.
         if !agenda.serves && agenda.proposals.is_empty() && !self.memory.has_read_disks {

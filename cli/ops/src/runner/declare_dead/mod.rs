@@ -287,6 +287,9 @@ impl Guide<'_> {
                     let has_begun =
                         !self.memory.awaited.is_empty() || !self.memory.targets.is_empty();
                     self.memory.has_quorum &= has_begun || failure.kind != FailureKind::NoQuorum;
+                    if !self.memory.has_quorum {
+                        self.notice_loss();
+                    }
                     self.reporter.note(format!("trying again: {}", failure.message));
                     tokio::time::sleep(reporter::POLL * 4).await;
                 }
@@ -307,6 +310,13 @@ impl Guide<'_> {
         failure.reason == ErrorCode::ExpectationFailed.reason()
             || (failure.kind == FailureKind::NoQuorum && (has_quorum || is_starting))
             || (failure.kind == FailureKind::Precondition && is_starting)
+    }
+
+    /// Gives the reports about a loss their full time, however late the loss shows.
+    fn notice_loss(&mut self) {
+        if std::mem::take(&mut self.memory.has_watched) {
+            self.memory.settling = None;
+        }
     }
 
     /// Returns whether to look again before a conclusion, because the agents' reports lag.
