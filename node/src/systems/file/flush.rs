@@ -48,8 +48,8 @@ impl Flushes {
     pub(super) fn finding(&self) -> Option<HostCheck> {
         let fact =
             "its readings do not say what is flushed, so an older copy of its disk would start";
-        let fix = "give `flushed` in the system file's [read]; until then, rejoin a member instead of \
-                   restoring its disk";
+        let fix = "give `flushed` and `stopped_position` in the file's [read]; until then, rejoin a \
+                   member instead of restoring its disk";
         (self.is_reported == Some(false)).then(|| HostCheck::warning(LIMIT, fact, fix))
     }
 }
