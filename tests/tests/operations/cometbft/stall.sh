@@ -17,8 +17,11 @@ eventually says "stalled: no block since height $before; the votes of n3 \(power
 has 'with 20 of 40 voting power.*Quorate forces no view change'
 
 quorate automation resume --reason 'restart them'
-ends 1 EFFECTIVE
-says 'restart member:n[34]' quorate decision show 1
-grep -RE 'has joined consensus|it votes again' prod --include=1-restart.json
+for n in 1 2; do
+    ends "$n" EFFECTIVE
+    says 'restart member:n[34]' quorate decision show "$n"
+done
+# The first start makes way for the second, so only the second waits for the chain's verdict.
+says 'has joined consensus|it votes again' cat prod/agent-n?/data/evidence/kv/2-restart.json
 is_above 1 "$before"
 eventually alarms '[]'
