@@ -234,6 +234,13 @@ impl Subject {
         }
     }
 
+    /// Returns whether a file names the built-in probe that only opens a connection.
+    pub(super) fn probe_only_connects(&self) -> bool {
+        let Source::File(_, settings) = &self.source else { return false };
+        let probe = settings.get("probe").and_then(toml::Value::as_str);
+        probe.is_some_and(|probe| probe.starts_with("tcp://"))
+    }
+
     /// Returns the path and the text of the file that `init` reads.
     pub(super) fn file_for_init(&self) -> Option<(String, String)> {
         match &self.source {

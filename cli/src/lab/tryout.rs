@@ -17,6 +17,8 @@ use super::{Host, Lab, Mode, Output, Result, Site, Subject, failed};
 const GLANCE: Duration = Duration::from_secs(3);
 /// The time in which a command must give its answer on a cluster that works.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
+/// The time that an agent gives its probe by default.
+const PROBE_MAX: Duration = Duration::from_secs(5);
 const PAUSE: Duration = Duration::from_millis(300);
 pub(super) const OTHER_DATA: &str = "[directories] other_data";
 pub(super) const WRITABLE: &str = "[directories] writable";
@@ -180,6 +182,13 @@ impl Site {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether the file's probe passes on `host`, although its member is suspended.
+    pub(crate) fn probe_misses_hang(&self, host: Host) -> bool {
+        let probe = self.commands().into_iter().find(|command| command.name == "`probe`");
+        self.subject.probe_only_connects()
+            || probe.is_some_and(|probe| self.try_on(host, &probe, PROBE_MAX).is_success())
     }
 
     /// Describes the first of the repeatable steps of `[join]` that fails on `host`. An agent reports

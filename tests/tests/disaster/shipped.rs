@@ -217,8 +217,10 @@ fn positions_that_differ_between_members_are_caught() {
 #[test]
 #[ignore = "needs consul"]
 fn a_probe_that_cannot_fail_is_caught() {
-    let probe = ("\"http://{address}/v1/status/leader?stale\"", "\"curl -m 1 {address} || true\"");
-    assert_eq!(failure_of("consul", probe, "dedicated, hang n2, recover"), "probe");
+    for wrong in ["\"curl -m 1 {address} || true\"", "\"tcp://{address}\""] {
+        let probe = ("\"http://{address}/v1/status/leader?stale\"", wrong);
+        assert_eq!(failure_of("consul", probe, "dedicated, hang n2, recover"), "probe", "{wrong}");
+    }
 }
 
 #[test]

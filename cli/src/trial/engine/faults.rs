@@ -35,6 +35,11 @@ impl Trial<'_> {
         self.testbed.lab.freeze_member(host)?;
         self.hung.push(host);
         self.note_fault(Some(Event::HungMember));
+        // An agent sees a suspended process without its probe, but would not see a deadlock.
+        if self.testbed.lab.probe_misses_hang(host) {
+            let cause = format!("the probe does not fail: the member on {host} is suspended");
+            return Err(Violation::new(Requirement::Probe, cause));
+        }
         let (Some(before), Some(member)) = (before, self.testbed.lab.member(host)) else {
             self.skip(step, "`quorate status` does not answer, so the probe was not tested");
             return Ok(());
