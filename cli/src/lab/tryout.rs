@@ -17,8 +17,8 @@ use super::{Host, Lab, Mode, Output, Result, Site, Subject, failed};
 const GLANCE: Duration = Duration::from_secs(3);
 /// The time in which a command must give its answer on a cluster that works.
 const ANSWER_MAX: Duration = Duration::from_secs(20);
-/// The time that an agent gives its probe by default.
-const PROBE_MAX: Duration = Duration::from_secs(5);
+/// The time for the probe of a suspended member. It ends before the agents can restart that member.
+const PROBE_MAX: Duration = Duration::from_secs(3);
 const PAUSE: Duration = Duration::from_millis(300);
 pub(super) const OTHER_DATA: &str = "[directories] other_data";
 pub(super) const WRITABLE: &str = "[directories] writable";
