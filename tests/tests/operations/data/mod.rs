@@ -196,3 +196,9 @@ fn doctor_finds_etcds_limits_and_a_separate_log_is_copied() {
 fn a_wrong_peer_certificate_refuses_a_rejoin_and_doctor_finds_a_closed_peer_port() {
     run("etcd_peers", "");
 }
+
+#[test]
+#[ignore = "a minute; needs etcdctl, and two minor releases of etcd"]
+fn a_host_with_an_older_etcd_rejoins_once_it_has_the_clusters_release() {
+    run("etcd_older_release", "");
+}

@@ -13,6 +13,7 @@ use super::super::trouble::Alarm;
 use super::Joiner;
 use super::cluster::Cluster;
 use super::site::Site;
+use super::version::too_old;
 use crate::action::{Action, ConditionResult, Precondition, Preflight};
 use crate::host::place::{entries, resolved};
 use crate::host::{GateConfig, Place};
@@ -65,6 +66,10 @@ impl Joiner {
             let read = quorate_proto::blocking::run(move || misnamed(&file?, &urls));
             let wrong = read.await.ok().flatten();
             conditions.extend(wrong.map(|why| unless("peer-certificate", "", Some(why))));
+            if let Some(program) = &site.program {
+                let obstacle = too_old(program, &cluster, each).await;
+                conditions.extend(obstacle.map(|why| unless("etcd-version", "", Some(why))));
+            }
             let answers = !matches!(
                 own,
                 Err(CallFailed::Silent { contact: Contact::None | Contact::Untried, .. })

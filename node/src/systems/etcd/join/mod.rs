@@ -7,7 +7,7 @@
 //! A join that fails or is cut off is undone: the learner is removed, the member stopped and the
 //! directory emptied. Data is deleted only once the cluster is known not to count on it.
 //!
-//! * [`cluster`]: the living members. [`site`]: this host. [`check`]: the preconditions.
+//! * [`cluster`]: the living members. [`site`]: this host. [`check`] and [`version`]: the preconditions.
 //! * [`steps`]: joining and undoing. [`verify`]: the effect.
 
 mod check;
@@ -15,6 +15,7 @@ mod cluster;
 mod site;
 mod steps;
 mod verify;
+mod version;
 
 use std::time::Duration;
 

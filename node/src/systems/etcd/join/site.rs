@@ -19,6 +19,8 @@ use crate::toolkit::service::{MANAGERS, Service};
 #[derive(Debug)]
 pub(super) struct Site<'a> {
     pub(super) service: &'a Service,
+    /// The etcd that the service starts, unless that is in a container or behind another program.
+    pub(super) program: Option<PathBuf>,
     pub(super) peer_urls: Vec<String>,
     /// The certificate that must be valid for one of `peer_urls`.
     pub(super) certificate: Option<PathBuf>,
@@ -75,7 +77,11 @@ impl Joiner {
         }
         joining(&launch, &format!("{member}={urls}")).map_err(|error| error.to_string())?;
         let certificate = settings.verified_peer_certificate();
-        Ok(Site { service, peer_urls, certificate, directory, storage })
+        let is_direct = |program: &PathBuf| launch.program() == Some(program.as_path());
+        let program =
+            launch.etcd_program().filter(|it| is_direct(it) && service.inside().is_none());
+        let program = program.and_then(|program| launch.find(&program));
+        Ok(Site { service, program, peer_urls, certificate, directory, storage })
     }
 }
 
