@@ -480,7 +480,7 @@ pub(super) async fn send(
     let question = Question {
         danger: Danger::Irreversible,
         cluster: signed.statement.origin.network.to_string(),
-        act: format!("activate epoch {}", signed.statement.epoch),
+        act: format!("amending the charter to epoch {}", signed.statement.epoch),
         impact: [
             format!("charter     {}", signed.statement.id()),
             format!("ends        {ended} open proposals"),
@@ -490,7 +490,7 @@ pub(super) async fn send(
         .collect(),
         answering: None,
     };
-    question.settle(&args.confirmation.confirm, None, env)?;
+    question.settle_for_network(&args.confirmation.confirm, env)?;
     let response = session.client.amend_charter(request(false, args.mutation.request_id())).await?;
     Ok(ReviewedResult { result: response, review })
 }

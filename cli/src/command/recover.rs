@@ -283,7 +283,7 @@ fn sign(
     let declared = plan.declarations().iter();
     let staying = Vec::from_iter(declared.flat_map(|it| former::staying_off(it.proposal())));
     question.check_staying_off(&staying, stays_off, &args.confirmation.confirm, can_ask())?;
-    question.settle(&args.confirmation.confirm, None, env)?;
+    question.settle_for_network(&args.confirmation.confirm, env)?;
     signer.sign(plan, env)
 }
 

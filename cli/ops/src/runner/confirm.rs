@@ -35,7 +35,7 @@ pub enum Danger {
 #[derive(Debug, Clone)]
 pub struct Question {
     pub danger: Danger,
-    /// The guarded cluster, whose name confirms an irreversible act.
+    /// The guarded cluster, or else the network, whose name confirms an irreversible act.
     pub cluster: String,
     /// The action in a few words, such as `restart member:n4`.
     pub act: String,
@@ -57,9 +57,32 @@ impl Question {
         expect_answering: Option<u32>,
         console: &dyn Console,
     ) -> Result<Option<u32>, Failure> {
+        self.settle_by("cluster", confirm, expect_answering, console)
+    }
+
+    /// Like [`Self::settle`] for an act on the whole deployment, which the network's name confirms.
+    ///
+    /// # Errors
+    /// `NOT_CONFIRMED`, with the flags to add.
+    pub fn settle_for_network(
+        &self,
+        confirm: &Confirm,
+        console: &dyn Console,
+    ) -> Result<(), Failure> {
+        self.settle_by("network", confirm, None, console).map(drop)
+    }
+
+    /// `owner` is the kind of thing whose name confirms the act.
+    fn settle_by(
+        &self,
+        owner: &str,
+        confirm: &Confirm,
+        expect_answering: Option<u32>,
+        console: &dyn Console,
+    ) -> Result<Option<u32>, Failure> {
         match confirm {
-            Some(name) => self.by_flag(name.as_deref(), expect_answering),
-            None if console.can_ask() => self.by_person(expect_answering, console),
+            Some(name) => self.by_flag(owner, name.as_deref(), expect_answering),
+            None if console.can_ask() => self.by_person(owner, expect_answering, console),
             None => Err(self.refused("this needs a confirmation")),
         }
     }
@@ -98,14 +121,23 @@ impl Question {
         unconfirmed(format!("{}: {why}", self.act), &self.flags()).with("cluster", &self.cluster)
     }
 
-    fn by_flag(&self, name: Option<&str>, answering: Option<u32>) -> Result<Option<u32>, Failure> {
+    fn by_flag(
+        &self,
+        owner: &str,
+        name: Option<&str>,
+        answering: Option<u32>,
+    ) -> Result<Option<u32>, Failure> {
         if self.danger < Danger::Irreversible {
             return Ok(answering);
         }
         match name {
-            None => return Err(self.refused("it cannot be undone, so the cluster must be named")),
+            None => {
+                return Err(
+                    self.refused(&format!("it cannot be undone, so the {owner} must be named"))
+                );
+            }
             Some(name) if name != self.cluster => {
-                return Err(self.refused(&format!("{name:?} is not this cluster's name")));
+                return Err(self.refused(&format!("{name:?} is not this {owner}'s name")));
             }
             Some(_) => {}
         }
@@ -117,6 +149,7 @@ impl Question {
 
     fn by_person(
         &self,
+        owner: &str,
         expected: Option<u32>,
         console: &dyn Console,
     ) -> Result<Option<u32>, Failure> {
@@ -133,9 +166,9 @@ impl Question {
             };
         }
         let typed =
-            console.ask(&format!("{} cannot be undone. Type the cluster's name: ", self.act))?;
+            console.ask(&format!("{} cannot be undone. Type the {owner}'s name: ", self.act))?;
         if typed != self.cluster {
-            return Err(self.refused("that is not the cluster's name"));
+            return Err(self.refused(&format!("that is not the {owner}'s name")));
         }
         let Some((answering, members)) = self.answering else { return Ok(expected) };
         let typed = console.ask(&format!(
@@ -235,7 +268,7 @@ mod tests {
     #[test]
     fn local_and_cluster_dangers_are_confirmed_by_the_flag_alone() {
         for danger in [Danger::Local, Danger::Cluster] {
-            assert_eq!(question(danger).by_flag(None, None).ok(), Some(None));
+            assert_eq!(question(danger).by_flag("cluster", None, None).ok(), Some(None));
         }
     }
 
@@ -254,11 +287,22 @@ mod tests {
     #[test]
     fn an_irreversible_act_needs_the_cluster_name_and_the_answering_count() {
         let question = question(Danger::Irreversible);
-        assert_eq!(question.by_flag(Some("shop"), Some(2)).ok(), Some(Some(2)));
+        assert_eq!(question.by_flag("cluster", Some("shop"), Some(2)).ok(), Some(Some(2)));
         for (name, number) in [(None, Some(2)), (Some("shop2"), Some(2)), (Some("shop"), None)] {
-            let failure = question.by_flag(name, number).expect_err("refused");
+            let failure = question.by_flag("cluster", name, number).expect_err("refused");
             assert_eq!(failure.kind, FailureKind::NotConfirmed);
             assert_eq!(failure.metadata["flags"], "--confirm=shop --expect-answering 2");
+        }
+    }
+
+    #[test]
+    fn a_refusal_says_whether_the_cluster_or_the_network_is_to_be_named() {
+        let question = question(Danger::Irreversible);
+        for (name, said) in
+            [(None, "the network must be named"), (Some("kv"), "this network's name")]
+        {
+            let failure = question.by_flag("network", name, None).expect_err("refused");
+            assert!(failure.message.contains(said), "{}", failure.message);
         }
     }
 }

@@ -69,7 +69,7 @@ pub(in crate::command) async fn sign_and_pass_on(
         impact: impact.chain(settles.then_some(ATTEST_ONE_WRITER)).map(str::to_owned).collect(),
         answering: None,
     };
-    question.settle(&args.confirmation.confirm, None, env)?;
+    question.settle_for_network(&args.confirmation.confirm, env)?;
     for key in keys.iter().map(|key| Some(key.as_path())).chain(keys.is_empty().then_some(None)) {
         lines.extend(Signer::of(key, &env.context()?)?.try_sign(next.clone())?.lines);
     }

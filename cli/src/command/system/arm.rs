@@ -88,9 +88,13 @@ struct ModeView {
     armed: bool,
 }
 
+const fn mode(is_armed: bool) -> &'static str {
+    if is_armed { "armed" } else { "only watched" }
+}
+
 impl View for ModeView {
     fn draw(&self, paper: &mut Paper) {
-        let mode = if self.armed { "armed" } else { "only watched" };
+        let mode = mode(self.armed);
         match &self.member {
             Some(member) => paper.line(format_args!("The host of {member} is {mode}.")),
             None => paper.line(format_args!("Cluster {} is {mode}.", self.cluster)),
@@ -161,13 +165,22 @@ async fn amend(subject: &Subject, armed: bool, env: &Env) -> CommandResult {
     }
     if armed {
         arm::check_hosts(&session, &charter, &cluster).await?;
+        env.printer.explain(format!(
+            "This amendment arms {cluster}: it turns the automatic actions on. An amendment stays \
+             in the log, but `quorate system disarm` turns them off again."
+        ));
     } else {
         env.printer.explain(format!(
             "This amendment ends the automation of {cluster}, and lifts no tombstone. Each host \
              keeps its gate until root runs `quorate system disarm --config {AGENT_CONFIG}` there."
         ));
     }
-    Box::pin(subject.drafting.run(|old| arm::draft(old, &cluster, !armed), env)).await
+    let exit = Box::pin(subject.drafting.run(|old| arm::draft(old, &cluster, !armed), env)).await?;
+    // A draft, or an amendment that still needs signatures, has changed nothing.
+    if session.charter().await.is_ok_and(|now| now.is_watched(&cluster) != armed) {
+        env.printer.explain(format!("Cluster {cluster} is {}.", mode(armed)));
+    }
+    Ok(exit)
 }
 
 /// Keeps a second command from changing this host at the same time.
