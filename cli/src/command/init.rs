@@ -5,6 +5,7 @@ mod input;
 pub(super) mod record;
 mod system;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -124,7 +125,8 @@ impl View for InitView {
         if !self.shared_hosts.is_empty() {
             paper.heading("Shared hosts");
             paper.line(format_args!(
-                "  {}: nothing is certified and no member starts until all these hosts are up",
+                "  {}: after each start of its daemons, a host waits for the others before it \
+                 certifies decisions or starts a gated member",
                 self.shared_hosts.join(" ")
             ));
         }
@@ -236,15 +238,31 @@ fn next_steps(args: &InitArgs, deployment: &Deployment) -> Vec<String> {
     };
     let system = systems::profile(deployment.adapter.as_str());
     let is_shared = system.is_some_and(|system| system.shared_engine.is_some());
-    let coordinators = 1..=deployment.coordinators.len();
-    let mut steps: Vec<String> =
-        coordinators.map(|id| command("coordinator run", "coordinator", &id)).collect();
-    steps.extend(deployment.members.iter().map(|Member { name, include, .. }| {
-        if file.is_none() || include.as_ref().is_none_or(|it| it.unit.is_none()) {
-            return command("agent run", "agent", name);
+    let install = |kind, role: &str, id: &dyn std::fmt::Display, host: &str| {
+        let install = shell::command(["quorate-install", kind, &format!("{dir}/{role}-{id}")]);
+        format!("{install} && systemctl enable --now quorate-{role}  # as root on {host}")
+    };
+    let unit_of = |member: &Member| member.include.as_ref()?.unit.clone();
+    let adopts_units = args.watch && deployment.members.iter().any(|it| unit_of(it).is_some());
+    // The installer sets up one coordinator on a host.
+    let hosts = BTreeSet::from_iter(deployment.coordinators.iter().map(|at| &at.host));
+    let installs_coordinators = adopts_units && hosts.len() == deployment.coordinators.len();
+    let copy = "# Copy each of these folders, and no other, to its host, and give its path there.";
+    let mut steps = Vec::from_iter(adopts_units.then(|| copy.to_owned()));
+    steps.extend(deployment.coordinators.iter().zip(1..).map(|(at, id)| {
+        if installs_coordinators {
+            install("coordinator", "coordinator", &id, &at.host)
+        } else {
+            command("coordinator run", "coordinator", &id)
         }
-        let install = shell::command(["quorate-install", "unit", &format!("{dir}/agent-{name}")]);
-        format!("{install} && systemctl enable --now quorate-agent  # as root on {name}")
+    }));
+    steps.extend(deployment.members.iter().map(|member| {
+        let kind = match unit_of(member) {
+            Some(_) if file.is_some() => "unit",
+            Some(unit) if adopts_units => system::installer_kind(&unit),
+            Some(_) | None => return command("agent run", "agent", &member.name),
+        };
+        install(kind, "agent", &member.name, member.name.as_str())
     }));
     let is_founded = !args.watch && file.is_some_and(SystemFile::needs_first_start);
     let started = deployment.members.iter().filter(|_| !is_founded && !args.watch);

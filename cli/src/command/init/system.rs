@@ -227,6 +227,11 @@ impl FenceArgs {
     }
 }
 
+/// Returns the first argument of `quorate-install` for an agent beside `unit`.
+pub(super) fn installer_kind(unit: &str) -> &'static str {
+    if unit == "etcd.service" { "etcd" } else { "unit" }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
