@@ -24,6 +24,7 @@ use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::hosts::WaitStatus;
+use quorate_proto::planner::START_AGENT;
 use serde::Serialize;
 
 use super::{hosts, permit};
@@ -449,7 +450,7 @@ fn of_variant(refusal: &Refusal, config: &Config) -> Failure {
             closed("roster", &words).help("operators add a member with `quorate charter amend`")
         }
         Refusal::NothingKnown { .. } => closed("nothing-known", &words)
-            .help("start its agent and let it reach the coordinators: `quorate agent run`"),
+            .help(format!("start its agent and let it reach the coordinators: {START_AGENT}")),
         Refusal::Stale { as_of, .. } => closed("stale", &words).with("as_of", as_of.utc()).help(
             "let its agent reach the coordinators; `quorate status` shows whether they have a \
                  quorum",

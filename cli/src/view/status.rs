@@ -288,7 +288,9 @@ fn draw_recovery(recovery: &Recovery, has_guide: bool, paper: &mut Paper) {
     }
     let mut said = "";
     for step in recovery.next.iter().take(cures.unwrap_or(usize::MAX)) {
-        if step.why != said {
+        // Only the first of several steps with one reason has the cautions before it.
+        let cautions = said.strip_suffix(&step.why);
+        if !cautions.is_some_and(|it| it.is_empty() || it.ends_with('\n')) {
             said = &step.why;
             said.lines().for_each(|line| paper.line(line));
         }

@@ -48,6 +48,11 @@ pub(super) fn draw(
         let is_cure = first.is_some_and(|step| matches!(step.operation, "cure" | "repair"));
         if verdict.first_step() == Some(FirstStep::DeclareDead) && awaits_hosts {
             return reach_hosts(Some(command));
+        } else if verdict.first_step() == Some(FirstStep::DeclareDead)
+            && verdict.state() == ServiceState::Degraded
+            && !is_cure
+        {
+            return format!("To bring the dead members back: {command}");
         } else if verdict.first_step() != Some(FirstStep::Status) && !is_cure {
             return command;
         }

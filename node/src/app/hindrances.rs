@@ -45,7 +45,8 @@ pub(super) async fn checks(
     let mut checks: Vec<_> =
         undos.into_iter().map(|it| HostCheck::failed("undo", it, UNDO)).collect();
     if let Some(fact) = Versions::differences(adapters, charter, &config.cluster).await {
-        let fix = "finish the upgrade; irreversible actions are refused until then";
+        let fix = "finish the upgrade; irreversible actions are refused while members of both \
+                   versions answer";
         checks.push(HostCheck::warning("upgrade", fact, fix));
     }
     if config.automation == Automation::Off {

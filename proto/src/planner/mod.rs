@@ -31,7 +31,7 @@ pub use self::member::{Member, is_idle};
 pub use self::plan::{Candidate, RecoveryPlan, plan};
 pub use self::proposals::takes_precedence;
 pub use self::reason::{Caution, Reason, Situation};
-pub use self::render::{AGENT_CONFIG, Renderer, SETUP_FILE};
+pub use self::render::{AGENT_CONFIG, Renderer, SETUP_FILE, START_AGENT};
 pub use self::service::Service;
 pub use self::start::{
     Exclusion, Pending, StartEvidence, StartNeed, StartPart, StartPlan, StartRefusal,

@@ -9,6 +9,7 @@ use quorate_attest::shell;
 use quorate_proto::pb::v1::{
     AgentState, Budget, ClusterStatus, GetStatusResponse, MemberState, MemberStatus, ServiceState,
 };
+use quorate_proto::planner::START_AGENT;
 use quorate_proto::planner::{Answers, ClusterState, When, is_idle};
 
 use super::readings;
@@ -220,9 +221,10 @@ fn agent(survey: &Survey, member: &MemberStatus, is_inspected: bool, findings: &
                 "it is silent, so {} cannot be restarted or be the survivor",
                 member.member
             );
-            let fix =
-                "start it with `quorate agent run`; if it runs, run `quorate doctor` on its host";
-            findings.add(Outcome::Failed, "agent", &subject, message, fix);
+            let fix = format!(
+                "start it with {START_AGENT}; if it runs, run `quorate doctor` on its host"
+            );
+            findings.add(Outcome::Failed, "agent", &subject, message, &fix);
         }
         (true, true) => {
             let message = "it has not checked in: it is not running, has just started, or is older";

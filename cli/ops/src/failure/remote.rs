@@ -94,7 +94,8 @@ fn no_quorum(attempts: &Attempts) -> Failure {
             list(&silent)
         )
     };
-    let start = "start the others: `quorate coordinator run --config …`";
+    let start = "start the others: `systemctl start quorate-coordinator` (without systemd, \
+                 `quorate coordinator run --config …`)";
     let recover = format!(
         "if most are lost for good, run `quorate declare-dead`, or `{}` on a surviving \
          coordinator's host",
@@ -119,7 +120,9 @@ fn no_quorum(attempts: &Attempts) -> Failure {
         )
     } else if have == 0 {
         format!(
-            "{start}; {recover}; if you have, continue with `quorate recover plan`; if every \
+            "if the coordinators were replaced since your last command, add a current one to \
+             `endpoints` in your configuration; otherwise {start}; \
+             {recover}; if you have collected, continue with `quorate recover plan`; if every \
              coordinator's store is lost, run `{restore}` instead"
         )
     } else if have >= majority {

@@ -8,6 +8,7 @@ use quorate_node::detect::Agreement;
 use quorate_node::link::peer_fact;
 use quorate_node::voter::executors::Roster;
 use quorate_proto::pb::v1::{Consistency, ListAgentsRequest};
+use quorate_proto::planner::START_AGENT;
 
 use crate::clock;
 use crate::failure::Failure;
@@ -49,7 +50,7 @@ pub async fn choose(
             let (member, kind) = (&line.member, draft.kind);
             warn(format!(
                 "the agent of {member} is silent, and only it can execute {kind}: \
-                     start it with `quorate agent run` on its host"
+                     start it with {START_AGENT} on its host"
             ));
         }
     }

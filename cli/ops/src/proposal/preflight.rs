@@ -16,6 +16,7 @@ use quorate_proto::client::{CallError, Route};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::pb::v1::{AgentState, RunPreflightRequest};
+use quorate_proto::planner::START_AGENT;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
@@ -229,10 +230,10 @@ fn refused(preflight: &Preflight, cause: &str) -> Failure {
 fn why_missing(run: &pb::DryRun) -> String {
     let agent = last(&run.agent);
     let why = match run.agent_state() {
-        AgentState::Live => "it did not answer in time; read its log",
-        AgentState::Silent => "it is silent; start it with `quorate agent run`",
+        AgentState::Live => "it did not answer in time; read its log".to_owned(),
+        AgentState::Silent => format!("it is silent; start it with {START_AGENT}"),
         AgentState::Unspecified => {
-            "it has not checked in; start it with `quorate agent run`, or upgrade it if it runs"
+            format!("it has not checked in; start it with {START_AGENT}, or upgrade it if it runs")
         }
     };
     format!("no preflight by agent {agent}: {why}")

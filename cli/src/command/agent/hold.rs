@@ -13,6 +13,7 @@ use quorate_node::gate::{
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
 use quorate_ops::signing;
+use quorate_proto::planner::START_AGENT;
 use serde::Serialize;
 
 use crate::args::Wait;
@@ -178,7 +179,7 @@ fn failure(failed: &AskFailed, wanted: Progress, config: &Config) -> Failure {
     let failure = Failure::local(LocalReason::HoldRefused, chain(failed));
     let failure = failure.with("cluster", &config.cluster).with("member", &config.member);
     match failed {
-        AskFailed::Silent(_) => failure.help("start it on this host: `quorate agent run`"),
+        AskFailed::Silent(_) => failure.help(format!("start it on this host: {START_AGENT}")),
         AskFailed::Refused { .. } if wanted == Progress::Free => failure,
         AskFailed::Refused { .. } => failure.help(
             "if the agent cannot stop its member, two operators must attest that it is stopped: \

@@ -7,7 +7,7 @@ use quorate_attest::shell;
 use quorate_attest::wording::{Suggestion, is_preflight_pending};
 use quorate_ops::runner::tally::{is_undecided, operators_needed};
 use quorate_proto::pb::v1::{
-    Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, Tally,
+    Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, Tally, ValidatorRole,
 };
 use tokio::time::Instant;
 
@@ -114,7 +114,9 @@ pub(super) fn of_proposal(proposal: &Proposal, contexts: &[String], now: u64) ->
 /// Says who can still vote, and gives the operators' commands: at once if the observers are too few.
 fn missing_votes(tally: &Tally, needed: usize, commands: &[String]) -> Vec<Stage> {
     let names: Vec<&str> = tally.missing.iter().map(|voter| voter.name.as_str()).collect();
-    let waiting = format!("  waiting: more votes, which {} can give", lasts(&names));
+    let has_agent = tally.missing.iter().any(|voter| voter.role() == ValidatorRole::Observer);
+    let unasked = if has_agent { "; agents vote by themselves" } else { "" };
+    let waiting = format!("  waiting: more votes, which {} can give{unasked}", lasts(&names));
     let mut stages = vec![Stage::keyed("votes", vec![waiting])];
     if commands.is_empty() {
         return stages;
@@ -224,7 +226,7 @@ fn at_work(execution: &Execution) -> Option<Stage> {
 
 #[cfg(test)]
 mod tests {
-    use quorate_proto::pb::v1::{ValidatorRole, Voter};
+    use quorate_proto::pb::v1::Voter;
     use quorate_proto::wkt::Timestamp;
 
     use super::*;
@@ -269,7 +271,7 @@ mod tests {
             let tally = Some(Tally { need, missing, ..Tally::default() });
             let open = Proposal { tally, ..proposal(ProposalState::Open) };
             let printed = minute(|at| of_proposal(&open, &["ben".to_owned()], NOW + at * 1_000));
-            assert_eq!(times(&printed, "more votes, which n1 ben can give"), [0]);
+            assert_eq!(times(&printed, "which n1 ben can give; agents vote by themselves"), [0]);
             assert_eq!(times(&printed, "--context ben"), [asked]);
         }
     }

@@ -201,8 +201,8 @@ impl Ban {
         };
         if executor.is_empty() {
             let what = format!(
-                "no running agent of {cluster} could enforce a ban of {target}; start the agents \
-                 with `quorate agent run`, then submit the evidence again"
+                "no running agent of {cluster} could enforce a ban of {target}; start the agents, \
+                 then submit the evidence again"
             );
             return Err(Problem::new(ErrorCode::RuleRefused, what)
                 .with("rule", "executor-silent")

@@ -58,7 +58,7 @@ pub(super) fn advise_to_wait(
             shown.command.clear();
             shown.message += &format!(
                 "; this normally passes within seconds, once the idle agents of {} have refreshed \
-                 their facts; if it lasts, check that `quorate agent run` is running there",
+                 their facts; if it lasts, check that those agents run",
                 names.join(", ")
             );
         }

@@ -213,7 +213,8 @@ impl EtcdAdapter {
         let remedy = if can_bump {
             "add --param bump-revision=1000000000, or restart them afterwards"
         } else {
-            "restart them afterwards (the installed etcd cannot bump revisions)"
+            "restart them afterwards (the installed etcd cannot bump revisions, which needs a recent \
+             etcdutl beside it)"
         };
         format!("{STALE_CACHES}; {remedy}")
     }

@@ -13,6 +13,10 @@ pub use self::command::{AGENT_CONFIG, SETUP_FILE};
 use super::state::ClusterState;
 use super::step::PlannedStep;
 
+/// The commands that start an agent. On a host with the unit, the second would run it as another user.
+pub const START_AGENT: &str =
+    "`systemctl start quorate-agent` (without systemd, `quorate agent run`)";
+
 /// Writes the plans of one cluster for one reader.
 #[derive(Debug, Clone)]
 #[non_exhaustive]

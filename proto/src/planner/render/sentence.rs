@@ -12,7 +12,8 @@ use crate::planner::step::{Operation, PlannedStep, Symptom, When};
 
 const KEEP: &str = "Keep every data directory as it is.";
 const RELEASE: &str = "run `quorate agent release --wait` on its host, then:";
-const ELECTION: &str = "An election ends by itself, so go on only if this lasts for a minute:";
+const ELECTION: &str =
+    "An election ends by itself, so wait a minute before you intervene. Look again:";
 
 /// Lists the members that do not do their part, for the end of a summary.
 fn absences(missing: &[MemberId], idle: &[MemberId]) -> String {
@@ -427,7 +428,8 @@ impl Renderer {
             }
             Reason::HostMayReturn => format!(
                 "The host of {name} is silent. Wait if it is rebooting; otherwise start it, or \
-                 repair its network. Unless its agent starts by itself, run there:"
+                 repair its network. Unless its agent starts by itself, run `systemctl start \
+                 quorate-agent` there, or without systemd:"
             ),
             Reason::HostGone => format!(
                 "If the host of {name} is gone, install the folder agent-{name} from `quorate init` \

@@ -6,12 +6,10 @@ use quorate_attest::id::MemberId;
 use quorate_attest::shell::quorate;
 
 use super::command::attesting;
-use super::{Renderer, names};
+use super::{Renderer, START_AGENT, names};
 use crate::planner::member::Member;
 use crate::planner::start::{Exclusion, Pending, StartEvidence, StartRefusal};
 use crate::planner::state::ClusterState;
-
-const RUN_AGENT: &str = "run `quorate agent run` there";
 
 impl Display for StartEvidence {
     fn fmt(&self, out: &mut Formatter<'_>) -> fmt::Result {
@@ -80,7 +78,7 @@ impl Renderer {
                     "a first start needs the word of the agent of {} that it holds no data",
                     if silent.is_empty() { "each member".to_owned() } else { names(silent) }
                 ),
-                format!("{RUN_AGENT}, then: {again}"),
+                format!("run {START_AGENT} there, then: {again}"),
             ),
             StartRefusal::NeedsEveryMember { member, exclusion, survivor } => (
                 format!(
@@ -99,8 +97,8 @@ impl Renderer {
                         names(silent)
                     ),
                     format!(
-                        "{RUN_AGENT}, and nothing is lost. To go on without that data, make sure \
-                         that the hosts are off, then: {}",
+                        "run {START_AGENT} there, and nothing is lost. To go on without that data, \
+                         make sure that the hosts are off, then: {}",
                         attesting(again, silent)
                     ),
                 )

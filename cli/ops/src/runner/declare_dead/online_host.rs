@@ -108,7 +108,8 @@ impl NewHost<'_> {
         launch::remove_copies(self.directory)?;
         let summary = format!(
             "This host has joined, and its services are installed. The operators' commands rejoin {}.\n\
-             {} holds no keys any more. Delete it before this host ever joins anew.",
+             The copies of its keys in {} are deleted now. Delete that folder before this host ever \
+             joins anew.",
             self.agent.0.member,
             self.directory.display()
         );
