@@ -260,10 +260,15 @@ impl Service {
         Ok(command.behind_gate().unwrap_or(command))
     }
 
-    /// Returns whether `launch` has a program that a start would find. One that something else starts,
-    /// perhaps in a container, cannot be looked for.
+    /// Returns whether something else starts the member, perhaps in a container. Its program then
+    /// cannot be looked for on this host.
+    pub(crate) fn is_started_elsewhere(&self) -> bool {
+        matches!(self.manager, Manager::Commands(_))
+    }
+
+    /// Returns whether `launch` has a program that a start would find.
     pub(crate) fn finds_program(&self, launch: &Launch) -> bool {
-        let is_elsewhere = matches!(self.manager, Manager::Commands(_));
+        let is_elsewhere = self.is_started_elsewhere();
         launch.program().is_some_and(|program| is_elsewhere || launch.find(program).is_some())
     }
 

@@ -79,7 +79,7 @@ impl Joiner {
         let certificate = settings.verified_peer_certificate();
         let is_direct = |program: &PathBuf| launch.program() == Some(program.as_path());
         let program =
-            launch.etcd_program().filter(|it| is_direct(it) && service.inside().is_none());
+            launch.etcd_program().filter(|it| is_direct(it) && !service.is_started_elsewhere());
         let program = program.and_then(|program| launch.find(&program));
         Ok(Site { service, program, peer_urls, certificate, directory, storage })
     }
