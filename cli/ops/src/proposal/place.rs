@@ -6,6 +6,7 @@ use quorate_attest::id::ClusterId;
 use quorate_node::observe::PLACE_FACT;
 use quorate_node::systems;
 use quorate_proto::error_code::ErrorCode;
+use quorate_proto::planner::START_AGENT;
 use tokio::time::Instant;
 
 use crate::failure::Failure;
@@ -64,8 +65,8 @@ pub async fn add_seat(
     let message = format!("a reseat needs a seat, and no agent of {names} reports a host for it");
     let help = format!(
         "give a replacement host the address and the agent folder of {names}; there run `quorate \
-         agent enrol MEMBER --new-journal agent.toml --reason 'new host'` and `quorate agent run \
-         --config agent.toml`; then repeat this command"
+         agent enrol MEMBER --new-journal agent.toml --reason 'new host'`, start the agent with \
+         {START_AGENT}, and repeat this command"
     );
     Err(Failure::known(ErrorCode::StaleEvidence, message).with("member", names).help(help))
 }
@@ -110,8 +111,8 @@ pub async fn reported(
         PATIENCE.as_secs()
     );
     let help = format!(
-        "on the host of {member}: quorate agent run --config agent.toml (on a new host, first: \
-         quorate agent enrol --new-journal agent.toml); or add --host and --directory"
+        "on the host of {member}, start the agent with {START_AGENT}; on a new host, first run \
+         `quorate agent enrol --new-journal agent.toml`; or add --host and --directory"
     );
     Err(Failure::known(ErrorCode::StaleEvidence, message).with("member", member).help(help))
 }

@@ -55,7 +55,11 @@ impl Guide<'_> {
         let is_typed = !self.has_attested(&hosts) && self.console.can_ask();
         let (hosts, confirm) = self.offer(hosts, seconds)?;
         if !is_typed || confirm.is_some() {
-            question.settle(&confirm, None, self.console)?;
+            if question.cluster == self.cluster.as_str() {
+                question.settle(&confirm, None, self.console)?;
+            } else {
+                question.settle_for_network(&confirm, self.console)?;
+            }
         }
         Ok(hosts)
     }

@@ -269,8 +269,9 @@ impl RuleRefused {
             "executor-silent" => {
                 let who = self.fact("who").unwrap_or("the executor");
                 format!(
-                    "quorate agent run, on the host of {who}; if it runs, `quorate doctor` checks \
-                     its clock; if that host is lost, propose the action again with another \
+                    "on the host of {who}, run `systemctl start quorate-agent` (without systemd, \
+                     `quorate agent run`); if it runs, `quorate doctor` checks its clock; \
+                     if that host is lost, propose the action again with another \
                      --executor, or replace the host with `{}`",
                     rejoin_command(who)
                 )
