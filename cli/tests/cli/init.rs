@@ -86,7 +86,8 @@ fn etcd_under_its_unit_gets_no_start_command() {
 fn the_daemons_of_a_watched_cluster_with_units_are_installed_as_services() {
     // The installer cannot put three coordinators on one host.
     for (hosts, installed) in [("q1,q2,q3", 3), ("q1", 0)] {
-        let flags = ["--watch", "--unit", "etcd.service", "--data-dir", "/d", "--hosts", hosts];
+        let data = "/d/{member}";
+        let flags = ["--watch", "--unit", "etcd.service", "--data-dir", data, "--hosts", hosts];
         let steps = configured("etcd", &flags).0["nextSteps"].to_string();
         let counts = ["install etcd ", "agent run ", "install coordinator ", "coordinator run "]
             .map(|command| steps.matches(command).count());
