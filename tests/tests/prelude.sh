@@ -245,8 +245,12 @@ decisions() { holds ".decisions // [] | length == $1" decision list; }
 metrics() { curl -fsS --cacert prod/reader/ca.pem "$@" "https://127.0.0.1:$PORT/metrics"; }
 metric() { metrics --cert prod/reader/tls.pem --key prod/reader/tls.key | grep -E "^$1.* $2$"; }
 
-# The seconds from an incident's start to one of its deadlines, as a function of jq.
-AFTER='def s: sub("\\.[0-9]+"; "") | fromdate; def after(f): (f | s) - (.since | s);'
+# Prints the jq function `after`: the seconds from the first decision to one of its incident's deadlines. The incident's
+# own `since` is earlier if a proposal was voided before that decision.
+define_after() {
+    printf '%s\n' 'def s: sub("\\.[0-9]+"; "") | fromdate;'
+    echo "def after(f): (f | s) - ($(quorate decision show 1 -o json | jq .time) | s);"
+}
 
 ## Acting as the operators
 

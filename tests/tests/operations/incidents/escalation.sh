@@ -25,7 +25,7 @@ eventually sample || eventually sample
 jq -es 'all((.overdue // []) as $missed
     | .asked == ["on-call", "lead", "director", "board"][:1 + ($missed - ["rto-target"] | length)]
     and .severity == if any($missed[]; . == "resolution") then "p1" else "p2" end)' samples
-jq -es "$AFTER"'last | [after(.rtoTarget), after(.rtoMax), after(.firstResponse), after(.resolution)]
+jq -es "$(define_after)"'last | [after(.rtoTarget), after(.rtoMax), after(.firstResponse), after(.resolution)]
     == [10, 30, 45, 60]' samples
 holds 'any(.alarms[]; .name == "overdue")' status
 eventually metric quorate_escalations 1

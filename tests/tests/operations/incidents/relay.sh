@@ -25,7 +25,7 @@ eventually grep -x news received
 [ "$(redis_at 2 publish news 'a test event')" = 1 ]
 eventually grep -x 'a test event' received
 
-holds "$AFTER"'.severity == "p1" and after(.firstResponse) == 15 * 60 and after(.resolution) == 2 * 3600' \
+holds "$(define_after)"'.severity == "p1" and after(.firstResponse) == 15 * 60 and after(.resolution) == 2 * 3600' \
     incident show s25-n2-1
 decisions 1
 echo passed
