@@ -187,12 +187,12 @@ fn run_all(first: u64, points: u64) -> Summary {
         seed += 1;
     }
     eprintln!(
-        "evidence power-loss-journal: {} lost at {} points, {} sectors torn away, {} answers held against what \
-         was found, seeds {first} to {}",
+        "evidence power-loss-journal: {} of {} checks found an acknowledged write missing, in {} simulated power \
+         failures that discarded {} sectors. The seeds were {first} to {}.",
         all.losses.len(),
+        all.acknowledged,
         all.points,
         all.lost_sectors,
-        all.acknowledged,
         seed - 1
     );
     assert!(

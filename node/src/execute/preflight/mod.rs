@@ -9,6 +9,7 @@ mod measure;
 mod poll;
 mod remember;
 mod requests;
+mod stamp;
 pub(super) mod start;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -1,10 +1,8 @@
 //! Reads the agent's own member once a second, remembers the result and signs it.
 
-use std::collections::BTreeMap;
-use std::ffi::OsString;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use quorate_attest::history::History;
 use quorate_attest::key::NoteSigner;
@@ -20,6 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
+use super::stamp::{Occasion, StampedReading};
 use super::{INTERVAL, remember};
 use crate::action::Adapter;
 use crate::adapters::Adapters;
@@ -55,18 +54,14 @@ impl Notes {
     }
 }
 
-/// The entries of the data directory, with the time of each one's last change.
-type Stamp = BTreeMap<OsString, SystemTime>;
-
 /// The reading of the disk since the member last stopped.
 #[derive(Default)]
 enum Disk {
     #[default]
     Unread,
     /// Dropping the set ends the reading.
-    Reading(JoinSet<Result<Reading, String>>),
-    /// With the state of the data directory after it.
-    Read(Reading, Stamp),
+    Reading(JoinSet<Result<StampedReading, String>>),
+    Read(StampedReading),
     Failed {
         retry: Instant,
         why: String,
@@ -215,7 +210,7 @@ impl Poller {
             *disk = Disk::Unread;
         }
         match disk {
-            Disk::Read(reading, _) => Attempt::Disk(reading.clone()),
+            Disk::Read(taken) => Attempt::Disk(taken.reading.clone()),
             Disk::Reading(_) => {
                 Attempt::Failed { why: Some(DiskProblem::Pending.to_string()), is_stopped }
             }
@@ -236,9 +231,11 @@ impl Poller {
 
     /// Starts the reading of the disk if it is due, and waits for it for part of an interval.
     async fn advance(&self, disk: &mut Disk) {
-        if let Disk::Read(_, stamp) = disk
-            && *stamp != self.stamp().await
+        let mut occasion = Occasion::Unread;
+        if let Disk::Read(taken) = disk
+            && let Some(why) = taken.outdated(self.adapters.data_directory()).await
         {
+            occasion = why;
             *disk = Disk::Unread;
         }
         if matches!(disk, Disk::Unread)
@@ -247,9 +244,11 @@ impl Poller {
             let (adapters, mut task) = (self.adapters.clone(), JoinSet::new());
             task.spawn(async move {
                 let reader = adapters.reader().ok_or("no reader")?;
-                let read = || async {
-                    let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
-                    read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
+                let read = || {
+                    StampedReading::take(adapters.data_directory(), occasion, async {
+                        let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
+                        read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
+                    })
                 };
                 match read().await {
                     Err(why) if awaits_request(&why) => Err(why),
@@ -268,7 +267,7 @@ impl Poller {
             return;
         };
         *disk = match joined.unwrap_or_else(|failure| Err(failure.to_string())) {
-            Ok(reading) => Disk::Read(reading, self.stamp().await),
+            Ok(taken) => Disk::Read(taken),
             Err(why) if awaits_request(&why) => {
                 Disk::Failed { retry: Instant::now() + UNREAD_RETRY, why }
             }
@@ -277,20 +276,6 @@ impl Poller {
                 Disk::Failed { retry: Instant::now() + DISK_RETRY, why }
             }
         };
-    }
-
-    /// Returns what changes when somebody empties or replaces the data directory, if that is known.
-    async fn stamp(&self) -> Stamp {
-        let Some(directory) = self.adapters.data_directory().map(Path::to_owned) else {
-            return Stamp::new();
-        };
-        let stamp = quorate_proto::blocking::run(move || {
-            let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-            entries
-                .filter_map(|it| Some((it.file_name(), it.metadata().ok()?.modified().ok()?)))
-                .collect()
-        });
-        stamp.await.unwrap_or_default()
     }
 
     /// Signs `note` if it has changed or is due, which it always is while a decision holds the slot.
