@@ -147,8 +147,17 @@ impl Page {
 
     /// Returns whether the agent of `member` says that it runs without doing its part.
     pub(super) fn shows_running(&self, member: &str) -> bool {
+        self.shows_condition(member, &["alive", "hung"])
+    }
+
+    /// Returns whether the agent of `member` says that its process has ended.
+    pub(super) fn shows_ended(&self, member: &str) -> bool {
+        self.shows_condition(member, &["crashed", "stopped"])
+    }
+
+    fn shows_condition(&self, member: &str, conditions: &[&str]) -> bool {
         let mut own = self.conditions.iter().filter(|it| it.member == member);
-        own.any(|it| ["alive", "hung"].contains(&it.condition.as_str()))
+        own.any(|it| conditions.contains(&it.condition.as_str()))
     }
 
     /// Lists the causes of the members' troubles.

@@ -96,6 +96,10 @@ impl Operator<'_, '_> {
         if let Some(host) = on.filter(|_| page.shows_running(step.name())) {
             self.notes.entry(host).or_default().was_running = true;
         }
+        // A start that its gate refuses also looks alive for a moment.
+        if let Some(host) = on.filter(|_| page.shows_ended(step.name())) {
+            self.notes.entry(host).or_default().was_running = false;
+        }
         let notes = on.map(|host| self.notes_on(host)).unwrap_or_default();
         let grows = goal == Goal::Whole;
         let taken = match step.operation {

@@ -25,7 +25,7 @@ const GATE_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Notes {
     /// Whether the member has data, if the operator has installed, emptied or filled its disk.
     has_data: Option<bool>,
-    /// Whether the last start found it running.
+    /// Whether the last start or page found it running.
     pub was_running: bool,
     /// Whether the operator has held it.
     pub is_held: bool,
