@@ -31,7 +31,7 @@ where
     let checker = model.checker().spawn_bfs().join();
     assert!(checker.is_done(), "{what}: not explored completely");
     eprintln!(
-        "evidence model-{what}: all {} states explored, {} steps deep, in {:.1} s",
+        "evidence model-{what}: All {} states were explored, {} steps deep, in {:.1} s.",
         checker.unique_state_count(),
         checker.max_depth(),
         begun.elapsed().as_secs_f64()

@@ -224,20 +224,26 @@ fn many(seeds: u64, options: &Options) -> ExitCode {
         println!("{}", summary.to_json())
     } else {
         println!("{summary}");
-        // A long run's result is stored beside that of CI's short runs.
-        let name = if options.simulated_hours > Some(1) { "simulation-long" } else { "simulation" };
-        let label = if options.lifecycle {
-            "lifecycle".to_owned()
-        } else if options.disks {
-            "disks".to_owned()
-        } else if let Some(count) = options.parties {
-            format!("{count} parties")
-        } else {
-            format!("evidence {name}")
-        };
-        println!("{label}: {}", summary.in_short());
+        println!("evidence simulation{}: {}", row_suffix(options), summary.in_short());
     }
     ExitCode::from(u8::from(!summary.is_good()))
+}
+
+/// Returns what follows `simulation` in the name of a result, so that no mode replaces another's.
+fn row_suffix(options: &Options) -> String {
+    if options.lifecycle {
+        "-lifecycle".to_owned()
+    } else if options.disks {
+        "-disks".to_owned()
+    } else if let Some(count) = options.parties {
+        format!("-{count}-parties")
+    } else if options.simulated_hours > Some(1) {
+        "-long".to_owned()
+    } else if options.recovery {
+        "-recovery".to_owned()
+    } else {
+        options.rules.map(|rules| format!("-rules-{}", rules.number())).unwrap_or_default()
+    }
 }
 
 /// Every mutant, until it is caught.

@@ -15,7 +15,22 @@ pub struct Row {
 
 /// The checks that measure, and the command of each.
 pub const MEASURES: &[(&str, &str)] = &[
+    ("histories-etcd", ".ci/nightly histories-etcd"),
+    ("histories-postgres", ".ci/nightly histories-postgres"),
+    ("histories-galera", ".ci/nightly histories-galera"),
+    ("histories-consul", ".ci/nightly histories-consul"),
+    ("histories-mongodb", ".ci/nightly histories-mongodb"),
+    ("histories-zookeeper", ".ci/nightly histories-zookeeper"),
+    ("histories-neo", ".ci/nightly histories-neo"),
+    ("upgrade-from-rules-1", ".ci/nightly upgrade-c8cab67"),
+    ("upgrade-from-rules-2", ".ci/nightly upgrade-9fd23b02"),
+    ("upgrade-from-rules-3", ".ci/nightly upgrade-0e8b01c2"),
     ("simulation", ".ci/nightly simulation"),
+    ("simulation-disks", ".ci/nightly simulation"),
+    ("simulation-recovery", ".ci/nightly simulation-recovery"),
+    ("simulation-lifecycle", ".ci/nightly simulation-lifecycle"),
+    ("simulation-4-parties", ".ci/nightly simulation-parties"),
+    ("simulation-7-parties", ".ci/nightly simulation-parties"),
     ("simulation-long", ".ci/nightly simulation-long-{1..5}"),
     ("mutants", ".ci/nightly mutants"),
     ("robustness", ".ci/nightly faults"),

@@ -99,6 +99,19 @@ impl Summary {
     pub fn spared(&self) -> Vec<Failpoint> {
         points().filter(|point| !self.obeyed.contains(point)).collect()
     }
+
+    /// Returns the result for the testing page.
+    #[must_use]
+    pub fn in_short(&self) -> String {
+        let (failed, all) = (self.failed.len(), points().count());
+        format!(
+            "{failed} of {} runs broke a guarantee, and {} were valid. A process was killed or stopped at {} of \
+             {all} failpoints.",
+            self.total + failed,
+            self.valid,
+            self.obeyed.len(),
+        )
+    }
 }
 
 type RunResult = (u64, Result<Verdict, String>);

@@ -85,7 +85,7 @@ impl Summary {
     pub fn in_short(&self) -> String {
         let faults: u64 = self.faults.values().sum();
         format!(
-            "{} of {} seeds with a violation, {:.1} simulated hours, {faults} faults, {} decisions, seeds from {}",
+            "{} of {} seeds broke a guarantee, in {:.1} simulated hours with {faults} faults and {} decisions. The first seed was {}.",
             self.violations.len(),
             self.seeds,
             self.simulated_seconds as f64 / 3_600.0,

@@ -291,14 +291,14 @@ impl Run {
     fn report(&self) {
         let (shown, sizes) = self.heads.count();
         eprintln!(
-            "evidence leader-kill-{}: 0 of {shown} heads inconsistent after {} kills, {} with votes under way; clients: {}; heads of \
-             {sizes} sizes; longest round {:.1?}",
+            "evidence leader-kill-{}: The leader was killed {} times, {} of them during a vote. All {shown} heads of \
+             the log were consistent.",
             self.deployment.coordinators.len(),
             self.kills,
             self.in_the_middle,
-            self.history,
-            self.longest,
         );
+        let Self { history, longest, .. } = self;
+        eprintln!("clients: {history}; heads of {sizes} sizes; longest round {longest:.1?}");
     }
 }
 

@@ -140,7 +140,10 @@ async fn every_single_changed_byte_is_noticed() {
         let by = u8::try_from(1 + seed.below(255)).expect("a byte");
         exported.one_change_is_noticed(position, by);
     }
-    eprintln!("evidence changed-bytes: all of {} changed bytes noticed", exported.bytes.len());
+    eprintln!(
+        "evidence changed-bytes: The verifier noticed a change to each of an export's {} bytes.",
+        exported.bytes.len()
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]

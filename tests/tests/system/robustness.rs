@@ -33,7 +33,8 @@ fn injected_faults_break_no_guarantee() {
         return eprintln!("robustness: LEFT OUT, this system cannot: {lacks}");
     }
     let summary = Summary::of(first, wanted);
-    eprintln!("evidence robustness: {summary}, seeds from {first}");
+    eprintln!("robustness: {summary}");
+    eprintln!("evidence robustness: {} The first seed was {first}.", summary.in_short());
     let unreached = summary.unreached();
     if !unreached.is_empty() {
         eprintln!("robustness: not reached: {unreached:?}");

@@ -46,8 +46,8 @@ impl std::fmt::Display for Summary {
         let Self { points, acknowledged, lost_sectors, losses } = self;
         write!(
             f,
-            "{} lost at {points} points, {lost_sectors} sectors torn away, {acknowledged} acknowledgements held \
-             against what was found",
+            "{} of {acknowledged} checks found an acknowledged write missing, in {points} simulated power \
+             failures that discarded {lost_sectors} sectors",
             losses.len()
         )
     }
@@ -154,7 +154,7 @@ fn run_all(first: u64, points: u64) -> Summary {
         }
         seed += cores;
     }
-    eprintln!("evidence power-loss-store: {all}, seeds {first} to {}", seed - 1);
+    eprintln!("evidence power-loss-store: {all}. The seeds were {first} to {}.", seed - 1);
     if let Some((seed, moment, loss)) = all.losses.first() {
         panic!(
             "write {moment}: {loss:?}\nREPRODUCE WITH: QUORATE_POWER_LOSS_SEED={seed} \

@@ -151,5 +151,10 @@ async fn a_rolling_upgrade_under_load_loses_no_acknowledged_vote() {
         effects::all(&deployment.root).into_iter().map(|effect| effect.proposal).collect();
     assert_eq!(BTreeSet::from_iter(&executed).len(), executed.len(), "an action ran twice");
     assert!(votes >= 80 && executed.len() >= 30, "{votes} votes, {} actions", executed.len());
-    eprintln!("0 of {votes} acknowledged votes lost; {} actions ran once", executed.len());
+    eprintln!(
+        "evidence upgrade-from-rules-{}: A rolling upgrade lost none of {votes} acknowledged votes, and ran each \
+         of {} actions once.",
+        released_rules().number(),
+        executed.len()
+    );
 }

@@ -200,7 +200,7 @@ fn a_dead_cluster_is_restarted_exactly_once_whenever_a_leader_dies() {
     }
     assert_eq!(all.len() as u64, runs);
     eprintln!(
-        "evidence dead-cluster: {runs} of {runs} runs with exactly one start alone and every acknowledged key"
+        "evidence dead-cluster: In all {runs} runs, exactly one member started alone and no acknowledged key was lost."
     );
     print_times(&all);
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");

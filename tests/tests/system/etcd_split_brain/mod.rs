@@ -135,7 +135,9 @@ async fn only_one_of_two_partitioned_survivors_starts_alone() {
     assert_eq!(both, 0, "of {samples} samples, both led in so many");
     assert!(samples > 20, "{samples}");
     assert_eq!(stage.started_alone(), (1, 1));
-    eprintln!("evidence split-brain: never two leaders in {samples} samples");
+    eprintln!(
+        "evidence split-brain: None of {samples} samples of a partitioned etcd showed two leaders."
+    );
     stage.load.end().await;
 }
 
