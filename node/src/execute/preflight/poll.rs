@@ -18,7 +18,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::stamp::{Occasion, StampedReading};
+use super::stamp::StampedReading;
 use super::{INTERVAL, remember};
 use crate::action::Adapter;
 use crate::adapters::Adapters;
@@ -231,11 +231,9 @@ impl Poller {
 
     /// Starts the reading of the disk if it is due, and waits for it for part of an interval.
     async fn advance(&self, disk: &mut Disk) {
-        let mut occasion = Occasion::Unread;
         if let Disk::Read(taken) = disk
-            && let Some(why) = taken.outdated(self.adapters.data_directory()).await
+            && taken.is_outdated(self.adapters.data_directory()).await
         {
-            occasion = why;
             *disk = Disk::Unread;
         }
         if matches!(disk, Disk::Unread)
@@ -245,7 +243,7 @@ impl Poller {
             task.spawn(async move {
                 let reader = adapters.reader().ok_or("no reader")?;
                 let read = || {
-                    StampedReading::take(adapters.data_directory(), occasion, async {
+                    StampedReading::take(adapters.data_directory(), async {
                         let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
                         read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
                     })
