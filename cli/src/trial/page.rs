@@ -150,9 +150,10 @@ impl Page {
         self.shows_condition(member, &["alive", "hung"])
     }
 
-    /// Returns whether the agent of `member` says that its process has ended.
-    pub(super) fn shows_ended(&self, member: &str) -> bool {
-        self.shows_condition(member, &["crashed", "stopped"])
+    /// Returns whether the agent of `member` says that its process has ended unasked. A stopped member's
+    /// process may still be shutting down.
+    pub(super) fn shows_crashed(&self, member: &str) -> bool {
+        self.shows_condition(member, &["crashed"])
     }
 
     fn shows_condition(&self, member: &str, conditions: &[&str]) -> bool {
