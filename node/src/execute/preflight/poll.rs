@@ -232,18 +232,24 @@ impl Poller {
     /// Starts the reading of the disk if it is due, and waits for it for part of an interval.
     async fn advance(&self, disk: &mut Disk) {
         if let Disk::Read(taken) = disk
-            && taken.is_outdated(self.adapters.data_directory()).await
+            && taken.is_outdated().await
         {
             *disk = Disk::Unread;
         }
         if matches!(disk, Disk::Unread)
             || matches!(disk, Disk::Failed { retry, .. } if *retry <= Instant::now())
         {
-            let (adapters, mut task) = (self.adapters.clone(), JoinSet::new());
+            let (adapters, deadline) = (self.adapters.clone(), self.deadline);
+            let mut task = JoinSet::new();
             task.spawn(async move {
                 let reader = adapters.reader().ok_or("no reader")?;
+                // PostgreSQL names its directory in its own table, and not in `[gate]`.
+                let directory = match adapters.data_directory() {
+                    Some(directory) => Some(directory.to_owned()),
+                    None => reader.directories(deadline).await.into_iter().next(),
+                };
                 let read = || {
-                    StampedReading::take(adapters.data_directory(), async {
+                    StampedReading::take(directory.clone(), async {
                         let read = timeout(DISK_MAX, reader.read_disk(DISK_MAX)).await;
                         read.map_err(|_| format!("it took more than {} s", DISK_MAX.as_secs()))?
                     })

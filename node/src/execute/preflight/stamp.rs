@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::ffi::OsString;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::SystemTime;
 
 use quorate_attest::reading::Reading;
@@ -15,26 +15,27 @@ type Stamp = BTreeMap<OsString, SystemTime>;
 #[derive(Debug)]
 pub(super) struct StampedReading {
     pub(super) reading: Reading,
+    directory: Option<PathBuf>,
     stamp: Stamp,
 }
 
 impl StampedReading {
     pub(super) async fn take(
-        directory: Option<&Path>,
+        directory: Option<PathBuf>,
         read: impl Future<Output = Result<Reading, String>>,
     ) -> Result<Self, String> {
-        let stamp = stamp(directory).await;
-        Ok(Self { reading: read.await?, stamp })
+        let stamp = stamp(directory.clone()).await;
+        Ok(Self { reading: read.await?, directory, stamp })
     }
 
-    pub(super) async fn is_outdated(&self, directory: Option<&Path>) -> bool {
-        self.stamp != stamp(directory).await
+    pub(super) async fn is_outdated(&self) -> bool {
+        self.stamp != stamp(self.directory.clone()).await
     }
 }
 
 /// Returns what changes when somebody empties or replaces the data directory, if that is known.
-async fn stamp(directory: Option<&Path>) -> Stamp {
-    let Some(directory) = directory.map(Path::to_owned) else { return Stamp::new() };
+async fn stamp(directory: Option<PathBuf>) -> Stamp {
+    let Some(directory) = directory else { return Stamp::new() };
     let stamp = quorate_proto::blocking::run(move || {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         entries
@@ -51,19 +52,19 @@ mod tests {
     #[tokio::test]
     async fn a_reading_is_outdated_by_a_change_during_it_or_after_it() {
         let folder = tempfile::tempdir().unwrap();
-        let directory = Some(folder.path());
+        let directory = || Some(folder.path().to_owned());
         let add = |name: &str| std::fs::write(folder.path().join(name), "").unwrap();
 
-        let quiet = StampedReading::take(directory, async { Ok(Reading::at(Some(1))) });
+        let quiet = StampedReading::take(directory(), async { Ok(Reading::at(Some(1))) });
         let quiet = quiet.await.unwrap();
-        assert!(!quiet.is_outdated(directory).await);
+        assert!(!quiet.is_outdated().await);
         add("after");
-        assert!(quiet.is_outdated(directory).await);
+        assert!(quiet.is_outdated().await);
 
-        let overlapping = StampedReading::take(directory, async {
+        let overlapping = StampedReading::take(directory(), async {
             add("during");
             Ok(Reading::at(Some(1)))
         });
-        assert!(overlapping.await.unwrap().is_outdated(directory).await);
+        assert!(overlapping.await.unwrap().is_outdated().await);
     }
 }
