@@ -28,8 +28,9 @@ impl Operator<'_, '_> {
             self.waits.remove(&subject);
             return Ok(());
         }
-        // The first start shows how slow this system and this machine are.
-        let limit = JOIN_MIN.max(self.limit / 4).max(self.testbed.deployed_in * 2);
+        // The first start shows how slow this system and this machine are. Consul's leader may
+        // take a minute to notice a new server, and then promotes it ten seconds later.
+        let limit = JOIN_MIN.max(self.limit / 2).max(self.testbed.deployed_in * 2);
         if !self.has_waited(&subject, limit) {
             return Ok(());
         }
