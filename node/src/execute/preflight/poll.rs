@@ -61,7 +61,7 @@ enum Disk {
     Unread,
     /// Dropping the set ends the reading.
     Reading(JoinSet<Result<StampedReading, String>>),
-    Read(StampedReading),
+    Read(Box<StampedReading>),
     Failed {
         retry: Instant,
         why: String,
@@ -271,7 +271,7 @@ impl Poller {
             return;
         };
         *disk = match joined.unwrap_or_else(|failure| Err(failure.to_string())) {
-            Ok(taken) => Disk::Read(taken),
+            Ok(taken) => Disk::Read(Box::new(taken)),
             Err(why) if awaits_request(&why) => {
                 Disk::Failed { retry: Instant::now() + UNREAD_RETRY, why }
             }
