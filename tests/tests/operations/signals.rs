@@ -87,7 +87,8 @@ fn a_restarted_validator_closes_by_its_process_height_and_peers() {
         let checks = shown["checks"].as_array()?.iter().filter(|it| it["standing"] != "passed");
         Some(Vec::from_iter(checks.map(|it| it["check"].to_string())))
     };
-    wait_until("the incident is open", TIMEOUT, || open().is_some());
+    // An incident has no checks before its first decision.
+    wait_until("the incident has checks", TIMEOUT, || open().is_some_and(|open| !open.is_empty()));
     assert!(open().is_some_and(|open| open.contains(&"\"process-stable\"".to_owned())));
     wait_until("the node is restarted", TIMEOUT, || {
         open().is_some()
