@@ -4,6 +4,7 @@ use quorate_attest::charter::Version;
 use quorate_harness::browser::Browser;
 use quorate_tests::deployment::Options;
 use quorate_tests::ports;
+use quorate_tests::scenario::WITHIN;
 use serde_json::json;
 
 use super::{Site, assert_has, id};
@@ -91,7 +92,8 @@ async fn stale_replica(site: &mut Site, browser: &mut Browser) {
     let endpoints: Vec<_> =
         site.deployment.endpoints().iter().map(|it| format!("{}={}", it.id, it.address)).collect();
     let third = &mut site.deployment.coordinators.get_mut(&3).expect("coordinator 3").process;
-    third.kill();
+    // After a kill it may not know that its newest entries are committed, and would show no head.
+    third.stop(WITHIN).await;
     third.runs_with(&[("QUORATE__PEER_LISTEN", format!("127.0.0.1:{}", ports::block(1)))]);
     third.start();
     site.deployment.leader().await;
