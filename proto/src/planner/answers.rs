@@ -50,6 +50,9 @@ pub struct Answers {
     pub proposals: Vec<Proposal>,
     /// The newest `declare-dead` decisions, newest first.
     pub declarations: Vec<Decision>,
+    /// Whether the verified log says that the survivor runs. Only a failure that
+    /// [may be outdated](super::ClusterState::may_have_recovered) needs it.
+    pub survivor_runs: bool,
     /// The charter in force, if a coordinator has answered.
     pub charter: Option<Charter>,
     /// The targets of the bans, isolations and halts in force.
@@ -79,6 +82,7 @@ impl Answers {
             facts: Vec::new(),
             proposals: Vec::new(),
             declarations: Vec::new(),
+            survivor_runs: false,
             charter: None,
             restricted: BTreeSet::new(),
             isolated: Vec::new(),
@@ -91,7 +95,7 @@ impl Answers {
     }
 }
 
-/// The verified decision log. Only a start needs it, so `status` never downloads it.
+/// The verified decision log. It may be long, so it is downloaded only for the few plans that need it.
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct VerifiedLog {

@@ -291,9 +291,16 @@ impl ClusterState {
     pub(super) fn failed_declaration(&self) -> Option<&Decision> {
         self.answers.declarations.first().filter(|decision| {
             !has_recovered(decision)
+                && !self.answers.survivor_runs
                 && !self.answers.status.survivor.is_empty()
                 && self.members.iter().any(Member::is_tombstoned)
         })
+    }
+
+    /// Returns whether the newest declaration may only seem to have failed. A restore can lose its outcome,
+    /// or a later declaration. The settlement then records that the survivor runs, and changes no decision.
+    pub fn may_have_recovered(&self) -> bool {
+        self.failed_declaration().is_some_and(|decision| self.is_outlived(decision))
     }
 
     /// Returns whether the newest declaration has started `member` as its survivor, and has failed.

@@ -106,6 +106,15 @@ fn lifecycle_stories_break_no_guarantee() {
     });
 }
 
+/// The first seed's restore loses a second declaration, and the other's loses the outcome of the only one.
+#[test]
+#[ignore = "two whole stories"]
+fn a_settled_survivor_is_not_declared_again() {
+    for seed in [1_770_881_380, 1_770_881_289] {
+        holds(seed, Some("--lifecycle"));
+    }
+}
+
 /// Runs a seed with Byzantine parties, and returns its trace.
 fn with_parties(count: &str, seed: &str) -> String {
     let arguments = ["--parties", count, "--storm", "3", "--reproduce", seed];

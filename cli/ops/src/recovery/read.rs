@@ -153,7 +153,7 @@ async fn overview(
     Ok(answers)
 }
 
-/// Adds the facts, the declarations and the restrictions.
+/// Adds the facts, the declarations and the restrictions, and what a restore has settled.
 async fn complete(
     session: &Session,
     status: &GetStatusResponse,
@@ -170,7 +170,14 @@ async fn complete(
             answers.isolated.push(restriction.target.clone());
         }
     }
-    let state = classify(*answers)?;
+    let mut state = classify(*answers)?;
+    // Without a leader the log cannot be read, and no plan stops a member for a declaration.
+    if state.may_have_recovered() && state.answers.has_leader {
+        let history = Box::pin(log(session, &state.id)).await?.history;
+        let survivor = history.cluster(&state.id).and_then(|it| it.standing.survivor.as_ref());
+        state.answers.survivor_runs = survivor.is_some_and(|survivor| survivor.runs);
+        state = classify(state.answers)?;
+    }
     // Other plans can do without restrictions: at worst they advise a start that the gate refuses.
     if state.answers.system.fails_over || state.has_idle_reading() {
         restrictions?;
