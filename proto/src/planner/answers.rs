@@ -50,8 +50,8 @@ pub struct Answers {
     pub proposals: Vec<Proposal>,
     /// The newest `declare-dead` decisions, newest first.
     pub declarations: Vec<Decision>,
-    /// Whether the verified log says that the survivor runs. Only a failure that
-    /// [may be outdated](super::ClusterState::may_have_recovered) needs it.
+    /// Whether the survivor is known to run. It is read only if the cluster
+    /// [may have recovered](super::ClusterState::may_have_recovered).
     pub survivor_runs: bool,
     /// The charter in force, if a coordinator has answered.
     pub charter: Option<Charter>,

@@ -297,10 +297,12 @@ impl ClusterState {
         })
     }
 
-    /// Returns whether the newest declaration may only seem to have failed. A restore can lose its outcome,
-    /// or a later declaration. The settlement then records that the survivor runs, and changes no decision.
+    /// Returns whether a survivor may run although the newest declaration seems to have failed. A void
+    /// brings the former survivor back. A restore can lose an outcome or a later declaration, and its
+    /// settlement names the survivor without changing any decision.
     pub fn may_have_recovered(&self) -> bool {
-        self.failed_declaration().is_some_and(|decision| self.is_outlived(decision))
+        self.failed_declaration()
+            .is_some_and(|it| it.state() == DecisionState::Voided || self.is_outlived(it))
     }
 
     /// Returns whether the newest declaration has started `member` as its survivor, and has failed.

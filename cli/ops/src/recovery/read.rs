@@ -21,7 +21,7 @@ use quorate_proto::pb::v1::{
     GetStatusRequest, GetStatusResponse, ListDecisionsRequest, ListProposalsRequest,
     ListReadingsRequest, Proposal, ProposalState, View,
 };
-use quorate_proto::planner::{Answers, ClusterState, Renderer, System, VerifiedLog};
+use quorate_proto::planner::{Answers, ClusterState, Renderer, Service, System, VerifiedLog};
 
 use super::restriction::restrictions_by;
 use crate::audit::export_to;
@@ -153,7 +153,7 @@ async fn overview(
     Ok(answers)
 }
 
-/// Adds the facts, the declarations and the restrictions, and what a restore has settled.
+/// Adds the facts, the declarations and the restrictions.
 async fn complete(
     session: &Session,
     status: &GetStatusResponse,
@@ -171,18 +171,31 @@ async fn complete(
         }
     }
     let mut state = classify(*answers)?;
-    // Without a leader the log cannot be read, and no plan stops a member for a declaration.
-    if state.may_have_recovered() && state.answers.has_leader {
-        let history = Box::pin(log(session, &state.id)).await?.history;
-        let survivor = history.cluster(&state.id).and_then(|it| it.standing.survivor.as_ref());
-        state.answers.survivor_runs = survivor.is_some_and(|survivor| survivor.runs);
-        state = classify(state.answers)?;
+    if state.may_have_recovered() {
+        let log = Box::pin(log(session, &state.id)).await.ok();
+        state = with_survivor(state, log.as_ref())?;
     }
     // Other plans can do without restrictions: at worst they advise a start that the gate refuses.
     if state.answers.system.fails_over || state.has_idle_reading() {
         restrictions?;
     }
     Ok(state)
+}
+
+/// Adds whether the survivor runs. The log may be unreadable, as before the first certified head after a
+/// recovery. The verdict then answers, so that no plan stops the members of a cluster that serves.
+pub(super) fn with_survivor(
+    mut state: ClusterState,
+    log: Option<&VerifiedLog>,
+) -> Result<ClusterState, Failure> {
+    state.answers.survivor_runs = match log {
+        Some(log) => {
+            let cluster = log.history.cluster(&state.id);
+            cluster.and_then(|it| it.standing.survivor.as_ref()).is_some_and(|it| it.runs)
+        }
+        None => state.service() == Service::Serves,
+    };
+    classify(state.answers)
 }
 
 pub(crate) async fn undecided(
