@@ -297,12 +297,11 @@ impl ClusterState {
         })
     }
 
-    /// Returns whether a survivor may run although the newest declaration seems to have failed. A void
-    /// brings the former survivor back. A restore can lose an outcome or a later declaration, and its
-    /// settlement names the survivor without changing any decision.
+    /// Returns whether the newest declaration seems to have failed, which only the log can confirm. A
+    /// survivor also runs after a restore of its data, after a settlement that names it, and after the
+    /// cosigners have refused the next declaration.
     pub fn may_have_recovered(&self) -> bool {
-        self.failed_declaration()
-            .is_some_and(|it| it.state() == DecisionState::Voided || self.is_outlived(it))
+        self.failed_declaration().is_some() && self.declaring().is_none()
     }
 
     /// Returns whether the newest declaration has started `member` as its survivor, and has failed.

@@ -172,8 +172,15 @@ async fn complete(
     }
     let mut state = classify(*answers)?;
     if state.may_have_recovered() {
-        let log = Box::pin(log(session, &state.id)).await.ok();
-        state = with_survivor(state, log.as_ref())?;
+        match Box::pin(log(session, &state.id)).await {
+            Ok(log) => state = with_survivor(state, &log)?,
+            // The plan for a failed declaration would stop members that work.
+            Err(failure) if matches!(state.service(), Service::Serves | Service::Electing) => {
+                return Err(failure);
+            }
+            // An outage needs its plan even before the first certified head after a recovery.
+            Err(_) => {}
+        }
     }
     // Other plans can do without restrictions: at worst they advise a start that the gate refuses.
     if state.answers.system.fails_over || state.has_idle_reading() {
@@ -182,19 +189,13 @@ async fn complete(
     Ok(state)
 }
 
-/// Adds whether the survivor runs. The log may be unreadable, as before the first certified head after a
-/// recovery. The verdict then answers, so that no plan stops the members of a cluster that serves.
+/// Adds whether the survivor runs, by the `log`.
 pub(super) fn with_survivor(
     mut state: ClusterState,
-    log: Option<&VerifiedLog>,
+    log: &VerifiedLog,
 ) -> Result<ClusterState, Failure> {
-    state.answers.survivor_runs = match log {
-        Some(log) => {
-            let cluster = log.history.cluster(&state.id);
-            cluster.and_then(|it| it.standing.survivor.as_ref()).is_some_and(|it| it.runs)
-        }
-        None => state.service() == Service::Serves,
-    };
+    let survivor = log.history.cluster(&state.id).and_then(|it| it.standing.survivor.as_ref());
+    state.answers.survivor_runs = survivor.is_some_and(|survivor| survivor.runs);
     classify(state.answers)
 }
 

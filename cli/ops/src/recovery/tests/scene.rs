@@ -13,7 +13,7 @@
 //! | `declared STATE [by=MEMBER] [rollback]` | a declaration as the coordinators list it, oldest first |
 //! | `log start`, `log declaration`, `log new-host MEMBER` | effective changes of the verified log, which has four members. The start is the one that is planned at that point |
 //! | `after SECONDS` | the time since those changes |
-//! | `incarnation N`, `no-leader`, `no-charter`, `no-log`, `unsettled`, `hosts-wait` (after a verdict), `other-clusters` | the coordinators |
+//! | `incarnation N`, `no-leader`, `no-charter`, `unsettled`, `hosts-wait` (after a verdict), `other-clusters` | the coordinators |
 //! | `--context NAME`, `--member MEMBER`, `--dead MEMBER=HOW`, `keys` | the operator's flags, and whether two operators' keys are at hand |
 
 use std::sync::LazyLock;
@@ -57,7 +57,6 @@ pub(super) struct Scene {
     answers: Answers,
     members: Vec<String>,
     has_charter: bool,
-    has_log: bool,
     has_keys: bool,
     elapsed_seconds: u64,
     world: Option<World>,
@@ -74,7 +73,6 @@ impl Scene {
             answers: Answers::new(status, readings, read::system(DECLARES)),
             members: Vec::new(),
             has_charter: true,
-            has_log: true,
             has_keys: false,
             elapsed_seconds: 0,
             world: None,
@@ -132,7 +130,6 @@ impl Scene {
             ["keys"] => self.has_keys = true,
             ["no-leader"] => answers.has_leader = false,
             ["no-charter"] => self.has_charter = false,
-            ["no-log"] => self.has_log = false,
             ["unsettled"] => answers.facts.push(fact("n1", UNSETTLED_FACT, &[])),
             ["other-clusters"] => answers.has_other_clusters = true,
             ["--context", name] => self.context = Some(name.to_owned()),
@@ -195,7 +192,7 @@ impl Scene {
         if !state.may_have_recovered() {
             return state;
         }
-        read::with_survivor(state, self.has_log.then(|| self.log()).as_ref()).unwrap()
+        read::with_survivor(state, &self.log()).unwrap()
     }
 
     pub(super) fn log(&self) -> VerifiedLog {
