@@ -50,7 +50,7 @@ pub struct Answers {
     pub proposals: Vec<Proposal>,
     /// The newest `declare-dead` decisions, newest first.
     pub declarations: Vec<Decision>,
-    /// Whether the survivor is known to run. It is read only if the cluster
+    /// Whether the survivor is known to run. The log is asked only if the cluster
     /// [may have recovered](super::ClusterState::may_have_recovered).
     pub survivor_runs: bool,
     /// The charter in force, if a coordinator has answered.

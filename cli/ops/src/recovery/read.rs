@@ -178,7 +178,7 @@ async fn complete(
             Err(failure) if matches!(state.service(), Service::Serves | Service::Electing) => {
                 return Err(failure);
             }
-            // An outage needs its plan even before the first certified head after a recovery.
+            // A cluster that may be down needs its plan even before a head is certified.
             Err(_) => {}
         }
     }
@@ -195,7 +195,9 @@ pub(super) fn with_survivor(
     log: &VerifiedLog,
 ) -> Result<ClusterState, Failure> {
     let survivor = log.history.cluster(&state.id).and_then(|it| it.standing.survivor.as_ref());
-    state.answers.survivor_runs = survivor.is_some_and(|survivor| survivor.runs);
+    // The log ends at the certified head, so the status may name a newer survivor.
+    let named = &state.answers.status.survivor;
+    state.answers.survivor_runs = survivor.is_some_and(|it| it.runs && it.member.as_str() == named);
     classify(state.answers)
 }
 
