@@ -16,7 +16,7 @@ use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
 use quorate_ops::clock;
-use quorate_ops::failure::Failure;
+use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::files::{self, AGENT_CONFIG};
 use quorate_ops::session::Session;
 use quorate_ops::signing::{Signer, nonce, sentence};
@@ -99,6 +99,9 @@ restarts single members only. It waits for missing hosts and coordinators until 
         /// The undo's file
         file: PathBuf,
     },
+    /// Start a member and record its exit status; started by the agent and by start-member
+    #[command(hide = true)]
+    MemberParent,
 }
 
 /// Arguments of `agent run`.
@@ -124,6 +127,7 @@ pub(crate) struct ListArgs {
 }
 
 pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
+    quorate_node::host::enable_member_parents();
     match verb {
         Verb::Run(args) if args.check => service::check::agent(&args.config, env.printer),
         Verb::Run(args) => service::agent(&args.config, args.log_format, service::Purpose::Real),
@@ -136,6 +140,17 @@ pub(crate) fn run(verb: Verb, env: &Env) -> CommandResult {
             let ended = Box::pin(quorate_node::adapters::run_undo_timer(&file)).await;
             ended.map(|()| Exit::Ok).map_err(|why| Failure::file(&file, why))
         }),
+        Verb::MemberParent => block_on(member_parent()),
+    }
+}
+
+/// Only the exit code reaches the agent, which takes any failure for a failed start.
+async fn member_parent() -> CommandResult {
+    match quorate_node::host::run_member_parent().await {
+        Ok(true) => Ok(Exit::Ok),
+        Ok(false) => Err(Failure::local(LocalReason::ServerFailed, "the member has ended")),
+        Err(why) => Err(Failure::usage(format!("no member was started: {why}"))
+            .help("to start a member, run `quorate agent start-member`")),
     }
 }
 

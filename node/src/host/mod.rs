@@ -38,3 +38,5 @@ pub use self::program::cause_lines;
 pub use self::supervisor::{
     Found, ProcessConfig, Running, Supervisor, SupervisorError, process_marker,
 };
+#[doc(hidden)]
+pub use self::supervisor::{enable_member_parents, run_member_parent};

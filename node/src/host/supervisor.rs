@@ -8,6 +8,7 @@ mod command;
 mod exit_file;
 mod family;
 mod freeze;
+mod parent;
 mod pid_file;
 mod postmaster;
 pub(crate) mod stray;
@@ -21,7 +22,7 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use rustix::process::{Pid, Signal};
-use serde::Deserialize;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
 use tokio::process::{Child, Command};
 use tokio::task::JoinHandle;
@@ -29,6 +30,8 @@ use tokio::time::Instant;
 
 use self::exit_file::ExitFile;
 use self::family::{Family, SignalFailure};
+use self::parent::Parent;
+pub use self::parent::{enable_member_parents, run_member_parent};
 use self::pid_file::PidFile;
 pub(crate) use self::pid_file::{is_members_own, is_running};
 use super::last_run::Ending;
@@ -52,7 +55,7 @@ pub fn process_marker(member: &str, pid_file: &Path) -> (&'static str, String) {
 }
 
 /// The process this agent may restart: the table `[member_process]`.
-#[derive(Debug, Clone, PartialEq, Eq, Deserialize)]
+#[derive(Debug, Clone, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub struct ProcessConfig {
     /// Program and arguments. No shell is involved.
@@ -153,6 +156,12 @@ async fn end(
         }
         None => Ok(()),
     }
+}
+
+/// A started process, and the result of writing its pid file.
+struct Launched {
+    running: Running,
+    pid_file: io::Result<()>,
 }
 
 /// Finds, stops and starts the one process it was configured for.
@@ -345,18 +354,31 @@ impl Supervisor {
     /// Starts the process in a group of its own and writes the pid file. Children that a crashed
     /// predecessor left behind are stopped first, because they may hold its ports and locks.
     pub async fn start(&self) -> Result<Running, SupervisorError> {
-        Ok(self.start_as_parent().await?.0)
-    }
-
-    /// Like [`Self::start`]. Also returns the task that waits for the process and records its status.
-    #[doc(hidden)]
-    pub async fn start_as_parent(&self) -> Result<(Running, JoinHandle<()>), SupervisorError> {
-        let (program, arguments) =
-            self.config.command.split_first().ok_or(SupervisorError::NoCommand)?;
+        let program = self.config.command.first().ok_or(SupervisorError::NoCommand)?;
+        let parent = Parent::ready().await;
         if self.find().is_none() {
             self.terminate(None, &[Signal::TERM], Duration::MAX).await?;
         }
-        let failed = |source| SupervisorError::Start { program: program.clone(), source };
+        let path = &self.config.pid_file;
+        if self.find().is_none() {
+            pid_file::give_back(path);
+        }
+        // If the parent starts nothing, this process tries too, and so learns the cause.
+        let Launched { running, pid_file } = match parent.and_then(|parent| parent.launch(self)) {
+            Some(launched) => launched,
+            None => {
+                let failed = |source| SupervisorError::Start { program: program.clone(), source };
+                self.launch().map_err(failed)?.0
+            }
+        };
+        pid_file.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
+        Ok(running)
+    }
+
+    /// Starts the process as a child of this one. Also returns the task that records its status.
+    fn launch(&self) -> io::Result<(Launched, JoinHandle<()>)> {
+        let (program, arguments) =
+            self.config.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
         command
             .args(arguments)
@@ -367,36 +389,36 @@ impl Supervisor {
             .envs(&self.config.environment)
             .envs(self.marker.split_once('='))
             .stdin(Stdio::null())
-            .stdout(self.output().map_err(failed)?)
-            .stderr(self.output().map_err(failed)?)
+            .stdout(self.output()?)
+            .stderr(self.output()?)
             .process_group(0)
             .kill_on_drop(false);
         if let Some(directory) = &self.config.directory {
             command.current_dir(directory);
         }
         let path = &self.config.pid_file;
-        if self.find().is_none() {
-            pid_file::give_back(path);
-        }
         let before = pid_file::version(path);
-        let child = command.spawn().map_err(failed)?;
+        let child = command.spawn()?;
         // The child is not reaped yet, so its start time can be read even if it has exited.
         let started = child
             .id()
             .and_then(|pid| procfs::unreaped(i32::try_from(pid).ok()?))
-            .ok_or_else(|| failed(io::Error::other("it is not in /proc")))?;
+            .ok_or_else(|| io::Error::other("it is not in /proc"))?;
         self.launched.store(started.pid, SeqCst);
         let written = pid_file::write(path, before.as_ref(), started);
         let record = ExitFile::create(path, started);
-        let parent = quorate_proto::task::spawn(self.clone().reap(child, started, record));
-        written.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
-        Ok((started, parent))
+        let reaper = quorate_proto::task::spawn(self.clone().reap(child, started, record));
+        Ok((Launched { running: started, pid_file: written }, reaper))
     }
 
     /// Returns whether the last start command still runs or has exited with 0. In the second case its
     /// daemon may yet appear.
     pub(crate) fn start_has_not_failed(&self) -> bool {
         self.launched.load(SeqCst) != 0
+    }
+
+    fn note_failed_start(&self, pid: i32) {
+        let _superseded = self.launched.compare_exchange(pid, 0, SeqCst, SeqCst);
     }
 
     /// Waits for the start command. If it daemonized and the daemon keeps no pid file, records the daemon.
@@ -410,8 +432,7 @@ impl Supervisor {
         let succeeded = status.is_some_and(|status| status.success());
         let limit = patience::for_process(Duration::from_millis(self.config.start_ms), None);
         if !succeeded || begin.elapsed() > limit {
-            let _superseded = self.launched.compare_exchange(started.pid, 0, SeqCst, SeqCst);
-            return;
+            return self.note_failed_start(started.pid);
         }
         tokio::time::sleep(FORKING).await;
         let path = &self.config.pid_file;

@@ -1,7 +1,5 @@
 //! `quorate agent start-member`: start this host's member by hand, through its gate.
 
-mod parent;
-
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
@@ -37,9 +35,6 @@ pub(crate) struct StartArgs {
     /// If the gate needs two operators' permit, print its request and let it wait this long
     #[arg(long, value_name = "SPAN", value_parser = parse_span)]
     wait_for_permit: Option<Duration>,
-    /// Stay as the member's parent, to record its exit status
-    #[arg(long, hide = true)]
-    as_parent: bool,
     /// Command to run behind the gate instead of the configured one, for this start only
     #[arg(last = true, value_name = "CMD")]
     command: Vec<String>,
@@ -89,10 +84,6 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
             .help("start the member with its service manager, such as `systemctl start UNIT`"));
     };
     let (supervisor, member) = (adapter.supervisor(), config.member.to_string());
-    if args.as_parent {
-        parent::run(supervisor).await;
-        return Ok(Exit::Ok);
-    }
     let failed = |cause: String| {
         let help = match &supervisor.config().log_file {
             Some(log) => format!("check [member_process] and read {}", log.display()),
@@ -115,7 +106,7 @@ pub(super) async fn start(args: &StartArgs, env: &Env) -> CommandResult {
     }
     let log = supervisor.config().log_file.as_deref().filter(|_| needs_permit);
     let log = log.map(permit::GateLog::from_now);
-    parent::start(args, supervisor).await.map_err(failed)?;
+    supervisor.start().await.map_err(|error| failed(error.to_string()))?;
     tokio::time::sleep(WATCHED).await;
     // A member that daemonizes has another id by now.
     let running =

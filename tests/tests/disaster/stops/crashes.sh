@@ -30,11 +30,24 @@ settled 2
 
 # A power cut ends every process, and only Quorate's daemons start at boot.
 stop prod/coordinator-{1,2,3} prod/agent-n{1,2,3}
+# The members' parents would not have survived it either.
+rm prod/agent-n?/data/member.pid.exit
 start_daemons
 write 1 after-all
 eventually healthy 3
 settled 5
 for n in 1 2 3; do holds_all "$n"; done
+
+# The agents that started the members are replaced, and their successors still recognise a crash.
+for n in 1 2 3; do kill_daemon "prod/agent-n$n"; done
+start_agents 1 2 3
+# Until a new agent has seen its member answer, it takes any unknown ending for a crash.
+sleep 15
+write 1 after-new-agents
+kill -9 "$(pid_of 2)" "$(pid_of 3)"
+write 2 after-their-crash
+eventually healthy 3
+settled 7
 
 # A member that hangs is not restarted during the storm, while the crashed ones come back.
 hung=$(pid_of 1)
