@@ -2,7 +2,8 @@
 //! which the agent tells a stop from a crash. The agent cannot be that parent, because it may restart.
 //!
 //! On a socket, the parent sends one byte when it is ready, reads a [`Request`], and sends a [`Reply`].
-//! The asker does not yield between the last two, so a cancelled start cannot take effect later.
+//! The asker does not yield between the last two, so a cancelled start cannot take effect later. That wait
+//! has no time limit: a start that a stalled disk holds up may still succeed, so no second one may begin.
 
 use std::io::{self, BufRead as _, BufReader, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -18,8 +19,6 @@ use tokio::process::{Child, Command};
 
 use super::{Launched, ProcessConfig, Running, Supervisor};
 
-/// The longest wait for a reply, which blocks a thread.
-const REPLY_MAX: Duration = Duration::from_secs(20);
 /// The pause between two looks at a member that has outlived its parent.
 const POLL: Duration = Duration::from_secs(1);
 
@@ -100,7 +99,6 @@ impl Parent {
         ours.read_u8().await?;
         let socket = ours.into_std()?;
         socket.set_nonblocking(false)?;
-        socket.set_read_timeout(Some(REPLY_MAX))?;
         Ok(Self { process, socket })
     }
 
