@@ -329,6 +329,8 @@ impl Supervisor {
         running: Running,
         grace: Duration,
     ) -> Result<(), SupervisorError> {
+        // If this agent dies before the start, its successor must not find the status of a stop by hand.
+        exit_file::discard(&self.config.pid_file);
         self.terminate(Some(running), &[Signal::TERM, Signal::CONT], grace).await
     }
 

@@ -32,7 +32,7 @@ impl ExitFile {
             return None;
         }
         // The old file may belong to another user.
-        drop(fs::remove_file(beside(pid_file)));
+        discard(pid_file);
         let mut file = File::create_new(beside(pid_file)).ok()?;
         write!(file, "{} ", started.text()).ok()?;
         Some(Self(file))
@@ -43,6 +43,11 @@ impl ExitFile {
             tracing::warn!(%error, "cannot record the member's exit status");
         }
     }
+}
+
+/// Removes the record. The ending of its run will be unknown, even if its parent learns the status later.
+pub(super) fn discard(pid_file: &Path) {
+    drop(fs::remove_file(beside(pid_file)));
 }
 
 /// Returns the ending of the process that `pid_file` names, which is gone.

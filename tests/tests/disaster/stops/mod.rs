@@ -35,3 +35,9 @@ fn members_that_were_stopped_by_hand_stay_stopped_until_a_reboot() {
 fn automation_restarts_only_what_has_crashed_or_hangs() {
     run("conditions");
 }
+
+#[test]
+#[ignore = "two minutes; needs python3"]
+fn a_member_comes_back_if_its_agent_dies_in_the_middle_of_a_restart() {
+    run("cut_restart");
+}
