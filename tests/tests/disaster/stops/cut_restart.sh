@@ -33,8 +33,13 @@ touch go
 eventually test ! -e "/proc/$old"
 [ "$(pid_of 3)" = "$old" ]
 
+# The new agent finds no decision that would explain the stop.
+says . confirmed quorate action abandon 1 --stopped killed --reason test
+last_id
+for who in ana ben; do confirmed quorate vote approve "$ID" --context "$who" || true; done
+ends 1 ABANDONED
 start_agents 3
 is_replaced() { [ "$(pid_of 3)" != "$old" ]; }
-eventually is_replaced
+eventually is_replaced || { quorate status; false; }
 eventually healthy 3
 echo passed
