@@ -329,9 +329,14 @@ impl Supervisor {
         running: Running,
         grace: Duration,
     ) -> Result<(), SupervisorError> {
-        // If this agent dies before the start, its successor must not find the status of a stop by hand.
-        exit_file::discard(&self.config.pid_file);
+        self.begin_restart();
         self.terminate(Some(running), &[Signal::TERM, Signal::CONT], grace).await
+    }
+
+    /// Discards the exit status of the current run. If this agent dies between the stop and the start,
+    /// its successor must not find the status of a stop by hand.
+    pub(crate) fn begin_restart(&self) {
+        exit_file::discard(&self.config.pid_file);
     }
 
     /// Kills `running` with its group and its descendants at once.
@@ -370,15 +375,15 @@ impl Supervisor {
             Some(launched) => launched,
             None => {
                 let failed = |source| SupervisorError::Start { program: program.clone(), source };
-                self.launch().map_err(failed)?.0
+                self.command().and_then(|command| self.launch(command)).map_err(failed)?.0
             }
         };
         pid_file.map_err(|source| SupervisorError::PidFile { path: path.clone(), source })?;
         Ok(running)
     }
 
-    /// Starts the process as a child of this one. Also returns the task that records its status.
-    fn launch(&self) -> io::Result<(Launched, JoinHandle<()>)> {
+    /// Prepares the start command. This opens the log file, and so waits for its disk.
+    fn command(&self) -> io::Result<Command> {
         let (program, arguments) =
             self.config.command.split_first().ok_or(io::ErrorKind::InvalidInput)?;
         let mut command = Command::new(program);
@@ -398,6 +403,11 @@ impl Supervisor {
         if let Some(directory) = &self.config.directory {
             command.current_dir(directory);
         }
+        Ok(command)
+    }
+
+    /// Starts `command` as a child of this process. Also returns the task that records its status.
+    fn launch(&self, mut command: Command) -> io::Result<(Launched, JoinHandle<()>)> {
         let path = &self.config.pid_file;
         let before = pid_file::version(path);
         let child = command.spawn()?;

@@ -4,8 +4,9 @@
 //! On a socket, the parent sends one byte when it is ready, reads a [`Request`], and sends a [`Reply`].
 //! The asker does not yield between the last two, so a cancelled start cannot take effect later. That wait
 //! has no time limit: a start that a stalled disk holds up may still succeed, so no second one may begin.
+//! If the asker is killed while the log's disk stalls, the parent gives up, because a successor may ask again.
 
-use std::io::{self, BufRead as _, BufReader, Write as _};
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::net::UnixStream;
 use std::process::Stdio;
@@ -45,16 +46,31 @@ pub fn enable_member_parents() {
 
 /// Starts the requested member, and waits for its end. Returns whether its start has not failed.
 pub async fn run_member_parent() -> io::Result<bool> {
-    let mut socket = UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?);
+    serve(UnixStream::from(io::stdin().as_fd().try_clone_to_owned()?)).await
+}
+
+async fn serve(mut socket: UnixStream) -> io::Result<bool> {
     socket.write_all(b"+")?;
     let Request { config, marker } = receive(&socket)?;
     let supervisor = Supervisor { marker, ..Supervisor::new(config, "") };
-    let (Launched { running, pid_file }, reaper) = supervisor.launch()?;
+    let command = supervisor.command()?;
+    if !asker_waits(&socket)? {
+        return Ok(false);
+    }
+    let (Launched { running, pid_file }, reaper) = supervisor.launch(command)?;
     let pid_file_error = pid_file.err().map(|error| error.to_string());
     // The member needs its parent even if the asker has been killed.
     drop(send(&socket, &Reply { pid: running.pid, start: running.start, pid_file_error }));
     reaper.await.map_err(io::Error::other)?;
     Ok(supervisor.start_has_not_failed())
+}
+
+/// The asker sends nothing after its request, so a read returns only if the asker has ended.
+fn asker_waits(mut socket: &UnixStream) -> io::Result<bool> {
+    socket.set_nonblocking(true)?;
+    let waits = socket.read(&mut [0]).is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock);
+    socket.set_nonblocking(false)?;
+    Ok(waits)
 }
 
 fn send(mut socket: &UnixStream, message: &impl Serialize) -> io::Result<()> {
@@ -133,5 +149,39 @@ impl Parent {
             }
         });
         Some(launched)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_start_that_its_log_holds_up_happens_only_if_the_asker_still_waits() {
+        for waits in [true, false] {
+            let directory = tempfile::tempdir().unwrap();
+            let (log, pid_file) = (directory.path().join("log"), directory.path().join("pid"));
+            // Opening a named pipe blocks until it has a reader, like a file on a stalled disk.
+            assert!(std::process::Command::new("mkfifo").arg(&log).status().unwrap().success());
+            let config =
+                serde_json::json!({ "command": ["true"], "pid_file": pid_file, "log_file": log });
+            let request = Request {
+                config: serde_json::from_value(config).unwrap(),
+                marker: format!("QUORATE_TEST={}", directory.path().display()),
+            };
+            let (mut ours, theirs) = UnixStream::pair().unwrap();
+            let asker = std::thread::spawn(move || {
+                ours.read_exact(&mut [0]).unwrap();
+                send(&ours, &request).unwrap();
+                std::thread::sleep(Duration::from_millis(100));
+                if !waits {
+                    ours.shutdown(std::net::Shutdown::Both).unwrap();
+                }
+                (ours, std::fs::File::open(log).unwrap())
+            });
+            assert_eq!(serve(theirs).await.unwrap(), waits);
+            assert_eq!(pid_file.exists(), waits);
+            asker.join().unwrap();
+        }
     }
 }

@@ -233,6 +233,7 @@ impl NeoAdapter {
     async fn stop_and_start(&self, store: Option<&PathBuf>) -> Result<String, String> {
         let supervisor = self.process.supervisor();
         if let Some(running) = supervisor.find() {
+            supervisor.begin_restart();
             supervisor.stop(running).await.map_err(|why| why.to_string())?;
         }
         if let Some(store) = store {
