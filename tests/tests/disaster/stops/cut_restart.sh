@@ -39,7 +39,12 @@ last_id
 for who in ana ben; do confirmed quorate vote approve "$ID" --context "$who" || true; done
 ends 1 ABANDONED
 start_agents 3
-is_replaced() { [ "$(pid_of 3)" != "$old" ]; }
-eventually is_replaced || { quorate status; false; }
+reports_crash() {
+    quorate status > said || true
+    has 'n3 has crashed'
+}
+eventually reports_crash
+# Automation leaves the target of an abandon alone.
+start_members 3
 eventually healthy 3
 echo passed

@@ -38,6 +38,6 @@ fn automation_restarts_only_what_has_crashed_or_hangs() {
 
 #[test]
 #[ignore = "two minutes; needs python3"]
-fn a_member_comes_back_if_its_agent_dies_in_the_middle_of_a_restart() {
+fn a_restart_whose_agent_dies_is_not_taken_for_a_stop_by_hand() {
     run("cut_restart");
 }
