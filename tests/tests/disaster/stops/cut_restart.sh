@@ -26,7 +26,8 @@ for n in 1 2 3; do until_seen_up "$n"; done
 
 old=$(pid_of 3)
 quorate restart n3 --reason test --confirm > restart.log 2>&1 &
-PIDS[restart]=$!
+# shellcheck disable=SC2034 # The prelude ends this process.
+PIDS["restart"]=$!
 POLL_SECONDS=0.1 eventually test -e stopping
 kill_daemon prod/agent-n3
 touch go
