@@ -1,7 +1,9 @@
 # shellcheck shell=bash
 # The agents were once down, so their positions were replicated. Later n1 misses 40 acknowledged
-# writes, all hosts lose power, and only host 1 returns. Its coordinator may not have saved the last readings.
+# writes, all hosts lose power, and only host 1 returns. Its coordinator may have saved the readings before,
+# during or after those writes, so the known part of the loss is anything up to their number.
 
+loss='([1-4]?[0-9]\+)?unknown'
 found "$SHORT"
 for n in 1 2 3; do kill_daemon "host$n/agent"; done
 sleep 20
@@ -14,14 +16,14 @@ power_off host1 host2 host3
 boot host1
 
 eventually quorate recover collect "$(on host1)" --out collection
-refused 'give --accept-loss (4[0-9]\+)?unknown' quorate recover plan collection --out recovery.plan --accept-loss 0
+refused "give --accept-loss $loss" quorate recover plan collection --out recovery.plan --accept-loss 0
 plan_and_sign collection
-planned 'data loss [^ ]* ?(4[0-9]\+)?unknown'
+planned "data loss [^ ]* ?$loss"
 planned 'POSITION AGE MEASURED'
 quorate recover apply recovery.plan "$(on host1)"
 quorate recover verify recovery.plan --wait
-says 'data loss of 2.1, by n1: (4[0-9]\+)?unknown' quorate decision show 1
-says '"loss": "(4[0-9]\+)?unknown"' quorate decision show 1 -o json
+says "data loss of 2.1, by n1: $loss" quorate decision show 1
+says "\"loss\": \"$loss\"" quorate decision show 1 -o json
 write 1 after
 [ -z "$(etcd_at 1 get --prefix late/)" ]
 echo passed
