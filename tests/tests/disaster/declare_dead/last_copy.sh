@@ -6,6 +6,8 @@ no_automation
 start_etcd
 write 1 before
 holds_all 3
+# etcd saves its store every 100 ms. Until then the disk does not show that write as committed, and it counts as lost.
+sleep 2
 stop prod/agent-n3
 etcd_at 1 put late 'not on n3'
 eventually reported 4 2
