@@ -7,7 +7,7 @@ use quorate_attest::id::{Digest, KeyName, Nonce};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::operator_statement::{Automation, Pause, Scope};
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 
 use crate::deployment::Deployment;
 use crate::world::{NETWORK, World, now};

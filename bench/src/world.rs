@@ -18,7 +18,7 @@ use quorate_attest::position::Position;
 use quorate_attest::reading::{self, ReadingNote};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 use quorate_proto::pb::v1::{CheckInRequest, StreamCheckInsRequest};
 use zeroize::Zeroizing;
 

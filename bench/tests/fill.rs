@@ -14,7 +14,7 @@ use quorate_attest::signed::Signatures;
 use quorate_bench::fill::{Replica, fill};
 use quorate_bench::history::Pace;
 use quorate_bench::world::{NETWORK, World, fixed_secret};
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 use quorate_store::solo::Solo;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
-use quorate_ops::runner::submission;
+use quorate_ops::guide::submission;
 use quorate_proto::pb::v1::Expectations;
 
 use crate::output::time::parse_span;

@@ -10,7 +10,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use quorate_attest::failpoint::Failpoint;
-use quorate_proto::file;
+use quorate_platform::file;
 use rustix::process::{Signal, getpid, kill_process};
 
 const VARIABLE: &str = "QUORATE_FAILPOINTS";

@@ -38,7 +38,7 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return command::refused(error).into(),
     };
-    quorate_proto::pace::start();
+    quorate_platform::pace::start();
     let printer = cli.printer();
     let done = command::run(cli, printer).map_err(command::with_retry_command);
     let exit = done.as_ref().map_or_else(|failure| failure.kind.into(), |exit| *exit);

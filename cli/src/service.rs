@@ -307,7 +307,9 @@ async fn serve(
     let running = match started {
         Some(Ok(running)) => running,
         None => return Ok(None),
-        Some(Err(_)) if quorate_ops::recover::is_suspended(&loaded.data_dir) => return Ok(None),
+        Some(Err(_)) if quorate_ops::incarnation::is_suspended(&loaded.data_dir) => {
+            return Ok(None);
+        }
         Some(Err(error)) if error.is_data_lost() || !loaded.data_dir.exists() => {
             return Err(server.data_lost(loaded, &error));
         }

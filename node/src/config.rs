@@ -29,7 +29,7 @@ use crate::probe::{Fence, ProbeAddressInvalid};
 use crate::remediations::ban::evidence::EvidenceTable;
 use crate::remediations::restart::process::ProcessAdapter;
 use crate::systems;
-use crate::toolkit::remains::Remains;
+use crate::toolkit::stop_check::Remains;
 use crate::toolkit::table::AgentSettings;
 use crate::toolkit::table::{AdapterConfigError, Site};
 

@@ -25,7 +25,6 @@
 //! * `signal`: measurements for triggers, closing checks and running decisions.
 //! * [`drill`]: rehearses a restore and its vote, and signs a report.
 //! * `telemetry`: the agent's metrics and health endpoints.
-//! * [`offline`]: peer statements and emergency permits, for starts while the coordinators are down.
 //! * [`gate`]: decides whether the member may start, and keeps it stopped.
 //! * [`voter`]: observations, automatic proposals and votes.
 //! * [`execute`]: prepares, claims, executes, verifies, reports and undoes.
@@ -46,7 +45,6 @@ pub mod gate;
 pub mod host;
 pub mod journal;
 pub mod log;
-pub mod offline;
 pub mod playbook;
 pub mod probe;
 pub mod profile;

@@ -11,9 +11,9 @@ use quorate_attest::preflight::printable;
 use quorate_attest::shell;
 use rustix::fs::{Mode, OFlags};
 
-use crate::file;
 use crate::pb::v1::{HostCheck, HostCheckResult, Inspection};
-use crate::tls::{self, CertificateInfo, TlsMaterial};
+use quorate_platform::file;
+use quorate_platform::tls::{self, CertificateInfo, TlsMaterial};
 
 /// The most checks of one inspection. The least severe are replaced by one that has their worst result.
 pub const CHECKS_MAX: usize = 32;

@@ -8,12 +8,7 @@
 //!   wire.
 //! * [`convert`], [`page`]: conversions and paging. [`record`]: execution records.
 //! * [`inspection`]: the checks that a daemon makes of its host. [`cost`]: what a vote gives up.
-//! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
-//! * [`guard`]: the durable record that keeps a key from signing two verdicts.
-//! * [`file`](mod@file), [`resolve`], [`blocking`], [`shell`]: files, name lookups, blocking work
-//!   and shell quoting.
-//! * [`hosts`], [`uptime`]: the wait after a break on shared hosts, and its clock.
-//! * [`pace`]: how slow this host is, and deadlines that allow for it.
+//! * [`boot_wait`]: the wait after a break on shared hosts.
 //! * [`foreign`]: APIs of guarded systems.
 //! * `client`: follows the leader and resumes watches (feature `client`).
 //!
@@ -21,8 +16,7 @@
 //! The tests `compat` and `frozen_bytes` check the descriptors and decode released messages. Signed
 //! statements are sent as their exact bytes and never rebuilt from fields.
 
-pub mod authority;
-pub mod blocking;
+pub mod boot_wait;
 #[cfg(feature = "client")]
 pub mod client;
 pub mod convert;
@@ -30,17 +24,11 @@ pub mod cost;
 pub mod error_code;
 pub mod evidence;
 pub mod exit_code;
-pub mod file;
 pub mod foreign;
 pub mod grpc_code;
-pub mod guard;
-pub mod hosts;
-pub mod identity;
 pub mod inspection;
-pub mod key_file;
 #[doc(hidden)]
 pub mod names;
-pub mod pace;
 pub mod page;
 #[doc(hidden)]
 pub mod pauses;
@@ -49,15 +37,10 @@ pub mod pb;
 pub mod planner;
 pub mod problem;
 pub mod record;
-pub mod resolve;
 #[cfg(feature = "grpc")]
 mod status;
-#[doc(hidden)]
-pub mod task;
-pub mod tls;
 #[cfg(any(feature = "client", feature = "server"))]
 mod unary;
-pub mod uptime;
 pub mod wkt;
 
 pub use quorate_attest::shell;

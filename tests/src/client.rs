@@ -15,13 +15,13 @@ use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::plan::plan;
+use quorate_platform::key_file;
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::key_file;
 use quorate_proto::pb::v1::{
     self as pb, Consistency, DecisionRef, DecisionState, ProposalState, View,
 };
-use quorate_proto::tls::TlsMaterial;
 
 use crate::wait;
 

@@ -17,8 +17,8 @@ use quorate_attest::id::{ClusterId, KeyName, NetworkName};
 use quorate_attest::key::CosignSigner;
 use quorate_attest::signed::Signed;
 use quorate_harness::launcher::Launcher;
+use quorate_platform::key_file;
 use quorate_proto::client::Endpoint;
-use quorate_proto::key_file;
 use quorate_proto::pb::v1::{CoordinatorRole, GetStatusResponse};
 use tempfile::TempDir;
 

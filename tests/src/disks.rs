@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_attest::key::CosignSigner;
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 use quorate_store::sign_once::SignedHead;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 

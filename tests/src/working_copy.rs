@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_harness::launcher::Launcher;
-use quorate_proto::authority::Authority;
-use quorate_proto::identity::{Identity, Role};
+use quorate_platform::authority::Authority;
+use quorate_platform::identity::{Identity, Role};
 use tempfile::TempDir;
 
 use crate::process::Process;

@@ -16,13 +16,21 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("quorate-macros", &[]),
     ("quorate-core", &["quorate-attest"]),
     ("quorate-store", &["quorate-attest", "quorate-core"]),
-    ("quorate-proto", &["quorate-attest"]),
-    ("quorate-client", &["quorate-attest", "quorate-proto"]),
+    ("quorate-platform", &["quorate-attest"]),
+    ("quorate-proto", &["quorate-attest", "quorate-platform"]),
+    ("quorate-client", &["quorate-attest", "quorate-platform", "quorate-proto"]),
     (
         "quorate-coordinator",
-        &["quorate-attest", "quorate-core", "quorate-macros", "quorate-proto", "quorate-store"],
+        &[
+            "quorate-attest",
+            "quorate-core",
+            "quorate-macros",
+            "quorate-platform",
+            "quorate-proto",
+            "quorate-store",
+        ],
     ),
-    ("quorate-node", &["quorate-attest", "quorate-macros", "quorate-proto"]),
+    ("quorate-node", &["quorate-attest", "quorate-macros", "quorate-platform", "quorate-proto"]),
     (
         "quorate-ops",
         &[
@@ -31,6 +39,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-coordinator",
             "quorate-core",
             "quorate-node",
+            "quorate-platform",
             "quorate-proto",
         ],
     ),
@@ -42,6 +51,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-coordinator",
             "quorate-node",
             "quorate-ops",
+            "quorate-platform",
             "quorate-proto",
         ],
     ),
@@ -52,6 +62,7 @@ const NEVER_REACHES: &[(&str, &[&str])] = &[
     ("quorate-attest", &["tokio", "prost", "tonic", "redb", "openraft", "serde", "rand"]),
     ("quorate-core", &["tokio", "prost", "tonic", "redb", "openraft", "rand", "quanta"]),
     ("quorate-store", &["tonic", "prost"]),
+    ("quorate-platform", &["prost", "tonic", "openraft", "redb"]),
     ("quorate-proto", &["openraft", "redb"]),
     ("quorate-client", &["openraft", "redb", "clap", "reqwest", "zbus"]),
     ("quorate-node", &["openraft"]),
@@ -71,8 +82,8 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "cli/ops/src",
         "failure names clock files tls session mailbox signing permit amendment audit settle evidence checklist \
-         deployment join proposal recovery draft recover declare_dead hosts upgrade backup doctor \
-         runner",
+         deployment join proposal advice draft incarnation declare_dead hosts upgrade backup doctor \
+         guide",
     ),
     (
         "coordinator/src",
@@ -90,7 +101,7 @@ const LAYERS: &[(&str, &str)] = &[
     (
         "node/src",
         "host transport probe action playbook journal log consent reading toolkit remediations profile systems \
-         adapters config telemetry signal drill offline gate voter execute app",
+         adapters config telemetry signal drill gate voter execute app",
     ),
     (
         "proto/client/src",
@@ -109,7 +120,7 @@ const SYSTEMS: &[(&str, &str)] = &[
     ("bitcoin", "bitcoin setban"),
     ("cometbft", "cometbft"),
     ("etcd", "etcd etcds etcdctl"),
-    ("file", "consul galera mongodb zookeeper"),
+    ("system_file", "consul galera mongodb zookeeper"),
     ("ledger", "inferadb inferadbs"),
     ("neo", "neo"),
     ("nostr", "nostr nostream nip86"),
@@ -204,7 +215,10 @@ fn the_client_and_the_crates_below_it_can_be_packaged() {
     let mut public = metadata.workspace_packages();
     public.retain(|package| package.publish.is_none());
     let names = BTreeSet::from_iter(public.iter().map(|package| package.name.as_str()));
-    assert_eq!(names, BTreeSet::from(["quorate-attest", "quorate-client", "quorate-proto"]));
+    assert_eq!(
+        names,
+        BTreeSet::from(["quorate-attest", "quorate-client", "quorate-platform", "quorate-proto"])
+    );
     for package in public {
         let folder = package.manifest_path.parent().expect("a folder").as_std_path();
         assert!(folder.join("LICENSE").is_file(), "{} has no licence", package.name);
@@ -488,6 +502,7 @@ fn files_are_read_only_through_the_bounded_helper() {
         "coordinator/store/src",
         "node/src",
         "proto/client/src",
+        "proto/platform/src",
         "proto/src",
     ] {
         sources(&root.join(folder), &mut found);
@@ -500,7 +515,7 @@ fn files_are_read_only_through_the_bounded_helper() {
         let text = std::fs::read_to_string(path).expect("source");
         let product = text.split("#[cfg(test)]\nmod tests").next().unwrap_or_default();
         let call = unbounded.iter().find(|call| product.contains(**call));
-        assert_eq!(call, None, "{}: use quorate_proto::file", path.display());
+        assert_eq!(call, None, "{}: use quorate_platform::file", path.display());
     }
 }
 

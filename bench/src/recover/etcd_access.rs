@@ -7,12 +7,12 @@ use std::time::{Duration, SystemTime};
 
 use anyhow::{Context as _, Result, ensure};
 use quorate_attest::id::NetworkName;
-use quorate_proto::authority::{Authority, VALIDITY_DEFAULT};
+use quorate_platform::authority::{Authority, VALIDITY_DEFAULT};
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::key_file;
 use quorate_proto::foreign::etcd::cluster_client::ClusterClient;
 use quorate_proto::foreign::etcd::kv_client::KvClient;
 use quorate_proto::foreign::etcd::{MemberListRequest, PutRequest, RangeRequest};
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::key_file;
 use rcgen::{ExtendedKeyUsagePurpose, SanType};
 use rustls::ClientConfig;
 use tokio::process::Command;

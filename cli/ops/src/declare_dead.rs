@@ -1,11 +1,11 @@
 //! The next step of `quorate declare-dead`, derived from the deployment's state alone.
 //!
 //! [`Quorum::ask`] tells whether the coordinators can decide. If so, [`Due::read`] turns the
-//! [advice](crate::recovery) into the next acts; otherwise [`crate::recover`] comes first.
+//! [advice](crate::advice) into the next acts; otherwise [`crate::incarnation`] comes first.
 
 mod amendment;
 mod quorum;
 
 pub use self::amendment::changes_only_hosts;
 pub use self::quorum::Quorum;
-pub use crate::recovery::compat::{Choice, Due};
+pub use crate::advice::compat::{Choice, Due};

@@ -16,10 +16,10 @@ use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Draft, GetStatusRequest, ListDraftsRequest};
 use quorate_proto::planner::{Declare, Operation, Reason, Renderer, plan};
 
+use crate::advice::read;
 use crate::failure::Failure;
 use crate::files::{AGENT_CONFIG, playbook};
 use crate::proposal::step::newest;
-use crate::recovery::read;
 use crate::session::{Session, incidents};
 
 /// Returns the open draft whose id is, or begins with, `typed`.

@@ -14,8 +14,8 @@ use quorate_attest::id::KeyName;
 use quorate_attest::key::{KeyType, SecretKey, VerifierKey};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_proto::file::{self, TEXT_BYTES_MAX};
-use quorate_proto::key_file::{self, KeyFileError};
+use quorate_platform::file::{self, TEXT_BYTES_MAX};
+use quorate_platform::key_file::{self, KeyFileError};
 use zeroize::Zeroizing;
 
 use crate::failure::{Failure, LocalReason, chain};

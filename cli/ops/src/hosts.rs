@@ -14,7 +14,7 @@ use serde::Serialize;
 use crate::failure::{Failure, LocalReason, chain};
 use crate::session::Session;
 use crate::signing::Signer;
-use crate::{files, recover};
+use crate::{files, incarnation};
 
 /// The state of one coordinator or agent.
 #[derive(Debug, Clone, Serialize)]
@@ -92,7 +92,7 @@ pub fn release(
         return Ok(release);
     }
     let charter = charter.ok_or_else(|| Failure::usage("--abort needs --charter FILE"))?;
-    recover::release(aborts, survivor_destroyed, &files::read_charter(charter)?)
+    incarnation::release(aborts, survivor_destroyed, &files::read_charter(charter)?)
 }
 
 /// An operator's key with its guard.

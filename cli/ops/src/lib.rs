@@ -6,8 +6,9 @@
 //!
 //! Each module imports only from those before it: [`failure`], [`names`], [`clock`], [`files`], [`tls`],
 //! [`session`], `mailbox`, [`signing`], [`permit`], [`amendment`], [`audit`], [`settle`], [`evidence`], [`checklist`], [`deployment`], [`join`], [`proposal`],
-//! [`recovery`], [`doctor`], [`recover`], [`declare_dead`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
+//! [`advice`], [`doctor`], [`incarnation`], [`declare_dead`], [`hosts`], [`upgrade`], [`backup`]. Start with [`Session::open`].
 
+pub mod advice;
 pub mod amendment;
 pub mod audit;
 pub mod backup;
@@ -20,17 +21,16 @@ pub mod draft;
 pub mod evidence;
 pub mod failure;
 pub mod files;
+#[doc(hidden)]
+pub mod guide;
 pub mod hosts;
+pub mod incarnation;
 pub mod join;
 #[doc(hidden)]
 pub mod mailbox;
 pub mod names;
 pub mod permit;
 pub mod proposal;
-pub mod recover;
-pub mod recovery;
-#[doc(hidden)]
-pub mod runner;
 pub mod session;
 pub mod settle;
 pub mod signing;

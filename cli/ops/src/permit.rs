@@ -13,8 +13,8 @@ use quorate_attest::operator_statement::Override;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_node::config::Config;
 use quorate_node::gate::GateState;
+use quorate_node::gate::grounds::PermitFiles;
 use quorate_node::log::trust::Anchor;
-use quorate_node::offline::PermitFiles;
 use quorate_proto::error_code::ErrorCode;
 
 use crate::failure::{Failure, LocalReason, chain};
@@ -69,7 +69,7 @@ pub async fn apply_shared(
     endpoints.extend(joined.into_iter().map(|(id, address)| (id, address.client)));
     let mut options = Options::new(timeout);
     options.endpoints = endpoints.iter().map(|(id, address)| format!("{id}={address}")).collect();
-    options.identity = Some(quorate_proto::file::parent(&config.tls.certificate).to_owned());
+    options.identity = Some(quorate_platform::file::parent(&config.tls.certificate).to_owned());
     let client = Session::open(&options)?.client;
     let read = |id| {
         let (client, topic) = (client.clone(), topic(&config.cluster, &config.member));

@@ -13,13 +13,13 @@ use quorate_attest::signed::Signed;
 use quorate_client::authorities::Authorities;
 use quorate_client::config::{self, ClientFile, timeouts};
 use quorate_client::directory::DirectoryCache;
+use quorate_platform::identity::Identity;
+use quorate_platform::tls::{TlsError, TlsMaterial};
 use quorate_proto::client::{Client, Endpoint, Transport};
-use quorate_proto::identity::Identity;
 use quorate_proto::pb::v1::{
     Consistency, Fact, GetCharterRequest, ListFactsRequest, ListIncidentsRequest,
     ListIncidentsResponse, View,
 };
-use quorate_proto::tls::{TlsError, TlsMaterial};
 
 use crate::failure::{Failure, LocalReason, chain};
 use crate::{files, tls};

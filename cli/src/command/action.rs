@@ -8,8 +8,8 @@ use quorate_attest::proposal::Param;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement;
 use quorate_ops::failure::{Failure, LocalReason};
+use quorate_ops::guide::confirm::{Danger, Question};
 use quorate_ops::proposal::{Draft, open_draft};
-use quorate_ops::runner::confirm::{Danger, Question};
 use quorate_ops::signing::sentence;
 use quorate_proto::pb::v1::{
     DecisionRef, ListActionsRequest, OpenProposalRequest, ReissueActionRequest,
@@ -147,7 +147,7 @@ async fn abandon(args: AbandonArgs, env: &Env) -> CommandResult {
     let session = env.session()?;
     let charter = session.charter().await?;
     let of = decision::named(&session, &args.decision, args.cluster.as_ref()).await?;
-    let proposer = session.identity.as_ref().map(quorate_proto::identity::Identity::key_name);
+    let proposer = session.identity.as_ref().map(quorate_platform::identity::Identity::key_name);
     let proposer = proposer.ok_or_else(|| {
         Failure::local(
             LocalReason::ConfigInvalid,

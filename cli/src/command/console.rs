@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_ops::failure::Failure;
-use quorate_ops::runner::console::{Aside, Console, Output, Pending};
+use quorate_ops::guide::console::{Aside, Console, Output, Pending};
 use quorate_ops::session::{Options, Session};
 use quorate_proto::pb::v1::DecisionRef;
 

@@ -10,10 +10,10 @@ use quorate_attest::proposal::Param;
 use quorate_attest::signed::Signed;
 use quorate_ops::deployment::HostPort;
 use quorate_ops::failure::Failure;
+use quorate_ops::guide::console::Pending;
+use quorate_ops::guide::declare_dead::{self, Commands, GrowthOptions, Options};
+use quorate_ops::incarnation::Plan;
 use quorate_ops::join::{Cluster, Grant, MemberName, NamedHost, Query, Request, Standing};
-use quorate_ops::recover::Plan;
-use quorate_ops::runner::console::Pending;
-use quorate_ops::runner::declare_dead::{self, Commands, GrowthOptions, Options};
 use quorate_ops::session::Session;
 use quorate_proto::client::Endpoint;
 

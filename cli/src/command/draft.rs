@@ -8,12 +8,12 @@ use quorate_attest::shell;
 use quorate_attest::vote::Verdict;
 use quorate_node::playbook::Playbook;
 use quorate_ops::draft;
+use quorate_ops::guide::confirm::not_staying_off;
+use quorate_ops::guide::intent::Intent;
+use quorate_ops::guide::limits::Limits;
+use quorate_ops::guide::propose::propose;
+use quorate_ops::guide::vote;
 use quorate_ops::proposal::{fetch, former};
-use quorate_ops::runner::confirm::not_staying_off;
-use quorate_ops::runner::intent::Intent;
-use quorate_ops::runner::limits::Limits;
-use quorate_ops::runner::propose::propose;
-use quorate_ops::runner::vote;
 use quorate_ops::session::Session;
 use quorate_proto::pb::v1::{DismissDraftRequest, Draft, DraftState, ListDraftsRequest};
 

@@ -12,8 +12,8 @@ use quorate_node::systems;
 use quorate_ops::failure::Failure;
 use quorate_ops::session::Session;
 use quorate_ops::{files, signing};
+use quorate_platform::file;
 use quorate_proto::evidence::EVIDENCE_BYTES_MAX;
-use quorate_proto::file;
 use quorate_proto::pb::v1::{SubmitEvidenceRequest, View};
 
 use super::{decision, proposal};

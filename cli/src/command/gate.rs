@@ -19,11 +19,11 @@ use quorate_node::gate::{
 };
 use quorate_node::host::launch::Launch;
 use quorate_node::systems;
-use quorate_node::systems::file::{FileStart, StartRefused};
+use quorate_node::systems::system_file::{FileStart, StartRefused};
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::files::AGENT_CONFIG;
+use quorate_proto::boot_wait::WaitStatus;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::hosts::WaitStatus;
 use quorate_proto::planner::START_AGENT;
 use serde::Serialize;
 

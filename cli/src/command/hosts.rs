@@ -7,11 +7,11 @@ use quorate_attest::id::{Nonce, Origin};
 use quorate_node::config::Config;
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::files::AGENT_CONFIG;
+use quorate_ops::guide::confirm::{Danger, Question};
+use quorate_ops::guide::console::Console as _;
 use quorate_ops::hosts::{self, PermitSigner};
-use quorate_ops::runner::confirm::{Danger, Question};
-use quorate_ops::runner::console::Console as _;
 use quorate_ops::signing::Signer;
-use quorate_proto::hosts::WaitStatus;
+use quorate_proto::boot_wait::WaitStatus;
 use quorate_proto::pb::v1::HostStatus;
 
 use crate::args::Confirmation;

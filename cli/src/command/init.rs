@@ -11,7 +11,7 @@ use std::path::PathBuf;
 use clap::Args;
 use quorate_attest::id::NetworkName;
 use quorate_node::systems;
-use quorate_node::systems::file::SystemFile;
+use quorate_node::systems::system_file::SystemFile;
 use quorate_ops::deployment::system::SETUP_FILE;
 use quorate_ops::deployment::{
     Deployment, Member, PORT_DEFAULT, Patience, Policy, RecoveryTime, addresses, agent_addresses,

@@ -191,7 +191,7 @@ fn generate(args: &GenerateArgs, env: &Env) -> CommandResult {
     })?;
     let key = files::generate_key(&args.out, name, args.purpose.key_type())?;
     if key.key_type() == KeyType::Cosignature {
-        quorate_proto::key_file::mark_unused(&args.out)?;
+        quorate_platform::key_file::mark_unused(&args.out)?;
     }
     env.printer.print(&KeyView::of(&key, Some(&args.out)))?;
     env.printer.say("The .vkey line is the public key; add it to the charter.");

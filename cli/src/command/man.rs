@@ -7,7 +7,7 @@ use clap::{Args, Command, CommandFactory};
 use clap_mangen::Man;
 use clap_mangen::roff::{Roff, roman};
 use quorate_ops::failure::Failure;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 use serde::Serialize;
 
 use crate::command::Cli;

@@ -116,7 +116,7 @@ pub(crate) async fn run(verb: Verb, env: &Env) -> CommandResult {
         Verb::Init(InitArgs { config }) => {
             let loaded = quorate_coordinator::Config::load(&config)
                 .map_err(|error| crate::service::refused(&config, &error))?;
-            let created = Secrets::generate()?.write(quorate_proto::file::parent(&config))?;
+            let created = Secrets::generate()?.write(quorate_platform::file::parent(&config))?;
             created.iter().try_for_each(|path| own_like(path, &loaded.cosign_key))?;
             env.printer.print(&CreatedFiles { created })?;
             Ok(Exit::Ok)

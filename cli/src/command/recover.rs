@@ -5,11 +5,11 @@ use std::path::{Path, PathBuf};
 use clap::{Args, Subcommand};
 use quorate_ops::failure::Failure;
 use quorate_ops::files::{self, COORDINATOR_CONFIG};
+use quorate_ops::guide::recovery_plan::{Signing, check_unread, question, verified};
+use quorate_ops::incarnation::{self, Collect, OpenSlot, Plan};
 use quorate_ops::proposal::former;
-use quorate_ops::recover::{self, Collect, OpenSlot, Plan};
-use quorate_ops::runner::recovery_plan::{Signing, check_unread, question, verified};
 use quorate_ops::signing::Signer;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 use quorate_proto::shell;
 
 use super::recover_declaration::{self, DeclarationArgs};
@@ -222,7 +222,7 @@ fn collect(args: CollectArgs, env: &Env) -> CommandResult {
     request.heads = args.head;
     request.source = args.from;
     request.out = Some(args.out.clone());
-    let result = recover::collect(&request)?;
+    let result = incarnation::collect(&request)?;
     let next = shell::quorate("recover plan").argument(args.out.display());
     let next = next.option("--out", "recovery.plan").flag("--sign");
     env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
@@ -253,9 +253,9 @@ pub(super) fn draft(
     signing: &PlanSigningArgs,
     env: &Env,
 ) -> Result<Plan, Failure> {
-    let mut plan = recover::plan(files.0, reason, settlement.trusted(env)?.as_ref())?;
+    let mut plan = incarnation::plan(files.0, reason, settlement.trusted(env)?.as_ref())?;
     let PlanSigningArgs { key, abort, survivor_destroyed, .. } = signing;
-    let release = recover::release(abort, *survivor_destroyed, plan.previous_charter())?;
+    let release = incarnation::release(abort, *survivor_destroyed, plan.previous_charter())?;
     settlement.add_to(&mut plan, files, (key.as_deref(), &release), env)?;
     declaration.add_to(&mut plan, reason, key.as_deref(), env)?;
     Ok(plan)
@@ -301,7 +301,7 @@ fn save(plan: &mut Plan, path: &Path, env: &Env) -> CommandResult {
 
 fn apply(args: &ApplyArgs, env: &Env) -> CommandResult {
     let plan = Plan::read(&args.plan)?;
-    let result = recover::apply(&plan, args.log.as_deref(), &args.config)?;
+    let result = incarnation::apply(&plan, args.log.as_deref(), &args.config)?;
     let next = shell::quorate("recover verify").argument(args.plan.display()).flag("--wait");
     env.printer.print(&Step { result, next_steps: vec![next.into()] })?;
     Ok(Exit::Ok)
@@ -329,11 +329,11 @@ async fn verify(args: &VerifyArgs, env: &Env) -> CommandResult {
 
 fn abort(args: &AbortArgs, env: &Env) -> CommandResult {
     let signed = match args.coordinator {
-        None => recover::abort(&args.config)?,
+        None => incarnation::abort(&args.config)?,
         Some(id) => crate::env::runtime()?.block_on(async {
             let session = env.session()?;
             let signer = Signer::of(args.key.as_deref(), &session.context)?;
-            recover::remote::abort(&session.client, &signer, id).await
+            incarnation::remote::abort(&session.client, &signer, id).await
         })?,
     };
     if let Some(out) = &args.out {

@@ -9,8 +9,8 @@ use quorate_attest::preflight::AcceptedLoss;
 use quorate_attest::proposal::Param;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
-use quorate_ops::recover::{self, Declare, Plan};
-use quorate_ops::runner::recovery_plan::submit;
+use quorate_ops::guide::recovery_plan::submit;
+use quorate_ops::incarnation::{self, Declare, Plan};
 use quorate_ops::session::Session;
 use quorate_proto::shell;
 
@@ -90,7 +90,7 @@ impl DeclarationArgs {
         choices.valid_for = self.expires;
         choices.stays_off = self.stays_off;
         choices.params.clone_from(&self.params);
-        recover::declare(plan, &choices, reason, || {
+        incarnation::declare(plan, &choices, reason, || {
             let own = env.context()?.identity.map(|folder| folder.join("key.pem"));
             let key = key.or(own.as_deref()).ok_or_else(|| {
                 Failure::usage("the plan declares members dead, which an operator must propose")

@@ -10,8 +10,8 @@ use quorate_attest::number::Incarnation;
 use quorate_attest::text::Statement as _;
 use quorate_ops::failure::Failure;
 use quorate_ops::files;
-use quorate_ops::recover::{Known, Plan, agent_addresses};
-use quorate_ops::runner::recovery_plan::pinned;
+use quorate_ops::guide::recovery_plan::pinned;
+use quorate_ops::incarnation::{Known, Plan, agent_addresses};
 use quorate_ops::settle::{self, Inquiry};
 use quorate_ops::signing::{Signer, guard};
 use quorate_proto::shell;
@@ -202,7 +202,7 @@ mod tests {
 
     #[test]
     fn a_collection_gives_the_addresses_of_its_agents() {
-        let mut collection = quorate_ops::recover::Collection::default();
+        let mut collection = quorate_ops::incarnation::Collection::default();
         collection.coordinator = 2;
         for (id, listen) in
             [("n1", "192.0.2.1:7710"), ("n2", "0.0.0.0:7711"), ("n=3", "192.0.2.3:7712")]

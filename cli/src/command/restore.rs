@@ -5,7 +5,8 @@ use std::path::PathBuf;
 use clap::Args;
 use quorate_ops::backup::{self, Restore};
 use quorate_ops::files::COORDINATOR_CONFIG;
-use quorate_proto::{file, shell};
+use quorate_platform::file;
+use quorate_proto::shell;
 use serde::Serialize;
 
 use super::backup::{BackupView, pinned, progress};

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
-use quorate_ops::declare_dead::Quorum;
-use quorate_ops::failure::{Failure, FailureKind};
-use quorate_ops::recovery::{
+use quorate_ops::advice::{
     Condition, Recovery, examine, in_context, restrictions_by, ungated_hosts,
 };
+use quorate_ops::declare_dead::Quorum;
+use quorate_ops::failure::{Failure, FailureKind};
 use quorate_ops::session::Session;
 use quorate_ops::settle;
 use quorate_proto::client::{CallError, Route};

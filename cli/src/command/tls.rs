@@ -9,7 +9,7 @@ use quorate_attest::shell;
 use quorate_ops::deployment::parse_host;
 use quorate_ops::failure::Failure;
 use quorate_ops::{files, tls};
-use quorate_proto::identity::Identity;
+use quorate_platform::identity::Identity;
 
 use crate::env::Env;
 use crate::exit::{CommandResult, Exit};
@@ -278,7 +278,7 @@ fn issue(args: &IssueArgs, env: &Env) -> Result<(), Failure> {
 fn install(args: &InstallArgs, env: &Env) -> Result<(), Failure> {
     // Bytes that are not text are reported as a file without PEM certificates.
     let read = |path: &PathBuf| {
-        files::read_bytes(path).map(|bytes| quorate_proto::file::tidy_pem(&bytes).to_string())
+        files::read_bytes(path).map(|bytes| quorate_platform::file::tidy_pem(&bytes).to_string())
     };
     let chain = args.certificates.iter().map(read).collect::<Result<String, _>>()?;
     let authorities = args.ca.as_ref().map(read).transpose()?;

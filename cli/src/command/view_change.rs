@@ -7,12 +7,12 @@ use quorate_attest::reading::AlarmKind;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
 use quorate_ops::failure::Failure;
+use quorate_ops::guide::intent::Intent;
+use quorate_ops::guide::limits::Limits;
+use quorate_ops::guide::propose::propose;
+use quorate_ops::guide::vote::resume;
 use quorate_ops::proposal::stall::{HEIGHT_PARAM, Stall, height_of};
 use quorate_ops::proposal::step;
-use quorate_ops::runner::intent::Intent;
-use quorate_ops::runner::limits::Limits;
-use quorate_ops::runner::propose::propose;
-use quorate_ops::runner::vote::resume;
 use quorate_ops::session::Session;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{

@@ -10,9 +10,9 @@ use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_ops::failure::{Failure, chain};
 use quorate_ops::files;
+use quorate_ops::guide::confirm::{confirm_ungated, not_staying_off};
+use quorate_ops::guide::vote;
 use quorate_ops::proposal::former;
-use quorate_ops::runner::confirm::{confirm_ungated, not_staying_off};
-use quorate_ops::runner::vote;
 use quorate_ops::signing::Signer;
 
 use crate::args::Submission;

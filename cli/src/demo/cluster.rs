@@ -194,7 +194,7 @@ impl Cluster {
         command.current_dir(&self.root).env("QUORATE_CONFIG", self.client_config());
         let mut command = tokio::process::Command::from(command);
         let running = command.env("QUORATE_OUTPUT", "json").kill_on_drop(true).output();
-        let output = quorate_proto::pace::timeout(COMMAND_MAX, running).await;
+        let output = quorate_platform::pace::timeout(COMMAND_MAX, running).await;
         let output =
             output.unwrap_or_else(|late| Err(late.into())).map_err(|why| why.to_string())?;
         if !output.status.success() {

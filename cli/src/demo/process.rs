@@ -8,7 +8,7 @@ use std::process::{Child, Command, ExitStatus, Stdio};
 use std::sync::OnceLock;
 use std::time::Duration;
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 /// The interval at which a child checks that the demo still runs.
 const POLL: Duration = Duration::from_millis(250);

@@ -99,7 +99,7 @@ impl Scenario<'_> {
             self.cluster.check_alive()?;
             match check().await {
                 Ok(found) => return Ok(found),
-                Err(seen) if begun.elapsed() > quorate_proto::pace::stretch(STEP_MAX) => {
+                Err(seen) if begun.elapsed() > quorate_platform::pace::stretch(STEP_MAX) => {
                     return Err(failed(format!("timed out waiting for {what}; last seen: {seen}")));
                 }
                 Err(_) => tokio::time::sleep(POLL).await,

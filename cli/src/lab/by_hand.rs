@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_node::systems::file::StartOccasion;
+use quorate_node::systems::system_file::StartOccasion;
 use quorate_proto::shell;
 use toml::Value;
 

@@ -8,7 +8,7 @@ use std::thread::{self, Scope};
 use std::time::{Duration, Instant};
 
 use quorate_node::profile::HostPort;
-use quorate_node::systems::file::{Script, Values};
+use quorate_node::systems::system_file::{Script, Values};
 use tokio::sync::Mutex;
 
 use super::changes::{self, Change};

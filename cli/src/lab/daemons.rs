@@ -5,7 +5,8 @@ use std::fs::File;
 use std::io;
 use std::sync::atomic::Ordering::SeqCst;
 
-use quorate_proto::{file, shell};
+use quorate_platform::file;
+use quorate_proto::shell;
 use rustix::fs::{Mode, OFlags, ResolveFlags, openat2};
 
 use super::{Host, Result, Site, failed, timers};

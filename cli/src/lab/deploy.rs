@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_node::profile::SETUP_FILE;
-use quorate_node::systems::file::TestEvent;
+use quorate_node::systems::system_file::TestEvent;
 use quorate_proto::shell;
 
 use super::hosts::PATIENCE;

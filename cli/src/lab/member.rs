@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_node::host::process_marker;
-use quorate_proto::{file, shell};
+use quorate_platform::file;
+use quorate_proto::shell;
 
 use super::hosts::PATIENCE;
 use super::sandbox::Sandbox;

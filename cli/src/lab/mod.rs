@@ -38,7 +38,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use quorate_node::systems::file::TestEvent;
+use quorate_node::systems::system_file::TestEvent;
 use quorate_ops::failure::{Failure, LocalReason};
 use tokio::sync::Mutex;
 

@@ -15,7 +15,7 @@ use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use quorate_proto::file;
+use quorate_platform::file;
 use rustix::fs::{StatVfsMountFlags, statvfs};
 use uuid::Uuid;
 

@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 
 use quorate_node::profile::{ChainRecipe, Profile, TestRecipe};
 use quorate_node::systems;
-use quorate_node::systems::file::{Script, SystemFile, TestCommands, TestEvent, Values};
+use quorate_node::systems::system_file::{Script, SystemFile, TestCommands, TestEvent, Values};
 use quorate_ops::failure::{Failure, LocalReason};
 
 use super::tryout::Tryout;

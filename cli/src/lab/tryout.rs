@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorate_node::systems::file::{Expected, FileCommand, SystemFile};
+use quorate_node::systems::system_file::{Expected, FileCommand, SystemFile};
 use quorate_proto::shell;
 
 use super::deploy::on_each;

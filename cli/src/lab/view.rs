@@ -13,7 +13,7 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::{Path, PathBuf};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 /// Directories that start empty on every host, whatever the real ones hold.
 const HIDDEN: [&str; 5] = ["/dev", "/etc/quorate", "/lab", "/proc", "/sys"];

@@ -8,7 +8,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::terminal;
-use quorate_proto::{blocking, file};
+use quorate_platform::{blocking, file};
 use sd_notify::NotifyState;
 
 /// The longest time between two checks, and so the greatest age of the status line.

@@ -9,7 +9,7 @@ use quorate_coordinator::Config;
 use quorate_coordinator::app::suspended;
 use quorate_coordinator::notify::Settings;
 use quorate_coordinator::storage::suspension::order;
-use quorate_ops::recover::{daemon, is_suspended};
+use quorate_ops::incarnation::{daemon, is_suspended};
 
 use super::supervision;
 

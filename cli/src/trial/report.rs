@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use quorate_node::systems::file::SystemFile;
+use quorate_node::systems::system_file::SystemFile;
 use quorate_proto::shell;
 use serde::Serialize;
 

@@ -1,7 +1,7 @@
 //! The ways in which a history fails.
 
 use quorate_attest::remediation::Kind;
-use quorate_node::systems::file::SystemFile;
+use quorate_node::systems::system_file::SystemFile;
 use quorate_ops::failure::Failure;
 use serde::Serialize;
 

@@ -1,7 +1,7 @@
 //! Views of the reports of `declare-dead` and `system start`.
 
-use quorate_ops::recovery::start::Part;
-use quorate_ops::runner::report::{Next, Place, Report, StartView};
+use quorate_ops::advice::start::Part;
+use quorate_ops::guide::report::{Next, Place, Report, StartView};
 use quorate_proto::cost::LOSS_LABEL;
 
 use crate::output::{Paper, Tone, View, wrap};

@@ -31,8 +31,8 @@ pub(crate) use tally::tally_lines;
 
 pub(crate) use quorate_attest::hex;
 pub(crate) use quorate_ops::clock::timestamp_ms as ms;
+pub(crate) use quorate_ops::guide::tally::{next_votes, progress};
 pub(crate) use quorate_ops::names::{last, short};
-pub(crate) use quorate_ops::runner::tally::{next_votes, progress};
 use quorate_proto::pb::v1::ReadState;
 use quorate_proto::wkt::{Duration, Timestamp};
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use quorate_attest::incarnation::Abort;
 use quorate_attest::number::LeafIndex;
 use quorate_attest::signed::Signed;
-use quorate_ops::recover::{Applied, Collection, OpenSlot, Plan, Report, Verified};
+use quorate_ops::incarnation::{Applied, Collection, OpenSlot, Plan, Report, Verified};
 use serde::Serialize;
 
 use super::bundle::BundleView;

@@ -2,7 +2,7 @@
 
 use quorate_attest::reading::Cause;
 use quorate_attest::wording::FirstStep;
-use quorate_ops::recovery::{Condition, Recovery, Restriction, Step, Survivor};
+use quorate_ops::advice::{Condition, Recovery, Restriction, Step, Survivor};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterStatus, GetStatusResponse, MemberReading, MemberState,
     MemberStatus, ServiceState,
@@ -244,7 +244,7 @@ impl View for StatusPage {
                 && recovery.survivors.iter().any(|survivor| survivor.recommended)
                 && let Ok(cluster) = recovery.cluster.parse()
             {
-                let guide = quorate_ops::recovery::in_context(
+                let guide = quorate_ops::advice::in_context(
                     &FirstStep::DeclareDead.command(&cluster),
                     context,
                 );

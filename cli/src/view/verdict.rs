@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use quorate_attest::reading::Cause::{ColdStart, NoWrites, PrimaryLost, QuorumLost, Stalled};
 use quorate_attest::wording::FirstStep;
-use quorate_ops::recovery::{Action, Recovery, Step, in_context};
+use quorate_ops::advice::{Action, Recovery, Step, in_context};
 use quorate_proto::pb::v1::{
     AgentState, ClusterReading, ClusterVerdict, GetStatusResponse, ServiceState,
 };

@@ -6,8 +6,8 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_proto::authority::Authority;
-use quorate_proto::tls::{TlsMaterial, certificates, coordinator_server_name};
+use quorate_platform::authority::Authority;
+use quorate_platform::tls::{TlsMaterial, certificates, coordinator_server_name};
 use rustix::process::Signal;
 
 use crate::support::site::Site;

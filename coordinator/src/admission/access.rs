@@ -5,14 +5,11 @@
 //! charter still lists the caller.
 
 use quorate_attest::id::NetworkName;
-use quorate_proto::{
-    error_code::ErrorCode,
-    identity::{
-        Identity,
-        Role::{self, Agent, Coordinator, Operator, Reader},
-    },
-    problem::Problem,
+use quorate_platform::identity::{
+    Identity,
+    Role::{self, Agent, Coordinator, Operator, Reader},
 };
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use rustls::pki_types::CertificateDer;
 
 use crate::admission::{Lane, permits::Priority};

@@ -33,12 +33,11 @@ use governor::{
 use http::{Request, Response, StatusCode, header};
 use metrics::{counter, gauge};
 use quorate_attest::id::NetworkName;
-use quorate_proto::{
+use quorate_platform::{
     blocking,
-    error_code::ErrorCode,
     identity::{Identity, Role},
-    problem::Problem,
 };
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tokio::sync::{Semaphore, watch};
 use tonic::{Status, body::Body};
 use tower::{Layer, Service};

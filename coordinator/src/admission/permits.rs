@@ -14,7 +14,8 @@ use std::{
 
 use metrics::{counter, gauge};
 use quorate_attest::id::KeyName;
-use quorate_proto::{error_code::ErrorCode, pace, problem::Problem};
+use quorate_platform::pace;
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tokio::{
     sync::{oneshot, watch},
     time::{Instant, timeout},

@@ -8,7 +8,7 @@ use std::{
 
 use futures::future::BoxFuture;
 use http::{Request, Response};
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::time::timeout;
 use tonic::{Status, body::Body};
 use tower::{Layer, Service};

@@ -5,7 +5,8 @@ use std::task::{Context, Poll};
 
 use futures::future::{BoxFuture, Either};
 use http::{HeaderValue, Request, Response};
-use quorate_proto::{client::Directory, identity::Role};
+use quorate_platform::identity::Role;
+use quorate_proto::client::Directory;
 use tonic::body::Body;
 use tower::{Layer, Service};
 

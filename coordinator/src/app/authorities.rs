@@ -4,7 +4,7 @@
 //! otherwise a Byzantine leader could make its own authority the issuer of every name.
 
 use quorate_attest::{charter::Charter, history::verify_amendment, signed::Signed};
-use quorate_proto::{blocking, tls::TlsMaterial};
+use quorate_platform::{blocking, tls::TlsMaterial};
 
 use crate::{
     replica::{handle::Handle, raft::roster::Charters},

@@ -3,10 +3,13 @@
 use std::{path::PathBuf, time::Duration};
 
 use metrics::gauge;
-use quorate_proto::{
-    blocking, file, inspection, key_file,
-    pb::v1::{HostCheck, Inspection},
+use quorate_platform::{
+    blocking, file, key_file,
     tls::{CertificateRefused, TlsMaterial},
+};
+use quorate_proto::{
+    inspection,
+    pb::v1::{HostCheck, Inspection},
 };
 use quorate_store::StoreFile;
 

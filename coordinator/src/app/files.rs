@@ -8,7 +8,7 @@ use quorate_attest::{
     leaf::{Leaf, LeafError},
     signed::Signed,
 };
-use quorate_proto::{
+use quorate_platform::{
     file,
     identity::Identity,
     key_file::{self, KeyFileError},

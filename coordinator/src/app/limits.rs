@@ -7,7 +7,8 @@ use quorate_attest::id::Sentence;
 use quorate_core::{
     BARS_PER_CLUSTER, OPEN_PER_CLUSTER, OPEN_PER_PROPOSER, REQUEST_ID_WINDOW, REQUEST_IDS_MAX,
 };
-use quorate_proto::{page, resolve};
+use quorate_platform::resolve;
+use quorate_proto::page;
 use quorate_store::codec;
 
 use crate::{
@@ -421,14 +422,17 @@ fn mailbox() -> Section {
 fn files() -> Section {
     let file = |what, max| row(what, bytes(usize::try_from(max).unwrap()), "refused unread");
     let rows = vec![
-        file("a configuration, charter or signed statement", quorate_proto::file::TEXT_BYTES_MAX),
+        file(
+            "a configuration, charter or signed statement",
+            quorate_platform::file::TEXT_BYTES_MAX,
+        ),
         file(
             "PEM certificates; a guarded system's key, password or token",
-            quorate_proto::file::PEM_BYTES_MAX,
+            quorate_platform::file::PEM_BYTES_MAX,
         ),
-        file("a signing or TLS key", quorate_proto::key_file::SECRET_BYTES_MAX),
-        file("a pid file", quorate_proto::file::LINE_BYTES_MAX),
-        file("a vote guard, about 400,000 votes", quorate_proto::file::GUARD_BYTES_MAX),
+        file("a signing or TLS key", quorate_platform::key_file::SECRET_BYTES_MAX),
+        file("a pid file", quorate_platform::file::LINE_BYTES_MAX),
+        file("a vote guard, about 400,000 votes", quorate_platform::file::GUARD_BYTES_MAX),
         row(
             "log lines waiting for standard error",
             bytes(crate::telemetry::LOG_QUEUE_BYTES_MAX),

@@ -24,7 +24,7 @@ use std::{collections::BTreeSet, io, net::SocketAddr, sync::Arc};
 
 use futures::future::BoxFuture;
 use quorate_attest::charter::Charter;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_store::Fault;
 use tokio::sync::{Notify, watch};
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -359,7 +359,7 @@ impl Components {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.tasks.spawn(quorate_proto::task::boxed(task));
+        self.tasks.spawn(quorate_platform::task::boxed(task));
     }
 
     /// Stops this replica if a peer that was `silent` at the start shows a rollback later.

@@ -3,7 +3,7 @@
 use std::io;
 
 use quorate_attest::key::CosignSigner;
-use quorate_proto::{blocking, file, key_file, pace};
+use quorate_platform::{blocking, file, key_file, pace};
 use quorate_store::{FaultCell, OpenOptions, Quota, SignOnce, SnapshotReceiver, Store, StoreGuard};
 
 use super::{Files, StartError, io_error};

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use futures::future::join;
-use quorate_proto::hosts::WaitStatus;
+use quorate_proto::boot_wait::WaitStatus;
 use quorate_store::{Fault, FaultCell, StoreGuard};
 use tokio::time::timeout;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
@@ -49,7 +49,7 @@ pub struct Running {
     pub(super) clients: ListenerGroup,
     pub(super) peers: ListenerGroup,
     pub(super) tasks: TaskTracker,
-    pub(super) tls: quorate_proto::tls::TlsMaterial,
+    pub(super) tls: quorate_platform::tls::TlsMaterial,
 }
 
 impl Running {

@@ -4,15 +4,17 @@ use std::{io, sync::Arc, time::Duration};
 
 use futures::{Stream, TryStreamExt as _};
 use metrics::{gauge, histogram};
-use quorate_proto::{
+use quorate_platform::{
     identity::{Identity, Role},
-    pb::raft::v1::{
+    tls::{ClientAuth, PeerCheck, TlsMaterial},
+};
+use quorate_proto::pb::{
+    raft::v1::{
         amendments_server::AmendmentsServer, evidence_copies_server::EvidenceCopiesServer,
         exchange_server::ExchangeServer as ExchangeService, raft_server,
         reachability_server::ReachabilityServer,
     },
-    pb::v1::hosts_server::HostsServer,
-    tls::{ClientAuth, PeerCheck, TlsMaterial},
+    v1::hosts_server::HostsServer,
 };
 use quorate_store::{CommitObserver, codec::MESSAGE_BYTES_MAX};
 use tokio::time::{Instant, timeout};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::time::{sleep, timeout};
 
 use crate::replica::handle::Handle;

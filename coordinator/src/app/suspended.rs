@@ -8,17 +8,19 @@ use futures::{
     future::{BoxFuture, join3},
 };
 use quorate_attest::{charter::Charter, host_order::HostOrder};
+use quorate_platform::{
+    tls::{ClientAuth, TlsMaterial},
+    uptime::Uptime,
+};
 use quorate_proto::{
+    boot_wait::{HostFile, Wait},
     client::{Client, ClientOptions, Endpoint, Transport},
     error_code::ErrorCode,
-    hosts::{HostFile, Wait},
     pb::v1::{
         self as pb,
         hosts_server::{Hosts, HostsServer},
     },
     problem::Problem,
-    tls::{ClientAuth, TlsMaterial},
-    uptime::Uptime,
 };
 use tokio::{runtime, sync::watch, time::sleep};
 use tonic::{Request, Response, Status, service::Routes};

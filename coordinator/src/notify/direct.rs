@@ -12,10 +12,8 @@ use quorate_core::{
     Machine,
     notify::{Event, Outbox, Queued},
 };
-use quorate_proto::{
-    blocking,
-    hosts::{Wait, WaitStatus},
-};
+use quorate_platform::blocking;
+use quorate_proto::boot_wait::{Wait, WaitStatus};
 use tokio::time::{Instant, sleep};
 
 use super::{

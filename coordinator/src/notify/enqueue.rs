@@ -7,7 +7,8 @@ use quorate_core::{
     Machine,
     notify::{Outbox, OutboxChange, Queued, TOPICS_MAX},
 };
-use quorate_proto::{blocking, hosts::Wait};
+use quorate_platform::blocking;
+use quorate_proto::boot_wait::Wait;
 
 use super::{
     Notifier,

@@ -2,7 +2,8 @@
 
 use std::{collections::BTreeMap, path::Path};
 
-use quorate_proto::{file, inspection::causes};
+use quorate_platform::file;
+use quorate_proto::inspection::causes;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 

@@ -31,7 +31,7 @@ use quorate_attest::{
     shell,
 };
 use quorate_core::notify::{Event, Queued};
-use quorate_proto::{hosts::Wait, pb::v1::Alarm};
+use quorate_proto::{boot_wait::Wait, pb::v1::Alarm};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -149,7 +149,7 @@ impl Notifier {
         }
         let event = Event { kind: event::TEST_CLOSED.to_owned(), ..test };
         let (own, sinks) = (self.own.clone(), vec![sink.name.clone()]);
-        quorate_proto::task::spawn(async move {
+        quorate_platform::task::spawn(async move {
             tokio::time::sleep(TEST_LASTS).await;
             own.enqueue(vec![Queued { event, sinks, is_open: false }]);
         });

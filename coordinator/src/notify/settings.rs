@@ -11,7 +11,8 @@ use quorate_attest::{
     log_time::Span,
 };
 use quorate_core::notify::SINKS_MAX;
-use quorate_proto::{file, inspection::causes, key_file};
+use quorate_platform::{file, key_file};
+use quorate_proto::inspection::causes;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 

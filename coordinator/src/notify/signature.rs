@@ -4,7 +4,8 @@ use std::{ops::RangeInclusive, path::Path};
 
 use base64ct::{Base64, Encoding as _};
 use ed25519_dalek::{Signer as _, SigningKey, pkcs8::DecodePrivateKey as _};
-use quorate_proto::{inspection::causes, key_file};
+use quorate_platform::key_file;
+use quorate_proto::inspection::causes;
 use ring::hmac;
 use zeroize::Zeroizing;
 

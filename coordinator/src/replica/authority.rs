@@ -10,11 +10,8 @@ use quorate_attest::{
     mutant,
 };
 use quorate_core::Body;
-use quorate_proto::{
-    error_code::ErrorCode,
-    identity::{Identity, Role},
-    problem::Problem,
-};
+use quorate_platform::identity::{Identity, Role};
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
 
 use super::error::unless_behind;
 use crate::{admission::access, replica::handle::Handle};

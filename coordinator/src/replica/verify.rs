@@ -20,11 +20,8 @@ use quorate_attest::{
     text::{Statement, TextError},
     vote::{Veto, Vote},
 };
-use quorate_proto::{
-    error_code::ErrorCode,
-    identity::{Identity, Role},
-    problem::Problem,
-};
+use quorate_platform::identity::{Identity, Role};
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tonic::Status;
 
 use super::{authority, error::unless_behind};

@@ -11,7 +11,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::Deserialize;
 
 /// The smallest store quota: one full Raft window, one snapshot and the ballast fit in it.

@@ -9,12 +9,10 @@ use std::time::Duration;
 
 use prost::bytes::Bytes;
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead, refusal::Refusal, signed::Signed};
-use quorate_proto::{
-    pace,
-    pb::raft::v1::{
-        FetchRequest, FetchResponse, OfferRequest, OfferResponse, OwnHeadRequest, OwnHeadResponse,
-        exchange_server,
-    },
+use quorate_platform::pace;
+use quorate_proto::pb::raft::v1::{
+    FetchRequest, FetchResponse, OfferRequest, OfferResponse, OwnHeadRequest, OwnHeadResponse,
+    exchange_server,
 };
 use tokio::{
     sync::watch,

@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_attest::{checkpoint::Checkpoint, head::CosignedHead, id::Digest, mutant};
-use quorate_proto::{
+use quorate_platform::{
     blocking,
     file::{self, Replace},
 };

@@ -12,7 +12,7 @@ use std::{
 };
 
 use quorate_attest::{failpoint::Failpoint, head::CosignedHead};
-use quorate_proto::{
+use quorate_platform::{
     blocking,
     file::{self, Replace},
 };

@@ -45,7 +45,8 @@ use quorate_attest::{
     signed::Signed,
     vote::Veto,
 };
-use quorate_proto::{hosts::Wait, pace};
+use quorate_platform::pace;
+use quorate_proto::boot_wait::Wait;
 use tokio::{
     sync::{mpsc, oneshot, watch},
     time::Instant,

@@ -6,7 +6,7 @@ use std::{
 };
 
 use quorate_attest::merkle::Head;
-use quorate_proto::{
+use quorate_platform::{
     blocking,
     file::{self, Replace},
 };
@@ -78,7 +78,7 @@ impl StateFile {
                 tracing::warn!(%path, %error, "cannot save the verified state; a restart takes longer");
             }
         });
-        self.writing = Some(quorate_proto::task::spawn(async { drop(written.await) }));
+        self.writing = Some(quorate_platform::task::spawn(async { drop(written.await) }));
     }
 
     async fn finish_writing(&mut self) {

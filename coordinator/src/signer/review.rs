@@ -11,7 +11,7 @@ use quorate_attest::{
     signed::Signed,
 };
 use quorate_core::{Body, InputsMissing};
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_store::{LeavesView, SignRefused};
 use tokio::time::Instant;
 
@@ -285,7 +285,7 @@ impl Task {
             self.proposed.insert(leaf, (refusals.len(), Instant::now()));
             let handle = self.handle.clone();
             let asked = Submission::internally(Body::Refuse(refusals));
-            quorate_proto::task::spawn(async move {
+            quorate_platform::task::spawn(async move {
                 match handle.propose(asked).await.map(|written| written.outcome) {
                     Ok(Ok(_)) => {}
                     Ok(Err(rejection)) => tracing::warn!(%rejection, "refusals were rejected"),

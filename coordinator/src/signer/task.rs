@@ -18,7 +18,8 @@ use quorate_attest::{
     refusal::Refusal,
     signed::Signed,
 };
-use quorate_proto::{hosts::Wait, uptime::Uptime};
+use quorate_platform::uptime::Uptime;
+use quorate_proto::boot_wait::Wait;
 use quorate_store::{SignOnce, SignRefused};
 use tokio::{
     sync::{mpsc, watch},
@@ -157,7 +158,7 @@ pub(crate) async fn start_resuming(
         task.refused.keep_own(Signed::new(refused.refusal, vec![refused.line]));
     }
     task.recall(signed);
-    quorate_proto::task::spawn(task.run(messages, stop));
+    quorate_platform::task::spawn(task.run(messages, stop));
     Ok(handle)
 }
 
@@ -367,7 +368,7 @@ impl Task {
             Message::LogLine(checkpoint, answer) => {
                 let Ok(view) = self.handle.leaves().view() else { return };
                 let sign_once = self.sign_once.clone();
-                quorate_proto::task::spawn(async move {
+                quorate_platform::task::spawn(async move {
                     if let Ok(Some(line)) = sign_once.log_line(checkpoint, view).await {
                         drop(answer.send(line));
                     }

@@ -14,7 +14,7 @@ use quorate_attest::agent_statement::Effect;
 use quorate_attest::charter::Charter;
 use quorate_attest::leaf::{Assembler, CharterPart, LeafKind};
 use quorate_attest::signed::Signed;
-use quorate_proto::{blocking, pace};
+use quorate_platform::{blocking, pace};
 use quorate_store::{LeavesError, LeavesView};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
@@ -99,7 +99,7 @@ impl Catalog {
 
     fn spawn(handle: Handle, mut file: Option<IndexFile<Index>>, stop: CancellationToken) -> Self {
         let (tell, index) = watch::channel(Index::default());
-        quorate_proto::task::spawn(async move {
+        quorate_platform::task::spawn(async move {
             let mut sizes = handle.leaves().watch();
             loop {
                 if let Some(file) = &mut file {

@@ -7,8 +7,8 @@ use quorate_attest::{
     key::VerifierKey,
     signed::{Signed, SignedError},
 };
-use quorate_proto::file;
-use quorate_proto::key_file::{self, KeyFileError};
+use quorate_platform::file;
+use quorate_platform::key_file::{self, KeyFileError};
 use quorate_store::{Disk, Store};
 
 use crate::runtime::config::{Config, ConfigError};

@@ -9,7 +9,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 const PREFIX: &str = "ignore-";
 

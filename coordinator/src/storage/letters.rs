@@ -12,7 +12,7 @@ use quorate_attest::{
     log_time::{LogTime, Span},
     text::{TextReader, TextWriter},
 };
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 const FIRST_LINE: &str = "quorate-letter/v1";
 pub(crate) const TOPIC_BYTES_MAX: usize = 200;

@@ -3,7 +3,7 @@
 use std::{io, path::Path};
 
 use quorate_attest::{signed::Signed, text::Statement};
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 /// Reads the notes that follow `header`; none if there is no file. The signatures are not verified.
 pub(super) fn read<S: Statement>(

@@ -7,7 +7,7 @@ use std::{io, path::Path};
 
 use quorate_attest::id::Digest;
 use quorate_core::notify::Outbox;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 const FILE: &str = "pages";
 const HEADER: &str = "quorate-pages/v1\n";

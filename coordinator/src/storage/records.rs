@@ -19,8 +19,9 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use quorate_attest::hex;
 use quorate_attest::id::{ClusterId, Digest, KeyName};
 use quorate_attest::number::FencingToken;
-use quorate_proto::file::{self, Replace, sync_directory};
-use quorate_proto::{blocking, record::RECORD_BYTES_MAX};
+use quorate_platform::blocking;
+use quorate_platform::file::{self, Replace, sync_directory};
+use quorate_proto::record::RECORD_BYTES_MAX;
 use thiserror::Error;
 use tokio::sync::Mutex;
 

@@ -21,7 +21,7 @@ use quorate_attest::{
     text::Statement,
 };
 use quorate_core::{Ledger, Machine};
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 use quorate_store::{Disk, StoreFile, offline::Seeded};
 
 use super::rolled_back;

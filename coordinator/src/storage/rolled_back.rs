@@ -10,7 +10,7 @@ use std::{
 };
 
 use quorate_attest::mutant;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 pub(super) const FILE: &str = "rolled-back";
 

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use quorate_proto::{blocking, error_code::ErrorCode, problem::Problem};
+use quorate_platform::blocking;
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use quorate_store::{Quota, StoreUsage};
 use tokio::{sync::watch, time::sleep};
 use tokio_util::sync::CancellationToken;
@@ -20,7 +21,7 @@ impl StoreWatch {
     /// Measures `quota` until `stop`. The first measurement is made here.
     pub fn start(quota: Quota, stop: CancellationToken) -> std::io::Result<Self> {
         let (tell, usage) = watch::channel(quota.measure()?);
-        quorate_proto::task::spawn(async move {
+        quorate_platform::task::spawn(async move {
             loop {
                 tokio::select! {
                     () = stop.cancelled() => return,

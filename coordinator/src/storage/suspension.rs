@@ -8,10 +8,8 @@ use std::{
 use quorate_attest::{
     charter::Charter, host_order::HostOrder, id::Nonce, signed::Signed, text::Statement as _,
 };
-use quorate_proto::{
-    file::{self, Replace},
-    hosts::HostFile,
-};
+use quorate_platform::file::{self, Replace};
+use quorate_proto::boot_wait::HostFile;
 
 /// The host's own collection.
 pub const COLLECTION: &str = "recovery.collection";

@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_attest::id::KeyName;
+use quorate_platform::pace;
 use quorate_proto::{
-    hosts::{Wait, WaitStatus},
-    pace,
+    boot_wait::{Wait, WaitStatus},
     pb::v1::{ExchangeConfirmationsRequest, HostReport},
 };
 use tokio::time::{sleep, timeout};

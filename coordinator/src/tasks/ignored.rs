@@ -8,7 +8,7 @@ use std::{
     time::Duration,
 };
 
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use tokio::time::sleep;
 
 use crate::{storage::ignored, transport::peers::Peers};

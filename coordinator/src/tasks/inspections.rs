@@ -10,10 +10,8 @@ use std::{
 
 use prost::Message as _;
 use quorate_attest::{id::KeyName, log_time::LogTime};
-use quorate_proto::{
-    blocking,
-    pb::v1::{AgentInspection, Inspection, SubmitInspectionRequest},
-};
+use quorate_platform::blocking;
+use quorate_proto::pb::v1::{AgentInspection, Inspection, SubmitInspectionRequest};
 use tokio::{sync::watch, time::Instant};
 
 /// Agents are asked for this long after a request.

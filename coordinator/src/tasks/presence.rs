@@ -18,7 +18,8 @@ use quorate_attest::{
     signed::Signed,
 };
 use quorate_core::{Body, Machine};
-use quorate_proto::{client::CheckIns, pace, pb::v1::AgentState};
+use quorate_platform::pace;
+use quorate_proto::{client::CheckIns, pb::v1::AgentState};
 use tokio::{sync::watch, time::Instant};
 use tokio_util::sync::CancellationToken;
 
@@ -101,11 +102,11 @@ impl Presence {
     ) -> Self {
         let presence = Self { memory: Arc::default(), started: Instant::now(), readings };
         let (saving, watched, stopped) = (presence.clone(), handle.clone(), stop.clone());
-        quorate_proto::task::spawn(async move {
+        quorate_platform::task::spawn(async move {
             stopped.run_until_cancelled(saving.save(watched, data_dir)).await;
         });
         let replicating = presence.clone();
-        quorate_proto::task::spawn(async move {
+        quorate_platform::task::spawn(async move {
             stop.run_until_cancelled(async {
                 loop {
                     tokio::time::sleep(LOOK_EVERY).await;

@@ -13,7 +13,8 @@ use quorate_attest::{
     reading::{Reading, ReadingNote, Role, Source, data::DataNote},
     signed::Signed,
 };
-use quorate_proto::{blocking, pb::v1::BackupStatus};
+use quorate_platform::blocking;
+use quorate_proto::pb::v1::BackupStatus;
 use tokio::{sync::watch, time::Instant};
 
 use crate::{replica::handle::Handle, storage::readings};

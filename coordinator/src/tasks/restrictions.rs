@@ -18,7 +18,7 @@ use quorate_attest::{
     shell,
     signed::Signed,
 };
-use quorate_proto::{blocking, pace};
+use quorate_platform::{blocking, pace};
 use quorate_store::LeavesView;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;

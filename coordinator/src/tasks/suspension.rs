@@ -16,10 +16,9 @@ use quorate_attest::{
     id::{KeyName, Origin},
     shell,
 };
+use quorate_platform::{blocking, pace};
 use quorate_proto::{
-    blocking,
     client::Client,
-    pace,
     pb::v1::{FollowSuspensionRequest, HostStatus},
 };
 use tokio::{

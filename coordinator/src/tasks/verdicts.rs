@@ -17,7 +17,8 @@ use quorate_attest::{
     },
 };
 use quorate_core::{Ledger, Machine, Seen, seen};
-use quorate_proto::{blocking, pb::v1::AgentState};
+use quorate_platform::blocking;
+use quorate_proto::pb::v1::AgentState;
 
 use super::{
     host_wait,

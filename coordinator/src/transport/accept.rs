@@ -20,7 +20,8 @@ use std::{
 };
 
 use metrics::{counter, gauge};
-use quorate_proto::{client::Io, tls::PeerCheck};
+use quorate_platform::tls::PeerCheck;
+use quorate_proto::client::Io;
 use rustls::ServerConfig;
 use tokio::{
     io::{AsyncRead, AsyncWrite, ReadBuf},
@@ -102,7 +103,7 @@ pub fn accept(
         departures,
         ready,
     };
-    quorate_proto::task::spawn(acceptor.run(listener, stop));
+    quorate_platform::task::spawn(acceptor.run(listener, stop));
     ReceiverStream::new(accepted)
 }
 
@@ -147,7 +148,7 @@ impl Acceptor {
         *self.open.entry(remote.ip()).or_default() += 1;
         gauge!("quorate_connections").increment(1.0);
         let lease = Lease { address: remote.ip(), closed: self.closed.clone(), _permit: permit };
-        quorate_proto::task::spawn(secure(
+        quorate_platform::task::spawn(secure(
             socket,
             remote,
             self.authentication.clone(),
@@ -194,7 +195,7 @@ async fn secure(
     let (stream, caller) = match authentication {
         Authentication::Plain(caller) => (Stream::Plain(socket), caller),
         Authentication::Tls(config) => {
-            let limit = quorate_proto::pace::extend(limits.handshake);
+            let limit = quorate_platform::pace::extend(limits.handshake);
             match timeout(limit, TlsAcceptor::from(config).accept(socket)).await {
                 Ok(Ok(stream)) => {
                     let caller = Caller::of(stream.get_ref().1.peer_certificates());
@@ -215,7 +216,7 @@ async fn secure(
     };
     let deadline = match limits.strangers {
         Some(stay) if !caller.is_coordinator() => Deadline::for_stranger(stay),
-        Some(_) | None => Deadline::for_greeting(quorate_proto::pace::extend(limits.greeting)),
+        Some(_) | None => Deadline::for_greeting(quorate_platform::pace::extend(limits.greeting)),
     };
     let connection = Connection { remote, caller };
     let accepted = Accepted {

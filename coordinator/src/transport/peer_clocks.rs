@@ -7,7 +7,7 @@
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_attest::log_time::LogTime;
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::{sync::watch, time::Instant};
 
 use crate::runtime::clock;

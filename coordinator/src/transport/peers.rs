@@ -16,16 +16,17 @@ use std::{
 
 use hyper_util::rt::TokioIo;
 use metrics::counter;
+use quorate_platform::{pace, resolve};
 use quorate_proto::{
     client::{Dial, Dialing, Io, REMEMBER_GIVEN_UP},
-    pace,
-    pb::raft::v1::{
-        amendments_client::AmendmentsClient, evidence_copies_client::EvidenceCopiesClient,
-        exchange_client::ExchangeClient, raft_client::RaftClient,
-        reachability_client::ReachabilityClient,
+    pb::{
+        raft::v1::{
+            amendments_client::AmendmentsClient, evidence_copies_client::EvidenceCopiesClient,
+            exchange_client::ExchangeClient, raft_client::RaftClient,
+            reachability_client::ReachabilityClient,
+        },
+        v1::hosts_client::HostsClient,
     },
-    pb::v1::hosts_client::HostsClient,
-    resolve,
 };
 use quorate_store::codec::MESSAGE_BYTES_MAX;
 use rustls::pki_types::ServerName;
@@ -241,7 +242,7 @@ fn channel(
     dial: Dial,
     dials: Arc<AtomicU64>,
 ) -> Channel {
-    let name = quorate_proto::tls::coordinator_server_name(id);
+    let name = quorate_platform::tls::coordinator_server_name(id);
     let label = id.to_string();
     let connector = service_fn(move |_: Uri| {
         dials.fetch_add(1, Ordering::Relaxed);

@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::{sync::watch, time::Instant};
 
 /// The greatest factor.

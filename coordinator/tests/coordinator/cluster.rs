@@ -13,11 +13,9 @@ use quorate_attest::{
     log_time::Span,
     vote::Verdict,
 };
-use quorate_proto::{
-    identity::Role,
-    pb::v1::{
-        self as pb, GetStatusRequest, SubmitVoteRequest, WatchLogRequest, watch_log_response::Event,
-    },
+use quorate_platform::identity::Role;
+use quorate_proto::pb::v1::{
+    self as pb, GetStatusRequest, SubmitVoteRequest, WatchLogRequest, watch_log_response::Event,
 };
 
 async fn term(client: &quorate_proto::client::Client) -> u64 {

@@ -7,7 +7,8 @@ use quorate_attest::{
     key::{NoteSigner, SecretKey},
     signed::Signed,
 };
-use quorate_proto::{error_code::ErrorCode, identity::Role, pb::v1::ObserveRequest};
+use quorate_platform::identity::Role;
+use quorate_proto::{error_code::ErrorCode, pb::v1::ObserveRequest};
 use zeroize::Zeroizing;
 
 use crate::support::{

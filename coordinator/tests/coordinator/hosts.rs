@@ -8,10 +8,10 @@ use std::{
 };
 
 use quorate_coordinator::{Config, Coordinator, Running, ground::Ground};
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{Dial, Io, tcp},
     error_code::ErrorCode,
-    identity::Role,
     pb::v1::{self as pb, OpenProposalRequest, watch_decisions_response::Event},
 };
 use tokio::sync::watch;

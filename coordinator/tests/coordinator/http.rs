@@ -4,7 +4,7 @@ use std::{net::SocketAddr, sync::Arc};
 
 use crate::support::{Deployment, steps::stop_all, until};
 use quorate_attest::{head::CosignedHead, tiles::read_bundle};
-use quorate_proto::{identity::Role, tls::coordinator_server_name};
+use quorate_platform::{identity::Role, tls::coordinator_server_name};
 use rustls::{ClientConfig, RootCertStore, version::TLS13};
 use tokio::{
     io::{AsyncReadExt, AsyncWriteExt},

@@ -21,11 +21,13 @@ use quorate_attest::{
 };
 use quorate_coordinator::{Config, Running, handle::Asked};
 use quorate_core::Body;
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{ChannelOptions, Client, Endpoint, Transport, channel, tcp},
-    identity::Role,
-    pb::raft::v1::{Envelope, PresentRequest, amendments_client::AmendmentsClient},
-    pb::v1::{self as pb, VetoProposalRequest},
+    pb::{
+        raft::v1::{Envelope, PresentRequest, amendments_client::AmendmentsClient},
+        v1::{self as pb, VetoProposalRequest},
+    },
 };
 
 /// Opens a proposal and has it vetoed: one leaf that holds no slot.

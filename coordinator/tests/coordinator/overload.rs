@@ -1,10 +1,10 @@
 //! One caller's flood, over real TLS.
 
 use futures::{StreamExt as _, stream, stream::FuturesUnordered};
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{ChannelOptions, Endpoint, Transport, channel, tcp},
     error_code::ErrorCode,
-    identity::Role,
     pb::v1::{self as pb, proposals_client::ProposalsClient, status_client::StatusClient},
     problem::Problem,
 };

@@ -13,9 +13,9 @@ use quorate_attest::{
     signed::Signed,
 };
 use quorate_coordinator::storage::readings;
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{CheckIns, Client, Route},
-    identity::Role,
     pb::v1 as pb,
 };
 

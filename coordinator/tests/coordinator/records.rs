@@ -14,10 +14,10 @@ use quorate_attest::{
     number::DecisionNumber,
     proof::TlogProof,
 };
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{CallError, Client},
     error_code::ErrorCode,
-    identity::Role,
     pb::v1::ReportRequest,
     record::{Format, RECORD_BYTES_MAX, Record},
 };

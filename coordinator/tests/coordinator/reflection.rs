@@ -4,10 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::support::{Deployment, until};
 use futures::stream;
-use quorate_proto::{
-    client::{Client, Route},
-    identity::Role,
-};
+use quorate_platform::identity::Role;
+use quorate_proto::client::{Client, Route};
 use tonic::{Response, Status};
 use tonic_health::pb::{
     HealthCheckRequest, health_check_response::ServingStatus, health_client::HealthClient,

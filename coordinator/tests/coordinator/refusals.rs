@@ -3,10 +3,10 @@
 use quorate_attest::{
     charter::Version, proposal::Proposal, remediation::Kind, text::Statement as _, vote::Verdict,
 };
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{CallError, Client},
     error_code::ErrorCode,
-    identity::Role,
     pb::v1::{self as pb, GetStatusRequest, OpenProposalRequest, SubmitVoteRequest},
 };
 use std::{collections::BTreeMap, time::Duration};

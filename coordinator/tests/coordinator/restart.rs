@@ -18,7 +18,7 @@ use quorate_coordinator::{
     Running,
     signer::verify::{Pinned, SavedState, StateKey, Unusable, Verifier},
 };
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_store::{Disk, OpenOptions, Store, StoreFile, WriterMode};
 use zeroize::Zeroizing;
 

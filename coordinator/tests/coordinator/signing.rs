@@ -18,9 +18,9 @@ use quorate_attest::{
     vote::Verdict,
 };
 use quorate_coordinator::{Config, Coordinator, Running, StartError, notify};
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::Client,
-    identity::Role,
     pb::v1::{self as pb, DecisionState, GetStatusRequest, SubmitVoteRequest, VetoProposalRequest},
 };
 

@@ -6,9 +6,9 @@ use crate::support::{
     until,
 };
 use quorate_attest::{remediation::Kind, vote::Verdict};
+use quorate_platform::identity::Role;
 use quorate_proto::{
     error_code::ErrorCode,
-    identity::Role,
     pb::v1::{self as pb, DecisionState, SubmitVoteRequest},
 };
 

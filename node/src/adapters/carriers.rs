@@ -27,8 +27,8 @@ use crate::remediations::restart::JudgedRestart;
 use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::guarded::GuardedSystems;
 use crate::toolkit::peers::Peers;
-use crate::toolkit::remains::Remains;
 use crate::toolkit::service::{Manager, Service};
+use crate::toolkit::stop_check::Remains;
 use crate::toolkit::table::Site;
 
 /// An agent's adapters, by the kinds they execute.

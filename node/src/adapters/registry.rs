@@ -20,8 +20,8 @@ use crate::toolkit::agent_state::AgentState;
 use crate::toolkit::guarded::GuardedSystems;
 use crate::toolkit::peers::Peers;
 use crate::toolkit::programs::Programs;
-use crate::toolkit::remains::Remains;
 use crate::toolkit::service::Service;
+use crate::toolkit::stop_check::Remains;
 use crate::toolkit::table::{AdapterConfigError, AgentSettings, Site, Table};
 
 /// The adapters that name no system, by the name of their table.

@@ -5,13 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::watch::HostMode;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::AgentError;
 use crate::config::Config;
 use crate::execute::record::Records;
 use crate::gate::{GateState, NotKnown, used};
-use crate::host::place::resolved;
+use crate::host::disk_identity::resolved;
 use crate::host::{arming, durable, held};
 use crate::systems;
 use crate::voter::vote::Guard;

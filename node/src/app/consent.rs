@@ -4,7 +4,7 @@ use std::io;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::watch;
 

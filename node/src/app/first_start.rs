@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use quorate_attest::reading::{ReadingNote, Source};
 use quorate_attest::wording::DiskProblem;
-use quorate_proto::blocking;
-use quorate_proto::resolve::timeout;
+use quorate_platform::blocking;
+use quorate_platform::resolve::timeout;
 
 use crate::adapters::Adapters;
 use crate::config::Config;

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::remediation::Kind;
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::inspection::{self, causes};
 use quorate_proto::pb::v1::{HostCheck, HostCheckResult, Inspection, SubmitInspectionRequest};
-use quorate_proto::tls::TlsMaterial;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
@@ -92,7 +92,7 @@ async fn inspect(
     tls: Option<&TlsMaterial>,
 ) -> Inspection {
     let owned = (config.clone(), charter.clone(), adapters.clone(), tls.cloned());
-    let read = quorate_proto::blocking::run(move || {
+    let read = quorate_platform::blocking::run(move || {
         let (config, charter, adapters, tls) = owned;
         Inspection::of_this_host(files(&config, &charter, &adapters, tls.as_ref()))
     });

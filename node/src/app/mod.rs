@@ -39,9 +39,9 @@ use futures::future::BoxFuture;
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::SignedError;
+use quorate_platform::key_file::{self, KeyFileError};
+use quorate_platform::tls::{TlsError, TlsMaterial};
 use quorate_proto::client::{BadAddress, Transport};
-use quorate_proto::key_file::{self, KeyFileError};
-use quorate_proto::tls::{TlsError, TlsMaterial};
 use thiserror::Error;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
@@ -311,7 +311,7 @@ impl Running {
         }
         drop((self.view, self.reloader, self.pulse));
         // The last handle is gone: the thread has written all it was asked to.
-        let _joined = quorate_proto::blocking::on_a_thread(move || self.journal.join()).await;
+        let _joined = quorate_platform::blocking::on_a_thread(move || self.journal.join()).await;
         first
     }
 

@@ -7,20 +7,20 @@ use std::sync::Arc;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, MemberId};
+use quorate_platform::tls::TlsMaterial;
+use quorate_proto::boot_wait::Wait;
 use quorate_proto::client::Client;
-use quorate_proto::hosts::Wait;
-use quorate_proto::tls::TlsMaterial;
 use tokio::sync::watch;
 
 use super::shared::AgentHandles;
 use super::{AgentError, Running};
 use crate::config::Config;
+use crate::gate::grounds::{
+    Confirmer, Giver, PermitFiles, Server, Statements, SuspensionFollower, TlsPeers, log_permits,
+};
 use crate::host::GateConfig;
 use crate::host::identity::HostIdentity;
 use crate::log::trust::View;
-use crate::offline::{
-    Confirmer, Giver, PermitFiles, Server, Statements, SuspensionFollower, TlsPeers, log_permits,
-};
 use crate::telemetry::Telemetry;
 
 /// The tasks, prepared and not yet started.

@@ -7,10 +7,10 @@ use quorate_attest::id::AdapterName;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
+use quorate_platform::file;
+use quorate_platform::key_file;
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::Endpoint;
-use quorate_proto::file;
-use quorate_proto::key_file;
-use quorate_proto::tls::TlsMaterial;
 
 use tokio::sync::watch;
 

@@ -22,8 +22,8 @@ use crate::config::Config;
 use crate::drill::recovery::{self, NO_STEPS, Outcome};
 use crate::gate::{Gate, alone_launch};
 use crate::host::clock::Clock;
+use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
-use crate::host::place::resolved;
 use crate::host::{GateConfig, ProcessConfig};
 use crate::toolkit::service::Manager;
 

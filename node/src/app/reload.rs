@@ -1,8 +1,8 @@
 //! Validation of an agent's files without starting it, and reloading them while it runs.
 
 use quorate_attest::id::AdapterName;
-use quorate_proto::key_file;
-use quorate_proto::tls::{CertificateRefused, TlsMaterial};
+use quorate_platform::key_file;
+use quorate_platform::tls::{CertificateRefused, TlsMaterial};
 use thiserror::Error;
 use tokio::sync::watch;
 

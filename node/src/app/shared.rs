@@ -9,7 +9,7 @@ use quorate_attest::id::{Digest, MemberId, Nonce};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
-use quorate_proto::tls::TlsMaterial;
+use quorate_platform::tls::TlsMaterial;
 use tokio::sync::watch;
 
 use super::AgentError;

@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::mutant;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 
 use crate::action::MemberReader;
 use crate::adapters::Adapters;

@@ -45,7 +45,7 @@ impl Running {
                 if has_reserve {
                     let data_dir = data_dir.clone();
                     let fill = move || reserve::fill(&data_dir).is_ok();
-                    let _still_full = quorate_proto::blocking::run(fill).await;
+                    let _still_full = quorate_platform::blocking::run(fill).await;
                 }
                 tokio::time::sleep(EVERY).await;
             }

@@ -7,7 +7,7 @@ use std::path::Path;
 
 use config::{ConfigBuilder, Format as _, Map, Source, Value, builder::DefaultState};
 use quorate_attest::redact;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::ConfigError;
 

@@ -4,7 +4,7 @@ use quorate_attest::remediation::Kind;
 
 use super::Config;
 use crate::action::Permits;
-use crate::host::place::entries;
+use crate::host::disk_identity::entries;
 use crate::remediations::data::volume::check_mounted;
 use crate::toolkit::service::{Manager, Service};
 

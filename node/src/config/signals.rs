@@ -72,7 +72,7 @@ pub(crate) struct DrillConfig {
 impl Config {
     /// Reads the settings of measurements and drills, which [`Config::load`] has checked.
     pub(crate) fn signals(&self) -> Result<SignalsConfig, ConfigError> {
-        Self::document::<Tables>(&self.file)?.check(quorate_proto::file::parent(&self.file))
+        Self::document::<Tables>(&self.file)?.check(quorate_platform::file::parent(&self.file))
     }
 }
 

@@ -5,7 +5,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::key::VerifierKey;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 const FIRST_LINE: &str = "quorate-consent-operators/v1\n";
 

@@ -11,16 +11,16 @@ use std::path::{Path, PathBuf};
 use quorate_attest::id::Digest;
 use quorate_attest::remediation::Kind;
 use quorate_attest::shell;
+use quorate_platform::{blocking, file};
 use quorate_proto::pb::v1::HostCheck;
-use quorate_proto::{blocking, file};
 use serde::{Deserialize, Serialize};
 
 use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::clock::Clock;
+use crate::host::disk_identity::{entries, resolved};
 use crate::host::durable;
 use crate::host::launch::Launch;
-use crate::host::place::{entries, resolved};
 use crate::toolkit::service::{MANAGERS, Manager, Service};
 
 const FILE: &str = "rehearsal.state";

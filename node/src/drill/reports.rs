@@ -15,7 +15,7 @@ use quorate_attest::drill::{DrillReport, Last, Standing};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 const PASSED: &str = "passed";
 const FAILED: &str = "failed";

@@ -10,7 +10,7 @@ use quorate_attest::id::Sentence;
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::preflight::printable;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use tokio::time::Instant;
 
 use super::{Reports, rehearse_restore};

@@ -12,7 +12,7 @@ use quorate_attest::id::Digest;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::mutant;
 use quorate_attest::remediation::Kind;
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
@@ -96,7 +96,7 @@ impl Executor {
         let adapter = self.adapters.named_by(&line.adapter, order.action.kind)?;
         let preparing = adapter.prepare_to_execute(&order.action, &plan, self.deadlines.measure);
         // Adapters keep the deadline of each call themselves; this holds also for one that does not.
-        let preparing = quorate_proto::resolve::timeout(action::PREFLIGHT_MAX, preparing);
+        let preparing = quorate_platform::resolve::timeout(action::PREFLIGHT_MAX, preparing);
         let versions = Versions::measure(&self.adapters, charter, &order.decision().proposal);
         let (prepared, versions) = futures::future::join(preparing, versions).await;
         match prepared {
@@ -441,7 +441,7 @@ impl Executor {
         let written = match record_of(order, outcome, report, view.history()) {
             Ok(record) => {
                 let (records, record) = (self.records.clone(), self.records.annotate(record));
-                let writing = quorate_proto::blocking::run(move || records.write(&record)).await;
+                let writing = quorate_platform::blocking::run(move || records.write(&record)).await;
                 writing.unwrap_or_else(|stopped| Err(std::io::Error::other(stopped).into()))
             }
             Err(missing) => Err(missing),

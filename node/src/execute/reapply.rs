@@ -14,7 +14,7 @@ use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
-use quorate_proto::resolve;
+use quorate_platform::resolve;
 use tokio_util::sync::CancellationToken;
 
 use super::undo::{UndoHalt, confirmed_view};

@@ -21,12 +21,12 @@ use super::reapply::{self, Checks};
 use super::report::{Reporter, ReporterHalt, Round};
 use super::undo::{self, Retries, UndoHalt};
 use crate::execute::{Executor, Halt, Settled};
+use crate::gate::grounds::Statements;
 use crate::gate::stopper::{Stopper, StopperHalt};
 use crate::host::hold::{Hold, Stage, Standstill};
 use crate::journal::{Entry, JournalError, Phase};
 use crate::log::quorum::{Offered, Quorum};
 use crate::log::trust::{DecisionStatus, View};
-use crate::offline::Statements;
 
 /// How often it looks again at what waits for time.
 const TICK: Duration = Duration::from_millis(500);
@@ -266,7 +266,7 @@ impl Worker {
             return None;
         }
         let statements = Statements::new(&self.stopper.data_dir);
-        match quorate_proto::blocking::run(move || statements.remaining()).await {
+        match quorate_platform::blocking::run(move || statements.remaining()).await {
             Ok(Ok(remaining)) if remaining.is_zero() => None,
             Ok(Ok(_)) => Some("a peer statement given here has not expired yet".to_owned()),
             Ok(Err(why)) => Some(why.to_string()),

@@ -16,7 +16,7 @@ use quorate_attest::offline_start::StartRequest;
 use quorate_attest::signed::Signed;
 use quorate_attest::start::StartKind;
 use quorate_attest::watch::HostMode;
-use quorate_proto::hosts::WaitStatus;
+use quorate_proto::boot_wait::WaitStatus;
 
 use super::ask::Agent;
 use super::closed::Closed;
@@ -28,6 +28,7 @@ use super::state::{GateState, Known, NotKnown};
 use super::wire::Answer;
 use super::{unsettled, used};
 use crate::config::Config;
+use crate::gate::grounds::{PeerAgents, TlsPeers, Uptime};
 use crate::host::arming;
 use crate::host::clock::Clock;
 use crate::host::held::{self, HeldFile, Starting};
@@ -36,8 +37,7 @@ use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::host::launch::Launch;
 use crate::host::{GateConfig, Place, returning};
 use crate::log::trust::{Anchor, View};
-use crate::offline::{PeerAgents, TlsPeers, Uptime};
-use crate::systems::file::{self, FileStart};
+use crate::systems::system_file::{self, FileStart};
 
 /// The most requests of one decision to open the disk. After them it counts as unread.
 const OPENINGS_MAX: u32 = 2;
@@ -220,13 +220,13 @@ impl Gate {
     /// # Errors
     /// The file cannot be read.
     pub fn file_start(&self, config: &Config) -> Result<Option<FileStart>, String> {
-        if !config.adapter.contains_key(file::NAME) {
+        if !config.adapter.contains_key(system_file::NAME) {
             return Ok(None);
         }
         let view = self.known(LogTime::MAX).map(|known| known.view).unwrap_or_default();
         let charter = view.history().map_or(&self.charter.statement, History::charter);
         FileStart::new(
-            &config.adapter[file::NAME],
+            &config.adapter[system_file::NAME],
             (&config.cluster, &config.member),
             (&config.file, &config.data_dir),
             (&config.gate, charter),

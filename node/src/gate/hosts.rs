@@ -7,10 +7,10 @@ use std::path::Path;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
-use quorate_proto::hosts::{Wait, WaitStatus};
+use quorate_proto::boot_wait::{Wait, WaitStatus};
 
 use super::ask::ask_confirmations;
-use crate::offline::TlsPeers;
+use crate::gate::grounds::TlsPeers;
 
 /// Collects confirmations for the gate of the agent `name`, and returns the resulting state.
 pub(super) fn check(

@@ -15,7 +15,7 @@ use quorate_attest::proof::ProofRefused;
 
 use super::refusal::{AloneRefused, Refusal};
 use super::state::{Known, NotKnown};
-use crate::host::place::digest_of;
+use crate::host::disk_identity::digest_of;
 use crate::host::{Contents, Place};
 use crate::log::trust::{DecisionStatus, View};
 

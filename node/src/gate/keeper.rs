@@ -13,7 +13,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::CharterId;
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::number::{FencingToken, TreeSize};
-use quorate_proto::hosts::Wait;
+use quorate_proto::boot_wait::Wait;
 use quorate_proto::pb::v1::HostReport;
 use thiserror::Error;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
@@ -264,7 +264,7 @@ impl Gatekeeper {
         let _standing = identity.as_ref().map(|identity| identity.standing(Some(history)));
         // The state is written even if the record is not: it shows a replacement too.
         let write = move || identity.map_or(Ok(()), |it| it.record()).and(state.write(&path));
-        let wrote = quorate_proto::blocking::on_a_thread(write).await;
+        let wrote = quorate_platform::blocking::on_a_thread(write).await;
         match wrote.unwrap_or_else(|failure| Err(io::Error::other(failure))) {
             Ok(()) => {
                 self.written = Some(now);

@@ -18,6 +18,7 @@ mod ask;
 mod closed;
 mod decide;
 pub(crate) mod disk;
+pub mod grounds;
 mod hold_requests;
 mod hosts;
 mod judge;

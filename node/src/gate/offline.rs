@@ -16,7 +16,9 @@ use super::closed::Closed;
 use super::judge::Who;
 use super::refusal::Refusal;
 use crate::config::Config;
-use crate::offline::{PeerAgents, PermitFiles, StatementReply, StatementRequest, TlsPeers, Uptime};
+use crate::gate::grounds::{
+    PeerAgents, PermitFiles, StatementReply, StatementRequest, TlsPeers, Uptime,
+};
 
 /// The time after which a new request replaces the last. A permit has no expiry of its own, and one
 /// that was signed before a declaration would otherwise start the member at any later time.

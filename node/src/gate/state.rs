@@ -11,7 +11,7 @@ use quorate_attest::charter::Version;
 use quorate_attest::id::{ClusterId, Digest, KeyName, MemberId};
 use quorate_attest::log_time::{CosignTime, LogTime};
 use quorate_attest::mutant;
-use quorate_proto::file;
+use quorate_platform::file;
 use thiserror::Error;
 
 use crate::host::{Boot, durable};

@@ -13,9 +13,9 @@ use quorate_attest::remediation::Kind;
 use super::closed::Closed;
 use super::judge::Who;
 use super::refusal::Refusal;
+use crate::gate::grounds::PeerAgents;
 use crate::host::Place;
 use crate::log::trust::{Difference, View};
-use crate::offline::PeerAgents;
 
 fn refusal(who: &Who, peer: &MemberId, difference: &Difference) -> Closed {
     let (member, peer) = (who.member.clone(), peer.clone());

@@ -7,7 +7,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::number::FencingToken;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use crate::host::durable;
 

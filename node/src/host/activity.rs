@@ -9,7 +9,7 @@ use std::os::unix::fs::{FileExt as _, FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use quorate_proto::file;
+use quorate_platform::file;
 use walkdir::WalkDir;
 
 use super::procfs::{self, Running};

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::{fs, io};
 
 use quorate_attest::watch::HostMode;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 /// The modes that have a file, by precedence. A host without either file is armed.
 const MARKED: [HostMode; 2] = [HostMode::Arming, HostMode::Watching];

@@ -3,7 +3,7 @@
 
 use borsh::{BorshDeserialize, BorshSerialize};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 /// The file in which Linux keeps a random id for each boot.
 const BOOT_ID: &str = "/proc/sys/kernel/random/boot_id";

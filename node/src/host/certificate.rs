@@ -3,8 +3,8 @@
 use std::path::Path;
 use std::time::SystemTime;
 
-use quorate_proto::file;
-use quorate_proto::tls::CertificateInfo;
+use quorate_platform::file;
+use quorate_platform::tls::CertificateInfo;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use zeroize::Zeroizing;

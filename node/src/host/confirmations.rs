@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, MemberId};
-use quorate_proto::{blocking, file};
+use quorate_platform::{blocking, file};
 use tokio::sync::watch;
 use tokio::time::Instant;
 

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Condvar, PoisonError};
 
 use quorate_attest::failpoint::Failpoint::{FileRenamed, FileToRename};
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 use super::reserve;
 

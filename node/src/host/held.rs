@@ -9,7 +9,7 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::durable;
 use super::hold::Hold;
@@ -48,7 +48,7 @@ pub(crate) fn write(data_dir: &Path, hold: &Hold) -> io::Result<()> {
 /// Takes it away, durably.
 pub(crate) fn remove(data_dir: &Path) -> io::Result<()> {
     match fs::remove_file(path(data_dir)) {
-        Ok(()) => quorate_proto::file::sync_directory(data_dir),
+        Ok(()) => quorate_platform::file::sync_directory(data_dir),
         Err(missing) if missing.kind() == io::ErrorKind::NotFound => Ok(()),
         Err(failure) => Err(failure),
     }
@@ -60,7 +60,7 @@ pub(crate) fn lock_path(data_dir: &Path) -> PathBuf {
 
 fn lock_file(data_dir: &Path) -> io::Result<File> {
     let path = lock_path(data_dir);
-    match quorate_proto::file::create_private(&path) {
+    match quorate_platform::file::create_private(&path) {
         Err(there) if there.kind() == io::ErrorKind::AlreadyExists => {
             fs::OpenOptions::new().write(true).open(path)
         }

@@ -14,7 +14,7 @@ use quorate_attest::id::{KeyName, Origin};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::mutant;
 use quorate_attest::number::Epoch;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::durable;
 

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 use super::{Boot, procfs};
 

@@ -8,6 +8,7 @@ mod boot;
 pub(crate) mod certificate;
 pub mod clock;
 pub(crate) mod confirmations;
+pub(crate) mod disk_identity;
 pub(crate) mod durable;
 pub(crate) mod held;
 pub mod hold;
@@ -19,7 +20,6 @@ pub(crate) mod locks;
 pub(crate) mod orphan;
 pub(crate) mod other_data;
 pub(crate) mod patience;
-pub(crate) mod place;
 pub(crate) mod procfs;
 pub(crate) mod program;
 pub(crate) mod reserve;
@@ -29,10 +29,10 @@ pub(crate) mod supervisor;
 pub(crate) mod volume;
 
 pub use self::boot::Boot;
+pub use self::disk_identity::{Contents, GateConfig, Place};
 pub use self::held::Starting;
 #[doc(hidden)]
 pub use self::other_data::OtherData;
-pub use self::place::{Contents, GateConfig, Place};
 #[doc(hidden)]
 pub use self::program::cause_lines;
 pub use self::supervisor::{

@@ -5,10 +5,10 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use glob::Pattern;
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::{Deserialize, Serialize};
 
-use super::{durable, place};
+use super::{disk_identity, durable};
 
 const HEADER: &str = "quorate-other-data/v1\n";
 /// The folder of a backup, or of other new data, that has one numbered folder for each directory.
@@ -46,12 +46,12 @@ impl OtherData {
     /// Returns whether the directory has any of the member's entries now.
     pub(crate) fn is_filled(&self) -> io::Result<bool> {
         let is_own = |name: &OsStr| name.as_encoded_bytes().starts_with(b".quorate-");
-        Ok(place::entries(&self.path)?.iter().any(|name| self.has(name) && !is_own(name)))
+        Ok(disk_identity::entries(&self.path)?.iter().any(|name| self.has(name) && !is_own(name)))
     }
 
     /// Returns a pattern for the whole path of each entry that is not the member's.
     pub(crate) fn unrelated(&self) -> io::Result<Vec<Pattern>> {
-        let names = place::entries(&self.path)?.into_iter().filter(|name| !self.has(name));
+        let names = disk_identity::entries(&self.path)?.into_iter().filter(|name| !self.has(name));
         let exact = |path: PathBuf| {
             let pattern = path.to_str().and_then(|text| Pattern::new(&Pattern::escape(text)).ok());
             pattern.ok_or_else(|| {

@@ -10,8 +10,8 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::time::Duration;
 
-use quorate_proto::pace;
-use quorate_proto::resolve::{self, Elapsed};
+use quorate_platform::pace;
+use quorate_platform::resolve::{self, Elapsed};
 use tokio::time::Instant;
 
 use super::procfs;

@@ -7,7 +7,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
 use std::time::{Duration, Instant, SystemTime};
 
-use quorate_proto::{blocking, file, pace};
+use quorate_platform::{blocking, file, pace};
 
 /// The length of a clock tick in `/proc`, which Linux fixes at 100 Hz.
 const TICK_MS: u64 = 10;

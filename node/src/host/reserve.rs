@@ -2,8 +2,8 @@
 
 use std::path::Path;
 
-use quorate_proto::file::reserve;
-pub(crate) use quorate_proto::file::reserve::{fill, remove, with_space};
+use quorate_platform::file::reserve;
+pub(crate) use quorate_platform::file::reserve::{fill, remove, with_space};
 
 /// Allocates space for the journal. If that fails, the journal's next write reports the cause.
 pub(crate) fn allocate_ahead(journal: &Path) {

@@ -6,7 +6,7 @@ use std::io;
 use std::path::Path;
 
 use quorate_attest::id::ProposalId;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::durable;
 

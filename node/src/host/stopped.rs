@@ -18,8 +18,8 @@ pub(crate) fn record(data_dir: &Path) {
 pub(crate) fn forget(data_dir: &Path) {
     let path = data_dir.join(MARKER);
     if path.exists()
-        && let Err(error) =
-            std::fs::remove_file(&path).and_then(|()| quorate_proto::file::sync_directory(data_dir))
+        && let Err(error) = std::fs::remove_file(&path)
+            .and_then(|()| quorate_platform::file::sync_directory(data_dir))
     {
         tracing::debug!(%error, path = %path.display(), "the member's stop stays recorded");
     }

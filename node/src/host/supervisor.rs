@@ -247,7 +247,7 @@ impl Supervisor {
         let grace = patience::for_process(Duration::from_millis(self.config.stop_grace_ms), None);
         let is_due = silent < grace && self.find().and_then(Running::age) > Some(silent);
         let Some(address) = self.addresses.first().filter(|_| is_due) else { return false };
-        let connected = quorate_proto::resolve::connect(address).await;
+        let connected = quorate_platform::resolve::connect(address).await;
         connected.is_err_and(|error| error.kind() == io::ErrorKind::ConnectionRefused)
     }
 
@@ -419,7 +419,7 @@ impl Supervisor {
         self.launched.store(started.pid, SeqCst);
         let written = pid_file::write(path, before.as_ref(), started);
         let record = ExitFile::create(path, started);
-        let reaper = quorate_proto::task::spawn(self.clone().reap(child, started, record));
+        let reaper = quorate_platform::task::spawn(self.clone().reap(child, started, record));
         Ok((Launched { running: started, pid_file: written }, reaper))
     }
 

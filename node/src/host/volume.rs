@@ -3,7 +3,7 @@
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 /// Databases allocate their logs in segments of up to this size, and so fail before the last byte is used.
 const SEGMENT_BYTES: u64 = 64 << 20;

@@ -119,7 +119,7 @@ impl File {
         }
         let database = builder().create(path).map_err(|source| disk(path, source))?;
         if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
-            let synced = quorate_proto::file::sync_directory(parent);
+            let synced = quorate_platform::file::sync_directory(parent);
             synced.map_err(|source| disk(path, redb::Error::Io(source)))?;
         }
         Ok(Self { database, path: path.to_owned(), commits: 0 })
@@ -260,7 +260,7 @@ pub(super) fn peek_meta(path: &Path, key: &[u8]) -> Option<Vec<u8>> {
         Ok(database) => row(&database),
         // After a crash redb must repair the file first, so it gets a copy.
         Err(redb::DatabaseError::RepairAborted) => {
-            let bytes = quorate_proto::file::read(path, COPY_BYTES_MAX).ok()?;
+            let bytes = quorate_platform::file::read(path, COPY_BYTES_MAX).ok()?;
             let copy = redb::backends::InMemoryBackend::new();
             copy.set_len(bytes.len() as u64).and_then(|()| copy.write(0, &bytes)).ok()?;
             row(&builder().create_with_backend(copy).ok()?)

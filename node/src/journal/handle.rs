@@ -53,7 +53,7 @@ impl JournalHandle {
     #[must_use]
     pub fn task(mut journal: Journal) -> Self {
         let (jobs, mut waiting) = mpsc::unbounded_channel::<Job>();
-        let _detached = quorate_proto::task::spawn(async move {
+        let _detached = quorate_platform::task::spawn(async move {
             while let Some(job) = waiting.recv().await {
                 job(&mut journal);
             }

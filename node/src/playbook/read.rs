@@ -10,7 +10,7 @@ use quorate_attest::ladder::{Rto, Severity};
 use quorate_attest::log_time::Span;
 use quorate_attest::terms::{PEOPLE_MAX, RISES_MAX};
 use quorate_attest::{redact, terminal};
-use quorate_proto::file;
+use quorate_platform::file;
 use toml::Spanned;
 
 use super::measured::PlaybookFile;

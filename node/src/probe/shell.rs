@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use quorate_attest::id::MemberId;
 use quorate_attest::mutant;
-use quorate_proto::resolve;
+use quorate_platform::resolve;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::{Examination, Reading, tcp};

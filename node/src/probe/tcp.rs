@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use quorate_proto::resolve;
+use quorate_platform::resolve;
 
 use super::Reading;
 

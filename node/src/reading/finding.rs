@@ -9,7 +9,7 @@ use quorate_attest::id::ClusterId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{DiskClass, KnownData, Start};
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::memory::Memory;
 use crate::host::durable;

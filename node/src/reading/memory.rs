@@ -12,8 +12,8 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::start::StartKind;
 use quorate_attest::text::{Statement as _, TextReader, TextWriter};
 use quorate_attest::wording::DiskProblem;
+use quorate_platform::file;
 use quorate_proto::cost::discards_data;
-use quorate_proto::file;
 
 use crate::host::durable;
 

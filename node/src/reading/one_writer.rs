@@ -7,7 +7,7 @@ use quorate_attest::mutant;
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Role, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::wording::DiskProblem;
-use quorate_proto::resolve::timeout;
+use quorate_platform::resolve::timeout;
 
 use super::Readings;
 use crate::action::{Action, MemberReader, Precondition, fencing};

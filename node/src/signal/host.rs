@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 use crate::action::Measure;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use quorate_attest::id::{AdapterName, MemberId};
-use quorate_proto::{blocking, file};
+use quorate_platform::{blocking, file};
 use tokio::time::{Instant, timeout_at};
 
 use super::{host, prometheus};

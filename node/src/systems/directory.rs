@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::mutant;
 
+use crate::host::disk_identity::resolved;
 use crate::host::launch::{Launch, LaunchError};
-use crate::host::place::resolved;
 use crate::toolkit::service::{Manager, Service};
 
 impl Service {

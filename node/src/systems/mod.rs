@@ -5,7 +5,6 @@ mod bitcoin;
 pub(crate) mod cometbft;
 mod directory;
 pub(crate) mod etcd;
-pub mod file;
 mod ledger;
 pub(crate) mod neo;
 mod nostr;
@@ -13,6 +12,7 @@ mod postgres;
 mod qfs;
 mod redis;
 pub mod released;
+pub mod system_file;
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -24,7 +24,7 @@ static PROFILES: LazyLock<Vec<Profile>> = LazyLock::new(|| {
         bitcoin::profile::profile(),
         cometbft::profile::profile(),
         etcd::profile::profile(),
-        file::profile(),
+        system_file::profile(),
         ledger::profile::profile(),
         neo::profile::profile(),
         nostr::profile::nip86(),

@@ -10,7 +10,7 @@ use hyper::body::Incoming;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::TokioIo;
-use quorate_proto::identity::{Identity, Role};
+use quorate_platform::identity::{Identity, Role};
 use tokio::io::{AsyncRead, AsyncWrite};
 
 use super::Telemetry;

@@ -69,7 +69,7 @@ impl Telemetry {
         ] {
             gauge!(name, own.clone()).set(u8::from(holds));
         }
-        gauge!("quorate_agent_slowness_ratio", own.clone()).set(quorate_proto::pace::factor());
+        gauge!("quorate_agent_slowness_ratio", own.clone()).set(quorate_platform::pace::factor());
         let size = view.history().map_or(0, |history| history.size().get());
         gauge!("quorate_agent_log_verified_size", own).set(u32::try_from(size).unwrap_or(u32::MAX));
         for kind in ["observation", "proposal", "report", "vote"] {

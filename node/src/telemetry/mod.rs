@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{ClusterId, KeyName, MemberId};
-use quorate_proto::tls::TlsMaterial;
+use quorate_platform::tls::TlsMaterial;
 use tokio::sync::watch;
 
 use crate::host::clock::Clock;

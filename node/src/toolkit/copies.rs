@@ -170,7 +170,7 @@ impl Copies {
     /// Returns the bytes that a copy needs, if they can be counted.
     pub(crate) async fn bytes(&self) -> Option<u64> {
         let here = self.clone();
-        Some(quorate_proto::blocking::run(move || here.space()).await.ok()?.ok()?.0)
+        Some(quorate_platform::blocking::run(move || here.space()).await.ok()?.ok()?.0)
     }
 
     /// Returns the data directory inside the most recent copy.
@@ -269,7 +269,7 @@ impl Copies {
                 let _alone = alone;
                 work(&awaited)
             };
-            quorate_proto::blocking::on_a_thread(work).await
+            quorate_platform::blocking::on_a_thread(work).await
         };
         match tokio::time::timeout(within, working).await {
             Ok(Ok(done)) => done,

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use glob::Pattern;
 use quorate_attest::id::Digest;
-use quorate_proto::file;
+use quorate_platform::file;
 use ring::digest::{Context, SHA256};
 use rustix::fs::{Access, AtFlags, CWD, accessat};
 use thiserror::Error;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::id::Word;
 use quorate_attest::reading::Reading;
 use quorate_attest::reading::data::{STRANGER_HISTORY, Start, stranger};
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::agent_state::AgentState;
 use crate::host::durable;

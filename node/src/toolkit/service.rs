@@ -8,8 +8,8 @@ use std::time::Duration;
 use quorate_attest::mutant;
 
 use super::agent_state::AgentState;
-use super::remains::Remains;
 use super::service_commands::{MemberCommands, RunState, TABLE};
+use super::stop_check::Remains;
 use super::systemd_unit::{MemberUnit, unit_in};
 use super::table::{Site, Table};
 use crate::action::Halted;

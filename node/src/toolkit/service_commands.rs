@@ -297,7 +297,7 @@ mod tests {
         for _ in 0..2 {
             commands.start().await.unwrap();
         }
-        let calls = quorate_proto::file::read_text(folder.path().join("calls"), 100).unwrap();
+        let calls = quorate_platform::file::read_text(folder.path().join("calls"), 100).unwrap();
         assert_eq!(calls, "stop\nstart\n");
     }
 }

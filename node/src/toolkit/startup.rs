@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::sync::watch;
 use tokio::time::Instant;
 

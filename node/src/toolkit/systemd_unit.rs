@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_proto::file;
+use quorate_platform::file;
 use tokio::time::Instant;
 use zbus::{OwnedObjectPath, OwnedVariant};
 
@@ -214,7 +214,7 @@ impl MemberUnit {
         let (commands, mut lines, files, directory) = self.ask("read", read).await?;
         for (path, _) in files {
             let read = move || file::read_text(path, file::TEXT_BYTES_MAX).unwrap_or_default();
-            let text = quorate_proto::blocking::on_a_thread(read).await.unwrap_or_default();
+            let text = quorate_platform::blocking::on_a_thread(read).await.unwrap_or_default();
             lines.extend(text.lines().map(str::to_owned));
         }
         let variables: BTreeMap<&str, &str> = lines

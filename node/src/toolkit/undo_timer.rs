@@ -17,7 +17,7 @@ use std::time::Duration;
 
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::ProposalId;
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::process::{ChildStdin, Command};
@@ -205,7 +205,7 @@ impl UndoFile {
     async fn write(&self, undo: &Undo) -> Result<(), String> {
         let bytes = serde_json::to_vec_pretty(undo).map_err(|why| why.to_string())?;
         let path = self.0.clone();
-        let written = quorate_proto::blocking::run(move || {
+        let written = quorate_platform::blocking::run(move || {
             let folder = file::parent(&path);
             reserve::with_space(folder, || std::fs::create_dir_all(folder))?;
             file::sync_directory(file::parent(folder))?;

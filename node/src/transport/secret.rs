@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 
-use quorate_proto::{file, key_file};
+use quorate_platform::{file, key_file};
 use zeroize::Zeroizing;
 
 /// Reads the secret in `path`, without the line end.

@@ -15,9 +15,9 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_node::journal::{Journal, Phase};
 use quorate_node::{Agent, AgentError, Config, Running};
-use quorate_proto::authority::{Authority, VALIDITY_DEFAULT};
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::key_file;
+use quorate_platform::authority::{Authority, VALIDITY_DEFAULT};
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::key_file;
 use tokio::sync::Mutex;
 
 fn now() -> LogTime {

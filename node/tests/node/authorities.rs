@@ -5,9 +5,9 @@ use std::time::{Duration, SystemTime};
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::Digest;
-use quorate_proto::authority::Authority;
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::tls::{
+use quorate_platform::authority::Authority;
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::tls::{
     ClientAuth, TlsMaterial, authority_digest, coordinator_dns_name, coordinator_server_name,
 };
 use rcgen::{ExtendedKeyUsagePurpose, PublicKeyData as _, SanType};

@@ -25,10 +25,10 @@ use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
-use quorate_node::gate::{Allowed, Boot, Gate, GateConfig, GateState, Means, Refusal};
-use quorate_node::offline::{
+use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
 };
+use quorate_node::gate::{Allowed, Boot, Gate, GateConfig, GateState, Means, Refusal};
 use quorate_node::trust::View;
 use quorate_node::vote::{Guard, GuardError};
 use tokio::sync::watch;

@@ -13,10 +13,10 @@ use quorate_attest::note::NoteError;
 use quorate_attest::quorum::Electorate;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
+use quorate_platform::file::{self, Replace, TEXT_BYTES_MAX};
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::Client;
-use quorate_proto::file::{self, Replace, TEXT_BYTES_MAX};
 use quorate_proto::pb::v1::{Consistency, GetCharterRequest, View};
-use quorate_proto::tls::TlsMaterial;
 
 /// A part of every charter that pins an authority. Looking for it spares parsing a large one.
 const PIN: &str = "\nrule * authority-";

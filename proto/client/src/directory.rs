@@ -5,8 +5,8 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_platform::file::{self, LINE_BYTES_MAX, Replace};
 use quorate_proto::client::{Directory, Endpoint};
-use quorate_proto::file::{self, LINE_BYTES_MAX, Replace};
 
 const FIRST_LINE: &str = "quorate-coordinators/v1\n";
 

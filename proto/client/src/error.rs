@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use quorate_platform::guard::GuardError;
 use quorate_proto::client::CallError;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::guard::GuardError;
 
 /// The kind of an [`Error`], which tells a program how to react.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -17,9 +17,9 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::TlsConnector;
 use tonic::transport::{Channel, Endpoint as TonicEndpoint};
 
-use crate::identity::{Identity, IdentityError};
-use crate::resolve;
-use crate::tls::{TlsError, TlsMaterial, coordinator_server_name};
+use quorate_platform::identity::{Identity, IdentityError};
+use quorate_platform::resolve;
+use quorate_platform::tls::{TlsError, TlsMaterial, coordinator_server_name};
 
 /// The address of one coordinator.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -163,7 +163,7 @@ pub(super) fn observed_channel(
         let (endpoint, transport, dial) = (endpoint.clone(), transport.clone(), Arc::clone(&dial));
         let connected = Arc::clone(&connected);
         async move {
-            let limit = crate::pace::extend(options.connect_timeout);
+            let limit = quorate_platform::pace::extend(options.connect_timeout);
             match resolve::timeout(limit, Box::pin(connect(&endpoint, &transport, &dial))).await {
                 Ok(stream) => {
                     connected.fetch_or(stream.is_ok(), Ordering::SeqCst);

@@ -15,9 +15,9 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 use super::{CallError, Client, DECODE_BYTES_MAX, Route};
-use crate::pace;
 use crate::pb::v1::readings_client::ReadingsClient;
 use crate::pb::v1::{CheckInResponse, StreamCheckInsRequest};
+use quorate_platform::pace;
 
 /// The interval of a busy agent's check-ins, and the shortest between two attempts to open a stream.
 const BUSY_EVERY: Duration = Duration::from_secs(1);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep};
 
-use crate::pace;
+use quorate_platform::pace;
 
 /// A timer that fires later than this shows that the process did not run.
 const LATE: Duration = Duration::from_secs(1);

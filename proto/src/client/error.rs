@@ -11,7 +11,7 @@ use super::channel::{Endpoint, never_sent, root_cause};
 use crate::error_code::ErrorCode;
 use crate::exit_code::ExitCode;
 use crate::problem::Problem;
-use crate::resolve;
+use quorate_platform::resolve;
 
 /// A failed attempt at one coordinator.
 #[derive(Debug, Clone, PartialEq, Eq)]

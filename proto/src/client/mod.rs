@@ -48,7 +48,7 @@ pub use watch::{DecisionWatch, LogWatch, ProposalWatch, Watch, Watched};
 use nodes::{Node, Nodes};
 use retries::Retries;
 
-use crate::resolve;
+use quorate_platform::resolve;
 
 /// Largest answer that is decoded, in bytes.
 pub const DECODE_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -73,7 +73,7 @@ impl<'a> Retries<'a> {
 
     /// Begins an attempt, and returns its channel and its time limit.
     pub(super) fn begin(&mut self) -> Result<(Channel, Duration), CallError> {
-        let attempt = crate::pace::extend(self.client.options.attempt_timeout);
+        let attempt = quorate_platform::pace::extend(self.client.options.attempt_timeout);
         self.begun = Instant::now();
         let limit = self.deadline.left().min(attempt);
         self.is_shortened = limit < attempt;

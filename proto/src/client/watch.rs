@@ -200,7 +200,10 @@ impl<W: Watched> Watch<W> {
                 (deadline, round) = (Deadline::after(options.deadline), Round::new(&self.client));
                 pauses = self.client.pauses();
             } else {
-                deadline.excuse_suspension(begun, crate::pace::extend(options.attempt_timeout));
+                deadline.excuse_suspension(
+                    begun,
+                    quorate_platform::pace::extend(options.attempt_timeout),
+                );
             }
             let mut pause = pauses.next().unwrap_or(options.backoff_max);
             round.extend(&self.client);
@@ -263,7 +266,7 @@ impl<W: Watched> Watch<W> {
                     request.rewind(oldest.leaf_index);
                 }
                 let channel = self.client.nodes[self.at].channel.clone();
-                let limit = crate::pace::extend(self.client.options.attempt_timeout);
+                let limit = quorate_platform::pace::extend(self.client.options.attempt_timeout);
                 let opened = tokio::time::timeout(limit, W::open(channel, Request::new(request)))
                     .await
                     .map_err(|_| Status::deadline_exceeded("the watch did not start"))??;

@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use crate::fake::{Cluster, Reply};
 use quorate_attest::id::NetworkName;
-use quorate_proto::authority::Authority;
+use quorate_platform::authority::Authority;
+use quorate_platform::identity::{Identity, Role};
 use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Route, Transport};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::exit_code::ExitCode;
-use quorate_proto::identity::{Identity, Role};
 use quorate_proto::pb::v1::watch_log_response::Event;
 use quorate_proto::pb::v1::{
     Consistency, GetStatusRequest, ObserveRequest, SubmitVoteRequest, WatchLogRequest,

@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::pin::Pin;
 use std::sync::Arc;
 
+use quorate_platform::tls::{ClientAuth, TlsMaterial};
 use quorate_proto::client::Endpoint;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::agents_server::{Agents, AgentsServer};
@@ -13,7 +14,6 @@ use quorate_proto::pb::v1::votes_server::{Votes, VotesServer};
 use quorate_proto::pb::v1::watch_log_response::Event;
 use quorate_proto::pb::v1::*;
 use quorate_proto::problem::Problem;
-use quorate_proto::tls::{ClientAuth, TlsMaterial};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;

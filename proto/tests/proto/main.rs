@@ -1,4 +1,4 @@
-//! Tests of the API's definition, the client, TLS and files.
+//! Tests of the API's definition and the client.
 
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
@@ -8,8 +8,6 @@ mod compat;
 mod fake;
 mod frozen_bytes;
 mod json;
-mod key_file;
 mod reasons;
 mod record;
 mod reference;
-mod tls;

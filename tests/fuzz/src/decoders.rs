@@ -25,7 +25,7 @@ use quorate_node::gate::GateState;
 use quorate_node::hold::Hold;
 use quorate_node::journal::{self, Accused, ArmedUndo, Consumed, Pinned};
 use quorate_node::playbook::Playbook;
-use quorate_proto::identity::Identity;
+use quorate_platform::identity::Identity;
 use quorate_proto::page::Page;
 use quorate_proto::record::Record;
 use quorate_store::codec;

@@ -25,14 +25,14 @@ use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
 use quorate_coordinator::clock::Clock;
 use quorate_core::{Body, Outcome, Rejection};
+use quorate_platform::key_file;
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{ChannelOptions, Endpoint, Transport, channel, tcp};
-use quorate_proto::key_file;
 use quorate_proto::pb::raft::v1::exchange_client::ExchangeClient;
 use quorate_proto::pb::raft::v1::raft_client::RaftClient;
 use quorate_proto::pb::raft::v1::{
     Envelope, FetchRequest, Message, OfferRequest, ProposeRequest, ProposeResponse,
 };
-use quorate_proto::tls::TlsMaterial;
 use quorate_store::codec::VERSION;
 use tonic::Status;
 use tonic::transport::Channel;

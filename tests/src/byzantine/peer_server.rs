@@ -6,13 +6,13 @@ use std::task::{Context, Poll};
 use quorate_attest::head::CosignedHead;
 use quorate_attest::refusal::Refusal;
 use quorate_attest::signed::Signed;
+use quorate_platform::tls::{ClientAuth, TlsMaterial};
 use quorate_proto::pb::raft::v1::exchange_server::{Exchange, ExchangeServer};
 use quorate_proto::pb::raft::v1::raft_server::{Raft, RaftServer};
 use quorate_proto::pb::raft::v1::{
     FetchRequest, FetchResponse, Message, OfferRequest, OfferResponse, OwnHeadRequest,
     OwnHeadResponse, ProposeRequest, ProposeResponse, SnapshotAnswer, SnapshotPart,
 };
-use quorate_proto::tls::{ClientAuth, TlsMaterial};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::{mpsc, watch};

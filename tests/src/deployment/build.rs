@@ -11,8 +11,8 @@ use quorate_attest::log_time::Span;
 use quorate_attest::signed::Signed;
 use quorate_harness::topology::Topology;
 use quorate_node::adapters::process_marker;
+use quorate_platform::key_file;
 use quorate_proto::client::Endpoint;
-use quorate_proto::key_file;
 use toml::Value;
 
 use super::etcd::{text, words};

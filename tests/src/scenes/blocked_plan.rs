@@ -16,7 +16,7 @@ use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::Statement;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_core::{Body, Command, Ledger, Machine};
-use quorate_ops::recover::{self, Collection, Declare, Plan};
+use quorate_ops::incarnation::{self, Collection, Declare, Plan};
 use quorate_world::{CLUSTER, World, note_signer};
 
 use crate::seed::Seed;
@@ -77,11 +77,11 @@ fn plan(world: &World, older: &str) -> Plan {
     }
     file.write_all(&world.head(2, world.now)).expect("a file");
 
-    let mut plan = recover::plan(&[file.path().to_owned()], "lost", None).expect("a plan");
+    let mut plan = incarnation::plan(&[file.path().to_owned()], "lost", None).expect("a plan");
     let mut choices = Declare::default();
     choices.survivor = "n5".parse().ok();
     let proposer = || Ok(note_signer("operator", "ana").vkey().name().clone());
-    recover::declare(&mut plan, &choices, "lost", proposer).expect("a declaration");
+    incarnation::declare(&mut plan, &choices, "lost", proposer).expect("a declaration");
     plan
 }
 

@@ -4,7 +4,7 @@
 use std::rc::Rc;
 
 use quorate_attest::remediation::Kind;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 
 use super::coordinators::Coordinators;
 use crate::seed::Seed;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_attest::log_time::Span;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 
 use super::coordinators::Coordinators;
 use crate::seed::Seed;

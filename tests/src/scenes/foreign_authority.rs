@@ -4,9 +4,9 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use quorate_proto::authority::Authority;
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::tls::{self, ClientAuth};
+use quorate_platform::authority::Authority;
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::tls::{self, ClientAuth};
 use tokio::io::duplex;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 

@@ -4,7 +4,7 @@
 use quorate_attest::charter::Version;
 use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::id::{Domain, Nonce};
-use quorate_proto::hosts::HostFile;
+use quorate_proto::boot_wait::HostFile;
 
 use crate::seed::Seed;
 use crate::sim::genesis::{Genesis, OPERATORS};

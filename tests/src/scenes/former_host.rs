@@ -13,7 +13,7 @@ use quorate_node::config::Config;
 use quorate_node::gate::{Gate, Means, Refusal};
 use quorate_node::host::identity::HostIdentity;
 use quorate_node::trust::{Anchor, Trust};
-use quorate_proto::hosts::Wait;
+use quorate_proto::boot_wait::Wait;
 use quorate_world::{CLUSTER, World, agent_secret, note_signer};
 use tempfile::TempDir;
 

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use quorate_attest::host_permit::HostPermit;
-use quorate_proto::hosts::Wait;
+use quorate_proto::boot_wait::Wait;
 use quorate_proto::pb::v1::HostReport;
 
 use crate::invariants::Setting;

@@ -4,7 +4,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::Origin;
 use quorate_attest::signed::Signed;
 use quorate_ops::join::{check_successor, create_store};
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 
 use super::checkers::Checkers;
 use crate::invariants::Event;

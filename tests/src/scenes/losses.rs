@@ -13,8 +13,8 @@ use quorate_attest::reading::data::{KnownData, Mark};
 use quorate_attest::reading::{ClusterReadings, Reading, ReadingNote, Source, weigh};
 use quorate_attest::wording::DiskProblem;
 use quorate_node::execute::preflight::check_survivor;
+use quorate_ops::guide::limits::Limits;
 use quorate_ops::proposal::preflight::DryRun;
-use quorate_ops::runner::limits::Limits;
 
 use super::replicas::Replicas;
 use crate::seed::Seed;

@@ -22,11 +22,11 @@ use quorate_attest::signed::Signed;
 use quorate_attest::vote::Verdict;
 use quorate_core::Body;
 use quorate_node::clock::Clock;
-use quorate_node::gate::{Gate, Means};
-use quorate_node::offline::{
+use quorate_node::gate::grounds::{
     Giver, PeerAgents, PermitFiles, StatementReply, StatementRequest, Statements, Uptime,
     report_roster,
 };
+use quorate_node::gate::{Gate, Means};
 use quorate_node::trust::View;
 use quorate_node::vote::Guard;
 use tokio::sync::watch;

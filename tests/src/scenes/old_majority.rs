@@ -16,8 +16,8 @@ use quorate_attest::log_time::CosignTime;
 use quorate_attest::operator_statement::IncarnationStatement;
 use quorate_attest::signed::Signed;
 use quorate_node::vote::Guard;
-use quorate_proto::hosts::{HostFile, Wait};
-use quorate_proto::uptime::Uptime;
+use quorate_platform::uptime::Uptime;
+use quorate_proto::boot_wait::{HostFile, Wait};
 use tempfile::TempDir;
 
 use super::replicas::Replicas;

@@ -3,8 +3,8 @@
 
 use std::rc::Rc;
 
+use quorate_platform::identity::Role;
 use quorate_proto::client::{ChannelOptions, Endpoint, channel};
-use quorate_proto::identity::Role;
 use quorate_proto::pb::raft::v1::{Message, raft_client::RaftClient};
 use quorate_proto::pb::v1 as pb;
 use quorate_store::codec::VERSION;

@@ -9,8 +9,8 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::remediation::Kind;
 use quorate_node::clock::Clock;
 use quorate_node::config::Config;
+use quorate_node::gate::grounds::{PeerAgents, StatementReply, StatementRequest, Uptime};
 use quorate_node::gate::{Gate, Means};
-use quorate_node::offline::{PeerAgents, StatementReply, StatementRequest, Uptime};
 use quorate_node::trust::{Accounts, Anchor, Testimony, Trust};
 use quorate_world::{World, agent_secret, note_signer};
 

@@ -18,7 +18,7 @@ use quorate_attest::signed::Signed;
 use quorate_attest::vote::Verdict;
 use quorate_node::clock::Clock;
 use quorate_node::gate::{Gate, Means};
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_proto::pb::v1::{self as pb, ProposalState};
 use tokio::time::sleep;
 

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_attest::charter::Charter;
-use quorate_ops::recovery::read;
+use quorate_ops::advice::read;
 use quorate_ops::session::{Options, Session};
 use quorate_proto::planner::{ClusterState, Declare, PlannedStep, StopEvidence};
 

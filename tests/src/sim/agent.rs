@@ -26,7 +26,7 @@ use quorate_node::stopper::{Brake, Means, Stopper};
 use quorate_node::tail::{TrustKeeper, tail};
 use quorate_node::trust::{Anchor, Trust, View};
 use quorate_node::work::{self, Worker};
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use turmoil::Sim;

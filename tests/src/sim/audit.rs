@@ -10,8 +10,8 @@ use quorate_attest::note::Note;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_coordinator::replay::Replay;
+use quorate_platform::identity::Role;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::identity::Role;
 use quorate_proto::pb::v1::{self as pb, ProposalState, View};
 
 use super::genesis::{MEMBERS, OPERATORS};

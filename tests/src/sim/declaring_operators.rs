@@ -6,7 +6,7 @@ use std::rc::Rc;
 use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 
 use super::genesis::{MEMBERS, OPERATORS};
 use super::party::Party;

@@ -10,7 +10,7 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::vote::Verdict;
 use quorate_ops::proposal;
 use quorate_ops::session::Session;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_proto::pb::v1 as pb;
 use quorate_proto::planner::{ClusterState, Declare, Member, Operation, PlannedStep};
 

@@ -18,11 +18,11 @@ use quorate_attest::operator_statement::Scope;
 use quorate_attest::remediation::Class;
 use quorate_attest::signed::Signed;
 use quorate_coordinator::Config;
-use quorate_proto::authority::Authority;
+use quorate_platform::authority::Authority;
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::key_file;
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::Transport;
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::key_file;
-use quorate_proto::tls::TlsMaterial;
 use tempfile::TempDir;
 use zeroize::Zeroizing;
 

@@ -11,9 +11,9 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
+use quorate_platform::identity::Role;
 use quorate_proto::client::{CallError, Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::error_code::{ErrorCode, Retry};
-use quorate_proto::identity::Role;
 use quorate_proto::pb::v1 as pb;
 
 use super::draft::Draft;

@@ -7,8 +7,8 @@ use std::rc::Rc;
 use quorate_attest::agent_statement::{Answer, Effect, Report};
 use quorate_attest::leaf::Leaf;
 use quorate_attest::signed::Signed;
+use quorate_platform::identity::Role;
 use quorate_proto::client::CallError;
-use quorate_proto::identity::Role;
 use quorate_proto::pb::v1 as pb;
 
 use super::genesis::{MEMBERS, OPERATORS};

@@ -4,7 +4,7 @@ use std::rc::Rc;
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::charter::Version;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use turmoil::Sim;
 
 use super::agent::AgentMachine;

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use quorate_coordinator::storage::positions;
-use quorate_ops::recover::{self, Declare, Plan};
+use quorate_ops::incarnation::{self, Declare, Plan};
 use quorate_tests::{binary, manual, ports};
 use serde_json::{Value, json};
 
@@ -117,13 +117,13 @@ fn a_plan_that_was_read_from_its_file_takes_a_new_declaration() {
     let mut plan = Plan::read(&file).unwrap();
     let ben = || Ok("example.org/prod/operator/ben".parse().unwrap());
     let mut choices = Declare::default();
-    recover::declare(&mut plan, &choices, "again", ben).unwrap();
+    incarnation::declare(&mut plan, &choices, "again", ben).unwrap();
     let review = plan.declarations()[0].review(plan.charter()).unwrap();
     assert_eq!((review.survivor.as_str(), review.approved_by.len()), ("n1", 0));
     assert_eq!((plan.missing_signatures(), plan.needs_signature()), (0, true));
 
     choices.survivor = "n2".parse().ok();
-    let refusal = recover::declare(&mut plan, &choices, "again", ben).unwrap_err();
+    let refusal = incarnation::declare(&mut plan, &choices, "again", ben).unwrap_err();
     assert!(refusal.message.contains("says to power off"), "{refusal:?}");
 }
 

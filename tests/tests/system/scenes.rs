@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
 use quorate_attest::text::Statement as _;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_proto::pb::v1::watch_proposals_response::Event as ProposalEvent;
 use quorate_proto::pb::v1::{OpenProposalRequest, WatchProposalsRequest};
 use quorate_tests::binary;

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::Digest;
-use quorate_proto::file;
+use quorate_platform::file;
 use sha2::{Digest as _, Sha256};
 
 use crate::audit;

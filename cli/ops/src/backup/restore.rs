@@ -13,9 +13,9 @@ use quorate_attest::key::{KeyType, VerifierKey};
 use quorate_attest::signed::Signed;
 use quorate_coordinator::Config;
 use quorate_coordinator::storage::recovered;
-use quorate_proto::file::{self, Replace};
-use quorate_proto::identity::Identity;
-use quorate_proto::key_file;
+use quorate_platform::file::{self, Replace};
+use quorate_platform::identity::Identity;
+use quorate_platform::key_file;
 
 use super::check::{self, Summary, VerifiedBackup};
 use super::create::{load, named_files, read_local, stored_at};
@@ -23,7 +23,7 @@ use super::format::{Item, Kind, Reader, StagedFile, refused};
 use super::{OnProgress, Progress, Stage};
 use crate::failure::{Failure, LocalReason};
 use crate::files;
-use crate::recover::{self, Collect, Collection};
+use crate::incarnation::{self, Collect, Collection};
 
 /// The unpacked log in the data directory, until it is collected.
 const EXPORT: &str = "restore.export";
@@ -88,7 +88,7 @@ pub fn restore(request: &Restore, progress: OnProgress<'_>) -> Result<Restored, 
     let export = config.data_dir.join(EXPORT);
     let staged = StagedFile::create(export.clone())?;
     unpack(path, verified.summary.checksum, &config.data_dir, &staged, progress)?;
-    let collection = recover::collect(&Collect {
+    let collection = incarnation::collect(&Collect {
         config: request.config.clone(),
         agent_configs: request.agent_configs.clone(),
         source: Some(export),

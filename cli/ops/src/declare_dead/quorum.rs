@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use quorate_platform::{pace, resolve};
 use quorate_proto::client::{Attempt, Attempts, CallError, Endpoint};
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{Consistency, GetStatusRequest, GetStatusResponse, RecoveryStage};
-use quorate_proto::{pace, resolve};
 use tokio::task::JoinSet;
 
 use crate::failure::{Failure, FailureKind};

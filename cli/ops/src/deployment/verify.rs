@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_coordinator::Coordinator;
 use quorate_node::Agent;
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 
 use super::system::Include;
 use super::{Deployment, Member};

@@ -16,9 +16,9 @@ use quorate_attest::text::Statement;
 use quorate_attest::watch::HostMode;
 use quorate_node::config::journal_path;
 use quorate_node::journal::{Journal, Owner};
-use quorate_proto::authority::{Authority, VALIDITY_DEFAULT};
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::key_file;
+use quorate_platform::authority::{Authority, VALIDITY_DEFAULT};
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::key_file;
 
 use super::charter::{Keys, first};
 use super::verify::verify;

@@ -15,8 +15,8 @@ use quorate_proto::planner::{Answers, ClusterState, When, is_idle};
 use super::readings;
 use super::report::{Findings, Outcome};
 use super::survey::{INSPECTION_MAX, Survey, members};
+use crate::advice::{Action, examine, read};
 use crate::names::last;
-use crate::recovery::{Action, examine, read};
 use crate::settle;
 
 /// `inspected` holds the key names of the agents that were inspected from this host.

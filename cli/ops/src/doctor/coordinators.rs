@@ -8,7 +8,7 @@ use quorate_proto::pb::v1::HostStatus;
 
 use super::report::{Findings, Outcome};
 use super::survey::{Answers, Survey, millis};
-use crate::recovery::read::AGE_MAX_SECONDS;
+use crate::advice::read::AGE_MAX_SECONDS;
 
 const ALL: &str = "coordinators";
 /// A store that has used more of its quota is a warning.

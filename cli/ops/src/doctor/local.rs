@@ -5,8 +5,9 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::charter::Charter;
 use quorate_node::Agent;
-use quorate_proto::identity::Role;
-use quorate_proto::{file, inspection};
+use quorate_platform::file;
+use quorate_platform::identity::Role;
+use quorate_proto::inspection;
 
 use super::Request;
 use super::report::{Findings, Outcome};

@@ -5,9 +5,9 @@ use std::path::Path;
 use quorate_attest::charter::Charter;
 
 use super::report::{Findings, Outcome};
+use crate::advice::ungated_hosts;
 use crate::files;
 use crate::join::materials::{AUTHORITY_KEY, find, record};
-use crate::recovery::ungated_hosts;
 use crate::session::Context;
 
 /// Adds a note, and no warning: another operator may keep what this machine lacks.

@@ -46,7 +46,7 @@ pub fn write(path: &Path, file: &File, trust: &Trust, now: LogTime) -> Result<Ch
 /// # Errors
 /// It is unreadable or too large.
 pub fn read(path: &Path) -> Result<Vec<u8>, Failure> {
-    quorate_proto::file::read(path, FILE_BYTES_MAX).map_err(|error| Failure::file(path, error))
+    quorate_platform::file::read(path, FILE_BYTES_MAX).map_err(|error| Failure::file(path, error))
 }
 
 fn unusable(path: &Path, why: &str) -> Failure {

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::hex;
 use quorate_coordinator::notify::{ALERTMANAGER_TOKEN_FILE, SIGNING_KEY_FILE};
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 use zeroize::Zeroizing;
 
 use crate::failure::Failure;

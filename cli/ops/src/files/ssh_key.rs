@@ -5,7 +5,7 @@ use std::path::Path;
 use base64ct::{Base64, Encoding as _};
 use quorate_attest::id::KeyName;
 use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
-use quorate_proto::{file, key_file};
+use quorate_platform::{file, key_file};
 use zeroize::Zeroizing;
 
 use super::{create, mismatch, read_edited, read_vkey};

@@ -16,9 +16,9 @@ use quorate_coordinator::Coordinator;
 use quorate_node::Agent;
 use quorate_node::config::journal_path;
 use quorate_node::journal::{Journal, Owner};
-use quorate_proto::file::{self, Replace};
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::key_file;
+use quorate_platform::file::{self, Replace};
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::key_file;
 
 use super::draft::{id_of, listed};
 use super::grant::{Grant, Part};

@@ -17,7 +17,7 @@ use quorate_attest::key::{KeyType, PublicKey, VerifierKey};
 use quorate_attest::number::Incarnation;
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::shell;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 
 pub use self::removal::Removal;
 use super::cluster::{Cluster, Describe, Place, Query};

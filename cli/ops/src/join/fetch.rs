@@ -10,10 +10,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, NetworkName};
+use quorate_platform::identity::Role;
+use quorate_platform::tls::coordinator_server_name;
+use quorate_platform::{blocking, key_file, pace};
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
-use quorate_proto::identity::Role;
-use quorate_proto::tls::coordinator_server_name;
-use quorate_proto::{blocking, key_file, pace};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{WebPkiSupportedAlgorithms, ring, verify_tls13_signature};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};

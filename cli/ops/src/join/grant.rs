@@ -9,8 +9,8 @@ use quorate_attest::key::VerifierKey;
 use quorate_attest::redact;
 use quorate_attest::signed::Signed;
 use quorate_node::playbook::Playbook;
-use quorate_proto::file::{self, Replace};
-use quorate_proto::identity::{Identity, Role};
+use quorate_platform::file::{self, Replace};
+use quorate_platform::identity::{Identity, Role};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{Describe, Query};

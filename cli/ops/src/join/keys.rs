@@ -8,9 +8,9 @@ use quorate_attest::key::{KeyType, NoteSigner, VerifierKey};
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement;
-use quorate_proto::file::{self, Replace};
-use quorate_proto::identity::{Identity, Role};
-use quorate_proto::key_file;
+use quorate_platform::file::{self, Replace};
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::key_file;
 
 use super::party_folder::{OwnAuthority, record_party};
 use super::request::{AgentRole, CoordinatorRole, Keys, PartyRole, Request, RequestV2};

@@ -8,7 +8,7 @@ use std::process::{Command, Stdio};
 use std::time::Duration;
 use std::{env, io};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::accept::Joined;
 use super::keys::is_in_use;

@@ -11,7 +11,7 @@ use quorate_attest::key::VerifierKey;
 use quorate_attest::shell;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::TextWriter;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 
 use super::accept::{Accepted, Folder, complete, damaged};
 use super::draft::listed;

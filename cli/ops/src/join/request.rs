@@ -11,7 +11,7 @@ use quorate_attest::key::VerifierKey;
 use quorate_attest::note::SignatureLine;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_attest::text::{Statement, TextError, TextReader, TextWriter};
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 
 use crate::deployment::HostPort;
 use crate::failure::{Failure, chain};

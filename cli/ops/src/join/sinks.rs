@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use quorate_coordinator::notify::{Settings, SinksCopy};
+use quorate_platform::file::{self, Replace};
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{Endpoint, Transport};
-use quorate_proto::file::{self, Replace};
-use quorate_proto::tls::TlsMaterial;
 use serde_json::Value;
 
 use super::fetch::client;

@@ -14,9 +14,9 @@ use quorate_attest::text::Statement as _;
 use quorate_attest::wording::NO_AGENT_ADDRESS;
 use quorate_node::config::{Config, TlsFiles};
 use quorate_node::gate::GateState;
+use quorate_node::gate::grounds::recall_under;
 use quorate_node::log::trust::Testimony;
-use quorate_node::offline::recall_under;
-use quorate_proto::{pace, resolve};
+use quorate_platform::{pace, resolve};
 
 use super::Unknown;
 use crate::failure::{Failure, chain};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_node::config::Config;
 use quorate_node::vote::{GUARD_DIR, Guard, GuardError};
-use quorate_proto::{file, key_file};
+use quorate_platform::{file, key_file};
 
 use crate::failure::{Failure, LocalReason, chain};
 use crate::files::AGENT_CONFIG;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::id::NetworkName;
-use quorate_proto::{file, key_file};
+use quorate_platform::{file, key_file};
 
 use super::{AUTHORITIES, Authority, Request, info};
 use crate::failure::{Failure, LocalReason, chain};

@@ -7,9 +7,9 @@ use std::time::SystemTime;
 use base64ct::{Base64, Encoding as _};
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::shell;
-use quorate_proto::file;
-use quorate_proto::identity::Identity;
-use quorate_proto::tls::{
+use quorate_platform::file;
+use quorate_platform::identity::Identity;
+use quorate_platform::tls::{
     CertificateRefused, TlsMaterial, certificates, certifies, coordinator_dns_name,
     parse_certificates, private_key,
 };

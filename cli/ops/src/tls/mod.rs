@@ -15,10 +15,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use quorate_attest::failpoint::Failpoint;
-pub use quorate_proto::authority::{Authority, Request, VALIDITY_DEFAULT};
-use quorate_proto::file::{self, Replace};
-pub use quorate_proto::tls::CertificateInfo;
-use quorate_proto::tls::{TlsError, certificates};
+pub use quorate_platform::authority::{Authority, Request, VALIDITY_DEFAULT};
+use quorate_platform::file::{self, Replace};
+pub use quorate_platform::tls::CertificateInfo;
+use quorate_platform::tls::{TlsError, certificates};
 
 pub use self::authority::{authority, create_authority, issue};
 pub use self::install::{install, trust};

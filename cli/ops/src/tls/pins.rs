@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{Digest, KeyName};
-use quorate_proto::tls::{authority_digest, certificates, parse_certificates};
+use quorate_platform::tls::{authority_digest, certificates, parse_certificates};
 
 use super::install::pem;
 use super::{AUTHORITIES, info, unusable};

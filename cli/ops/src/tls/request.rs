@@ -3,11 +3,11 @@
 use std::path::Path;
 
 use quorate_coordinator::config::Config;
-use quorate_proto::authority::generate_key;
-use quorate_proto::file::{self, Replace};
-use quorate_proto::identity::Identity;
-use quorate_proto::key_file;
-use quorate_proto::tls::private_key;
+use quorate_platform::authority::generate_key;
+use quorate_platform::file::{self, Replace};
+use quorate_platform::identity::Identity;
+use quorate_platform::key_file;
+use quorate_platform::tls::private_key;
 
 use super::{CERTIFICATE, KEY, NEXT_KEY, REQUEST, Request, installed, replace, unusable};
 use crate::failure::{Failure, chain};

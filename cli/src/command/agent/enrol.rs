@@ -14,7 +14,8 @@ use quorate_node::journal::{Journal, JournalFault, Owner};
 use quorate_ops::deployment;
 use quorate_ops::failure::{Failure, LocalReason, chain};
 use quorate_ops::signing::{Signer, sentence};
-use quorate_proto::{key_file, shell};
+use quorate_platform::key_file;
+use quorate_proto::shell;
 use serde::Serialize;
 
 use super::{ActOf, submit_act};

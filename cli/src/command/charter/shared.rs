@@ -10,10 +10,10 @@ use quorate_attest::shell;
 use quorate_attest::signed::{Signatures, Signed};
 use quorate_ops::amendment::Review;
 use quorate_ops::failure::Failure;
+use quorate_ops::guide::confirm::{Danger, Question};
 use quorate_ops::join::check_successor;
 use quorate_ops::mailbox::Mailboxes;
 use quorate_ops::names::last;
-use quorate_ops::runner::confirm::{Danger, Question};
 use quorate_ops::signing::Signer;
 
 use super::{Submission, base, review, send};

@@ -9,7 +9,7 @@ use quorate_node::gate::{
     Allowed, Awaited, Closed, Gate, Means, NotKnown, Refusal, Start, WrongData,
 };
 use quorate_ops::failure::Failure;
-use quorate_proto::hosts::WaitStatus;
+use quorate_proto::boot_wait::WaitStatus;
 use sd_notify::NotifyState;
 
 use super::{PATIENCE, data};

@@ -7,7 +7,7 @@ use clap::Args;
 use clap::builder::ArgPredicate;
 use quorate_attest::id::{AdapterName, ClusterId};
 use quorate_node::profile::Flags;
-use quorate_node::systems::file::{self, SystemFile};
+use quorate_node::systems::system_file::{self, SystemFile};
 use quorate_ops::deployment::{ClusterOptions, NamedMember};
 
 use super::system::SystemArgs;
@@ -27,7 +27,7 @@ pub(in crate::command) struct ClusterArgs {
         long,
         default_value = "process",
         value_name = "NAME",
-        default_value_if("system_file", ArgPredicate::IsPresent, file::NAME)
+        default_value_if("system_file", ArgPredicate::IsPresent, system_file::NAME)
     )]
     pub adapter: AdapterName,
     /// File that describes the guarded system in plain commands, or the name of a shipped one: consul,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::redact;
-use quorate_node::systems::file::{self, SystemFile};
+use quorate_node::systems::system_file::{self, SystemFile};
 use quorate_ops::deployment::{HostPort, NamedMember, check_cluster, member_endpoint};
 use quorate_ops::failure::{Failure, LocalReason};
 use quorate_ops::files;
@@ -143,7 +143,7 @@ impl Record {
                 "expected format = \"{FORMAT_1}\" or \"{FORMAT_2}\", and cluster = \"{cluster}\""
             )));
         }
-        if record.adapter == file::NAME {
+        if record.adapter == system_file::NAME {
             let loaded = SystemFile::load(&record.system_path(directory).to_string_lossy());
             record.system_file = Some(Arc::new(loaded.map_err(|why| invalid(why.to_string()))?));
         }

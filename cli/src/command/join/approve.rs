@@ -17,7 +17,8 @@ use quorate_ops::join::{
 use quorate_ops::session::Session;
 use quorate_ops::signing::Signer;
 use quorate_ops::{files, tls};
-use quorate_proto::{file, shell};
+use quorate_platform::file;
+use quorate_proto::shell;
 use serde::Serialize;
 
 use super::{consent, draw_advice};

@@ -6,10 +6,11 @@ use clap::{ArgGroup, Args};
 use quorate_attest::id::{Digest, Domain, MemberId, NetworkName};
 use quorate_ops::deployment::{HostPort, PORT_DEFAULT, parse_host};
 use quorate_ops::failure::Failure;
+use quorate_ops::guide::newcomer::{carry_over, roles};
 use quorate_ops::join::{self, Grant, Joined, MemberName, Offer};
-use quorate_ops::runner::newcomer::{carry_over, roles};
-use quorate_proto::identity::Role;
-use quorate_proto::{file, shell};
+use quorate_platform::file;
+use quorate_platform::identity::Role;
+use quorate_proto::shell;
 use serde::Serialize;
 
 use super::consent::{self, OfferView};

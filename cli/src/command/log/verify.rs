@@ -161,7 +161,7 @@ pub(super) fn run(args: &VerifyArgs, env: &Env) -> CommandResult {
                 "an evidence file can be verified only against a charter; add --charter FILE",
             )
         })?;
-        let bytes = quorate_proto::file::read_from(begin.as_slice().chain(file), FILE_BYTES_MAX)
+        let bytes = quorate_platform::file::read_from(begin.as_slice().chain(file), FILE_BYTES_MAX)
             .map_err(|error| Failure::file(&args.file, error))?;
         env.printer.print(&evidence::verify(&bytes, charter, args.log.as_deref())?)?;
         return Ok(Exit::Ok);

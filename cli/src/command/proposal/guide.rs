@@ -9,9 +9,9 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::ClusterId;
 use quorate_attest::remediation::Kind;
 use quorate_ops::failure::{Failure, FailureKind};
+use quorate_ops::guide::console::command_with;
+use quorate_ops::guide::submission::Submission;
 use quorate_ops::proposal::{fetch, list};
-use quorate_ops::runner::console::command_with;
-use quorate_ops::runner::submission::Submission;
 use quorate_ops::session::Session;
 use quorate_proto::error_code::ErrorCode;
 use quorate_proto::pb::v1::{

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_attest::shell;
 use quorate_attest::wording::{Suggestion, is_preflight_pending};
-use quorate_ops::runner::tally::{is_undecided, operators_needed};
+use quorate_ops::guide::tally::{is_undecided, operators_needed};
 use quorate_proto::pb::v1::{
     Decision, DecisionState, Execution, Proposal, ProposalState, Refusal, Tally, ValidatorRole,
 };

@@ -1,7 +1,7 @@
 //! `quorate system start`: the first start of a cluster, or its cold start after a full stop.
 
 use quorate_attest::id::{ClusterId, MemberId};
-use quorate_ops::runner::start::{self, Options};
+use quorate_ops::guide::start::{self, Options};
 
 use crate::args::{Confirmation, Proposing, Wait};
 use crate::env::Env;

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use base64ct::{Base64, Encoding as _};
 use clap::Args;
 use quorate_ops::failure::{Failure, LocalReason};
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use ed25519_dalek::{Signature, Signer as _, SigningKey, VerifyingKey};
 use quorate_attest::id::Digest;
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::{Deserialize, Serialize};
 
 /// Ticks without a message after which a peer counts as silent.

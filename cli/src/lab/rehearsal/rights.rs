@@ -10,7 +10,7 @@ use std::process::Command;
 use quorate_attest::shell;
 use quorate_node::config::Config;
 use quorate_node::gate::agent_process;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use crate::lab::process;
 

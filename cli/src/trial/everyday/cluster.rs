@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::thread;
 use std::time::Duration;
 
-use quorate_node::systems::file::{EventHosts, TestEvent};
+use quorate_node::systems::system_file::{EventHosts, TestEvent};
 
 use super::super::testbed::{each, until};
 use super::super::violation::{Checked, Requirement, Violation};

@@ -4,8 +4,8 @@ use std::thread;
 use std::time::Duration;
 
 use quorate_attest::reading::health::cause;
-use quorate_node::systems::file::EventHosts::{self, All, Follower, Writer};
-use quorate_node::systems::file::TestEvent;
+use quorate_node::systems::system_file::EventHosts::{self, All, Follower, Writer};
+use quorate_node::systems::system_file::TestEvent;
 
 use super::super::page::Page;
 use super::super::testbed::until;

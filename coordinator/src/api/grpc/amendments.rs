@@ -11,10 +11,9 @@ use std::time::Duration;
 
 use prost::bytes::Bytes;
 use quorate_attest::{charter::Charter, history::verify_amendment, signed::Signed};
+use quorate_platform::{blocking, pace};
 use quorate_proto::{
-    blocking,
     error_code::ErrorCode,
-    pace,
     pb::raft::v1::{PresentRequest, PresentResponse, amendments_server::Amendments},
     problem::Problem,
 };

@@ -12,8 +12,8 @@ use quorate_attest::{
     text::Statement as _,
 };
 use quorate_core::{Body, Machine, Outcome};
+use quorate_platform::blocking;
 use quorate_proto::{
-    blocking,
     page::Page,
     pb::v1::{
         self as pb, ListActionsRequest, ListActionsResponse, ListBudgetsRequest,

@@ -7,8 +7,9 @@ use quorate_attest::{
     text::Statement as _,
 };
 use quorate_core::{Body, MachineVersion, Outcome};
+use quorate_platform::blocking;
 use quorate_proto::{
-    blocking, convert,
+    convert,
     error_code::ErrorCode,
     page::Page,
     pb::v1::{

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use futures::stream::{self, BoxStream, StreamExt as _};
 use metrics::counter;
+use quorate_platform::identity::Identity;
 use quorate_proto::{
     error_code::ErrorCode,
-    identity::Identity,
     pb::v1::{CheckInWithReadingRequest, StreamCheckInsRequest, StreamCheckInsResponse},
     problem::Problem,
 };

@@ -9,10 +9,8 @@ use quorate_attest::{
     number::DecisionNumber,
 };
 use quorate_core::Machine;
-use quorate_proto::{
-    blocking,
-    pb::v1::{self as pb, ActionClass, DecisionState},
-};
+use quorate_platform::blocking;
+use quorate_proto::pb::v1::{self as pb, ActionClass, DecisionState};
 use quorate_store::LeavesView;
 use tonic::Status;
 

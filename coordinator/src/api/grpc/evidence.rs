@@ -16,10 +16,10 @@ use quorate_attest::{
     text::Statement as _,
 };
 use quorate_core::{Body, Outcome};
+use quorate_platform::pace;
 use quorate_proto::{
     error_code::ErrorCode,
     evidence::DEFAULT_BAN_TTL,
-    pace,
     pb::v1::{
         AgentState, GetEvidenceRequest, GetEvidenceResponse, OpenProposalRequest,
         SubmitEvidenceRequest, SubmitEvidenceResponse, evidence_server::Evidence,

@@ -8,10 +8,10 @@ use std::time::Duration;
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use prost::bytes::Bytes;
 use quorate_attest::id::Digest;
+use quorate_platform::pace;
 use quorate_proto::{
     error_code::ErrorCode,
     evidence::EVIDENCE_BYTES_MAX,
-    pace,
     pb::raft::v1::{
         Envelope, GetCopyRequest, GetCopyResponse, PutCopyRequest, PutCopyResponse,
         evidence_copies_server::EvidenceCopies,

@@ -14,7 +14,7 @@ use quorate_attest::{
     text::Statement as _,
 };
 use quorate_core::{Body, Health, Machine, Observers, health};
-use quorate_proto::identity::Identity;
+use quorate_platform::identity::Identity;
 use quorate_proto::pb::v1::{
     self as pb, CheckInRequest, CheckInResponse, ListPositionsRequest, ListPositionsResponse,
     MemberState, RunPreflightRequest, RunPreflightResponse, SubmitPreflightRequest,

@@ -18,8 +18,8 @@ use quorate_attest::{
     signed::Signed,
     wording,
 };
+use quorate_platform::blocking;
 use quorate_proto::{
-    blocking,
     pb::v1::{self as pb, AgentState, DecisionState},
     record::Record,
 };

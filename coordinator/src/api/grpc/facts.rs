@@ -12,8 +12,8 @@ use quorate_attest::{
     start::UNSTARTED_FACT,
 };
 use quorate_core::{Machine, Seen};
+use quorate_platform::blocking;
 use quorate_proto::{
-    blocking,
     page::Page,
     pb::v1::{self as pb, ListFactsRequest, ListFactsResponse},
 };

@@ -16,10 +16,8 @@ use std::{
 };
 
 use quorate_attest::{id::KeyName, leaf::Leaf};
-use quorate_proto::{
-    blocking,
-    pb::v1::{self as pb, View},
-};
+use quorate_platform::blocking;
+use quorate_proto::pb::v1::{self as pb, View};
 use quorate_store::LeavesError;
 use tokio::{
     sync::watch,
@@ -210,7 +208,7 @@ impl Feed {
         tell.rotate_left(place);
         let publisher = Publisher { handle, tell, newest: FeedState::default(), waits: None };
         let certified = signer.certified();
-        quorate_proto::task::spawn(async move {
+        quorate_platform::task::spawn(async move {
             tokio::select! {
                 () = stop.cancelled() => {}
                 ended = publisher.run(certified) => if let Err(error) = ended {

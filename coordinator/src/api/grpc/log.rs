@@ -5,8 +5,9 @@ use quorate_attest::{
     merkle::{leaf_hash, prove_consistency, prove_inclusion, root_at},
     number::{LeafIndex, TreeSize},
 };
+use quorate_platform::blocking;
 use quorate_proto::{
-    blocking, convert,
+    convert,
     error_code::ErrorCode,
     page::Page,
     pb::v1::{

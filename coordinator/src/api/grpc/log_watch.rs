@@ -3,11 +3,8 @@
 use std::{collections::VecDeque, ops::Range, sync::Arc};
 
 use futures::stream::{self, BoxStream, StreamExt as _};
-use quorate_proto::{
-    blocking,
-    identity::Identity,
-    pb::v1::{self as pb, View, WatchLogResponse, watch_log_response::Event},
-};
+use quorate_platform::{blocking, identity::Identity};
+use quorate_proto::pb::v1::{self as pb, View, WatchLogResponse, watch_log_response::Event};
 use tokio::time::sleep;
 use tonic::Status;
 

@@ -46,10 +46,10 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use quorate_attest::{id::KeyName, log_time::LogTime};
 use quorate_core::{Body, Outcome};
+use quorate_platform::identity::Identity;
 use quorate_proto::{
     convert,
     error_code::ErrorCode,
-    identity::Identity,
     pb::{
         self,
         v1::{Consistency, Expectations, ReadState},
@@ -149,7 +149,7 @@ pub(crate) fn routes(
         };
     }
     let (reporter, health) = tonic_health::server::health_reporter();
-    quorate_proto::task::spawn(report_health(context.clone(), reporter));
+    quorate_platform::task::spawn(report_health(context.clone(), reporter));
     let routes = routes
         .add_service(limited!(AgentsServer, AGENT_BYTES_MAX))
         .add_service(limited!(AutomationServer, SMALL_BYTES_MAX))
@@ -411,7 +411,7 @@ pub(crate) fn own_text(caller: &Identity, signer: &KeyName) -> Result<(), Status
 
 /// Returns the expiry of a PEM file's first certificate, in Unix seconds.
 pub(crate) fn tls_not_after(certificate: &std::path::Path) -> Option<f64> {
-    let own = quorate_proto::tls::certificates(certificate).ok()?.into_iter().next()?;
+    let own = quorate_platform::tls::certificates(certificate).ok()?.into_iter().next()?;
     let (_, own) = X509Certificate::from_der(&own).ok()?;
     let not_after = u32::try_from(own.validity().not_after.timestamp()).unwrap_or(u32::MAX);
     Some(f64::from(not_after))

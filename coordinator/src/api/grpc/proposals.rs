@@ -5,8 +5,9 @@ use quorate_attest::{
     vote::Veto,
 };
 use quorate_core::{Body, Machine, Novelty, Outcome};
+use quorate_platform::blocking;
 use quorate_proto::{
-    blocking, convert,
+    convert,
     error_code::ErrorCode,
     page::Page,
     pb::v1::{

@@ -2,10 +2,10 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use quorate_platform::pace;
 use quorate_proto::{
     convert,
     error_code::ErrorCode,
-    pace,
     pb::v1::{
         Consistency, Coordinator, CoordinatorRole, ListCoordinatorsRequest,
         ListCoordinatorsResponse, TransferLeaderRequest, TransferLeaderResponse,

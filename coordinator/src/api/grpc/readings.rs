@@ -3,9 +3,8 @@
 use futures::stream::BoxStream;
 use quorate_attest::{id::ClusterId, log_time::LogTime, reading::ReadingNote, signed::Signed};
 use quorate_core::Machine;
+use quorate_platform::{blocking, identity::Identity};
 use quorate_proto::{
-    blocking,
-    identity::Identity,
     page::Page,
     pb::v1::{self as pb, readings_server::Readings},
     wkt::{Duration, Timestamp},

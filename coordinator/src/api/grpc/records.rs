@@ -9,9 +9,8 @@ use quorate_attest::{
     leaf::{Decision, Leaf, Outcome},
     proof::TlogProof,
 };
-use quorate_proto::{
-    blocking, error_code::ErrorCode, identity::Identity, problem::Problem, record::Record,
-};
+use quorate_platform::{blocking, identity::Identity};
+use quorate_proto::{error_code::ErrorCode, problem::Problem, record::Record};
 use tonic::Status;
 
 use super::{Context, leaves, own_text};

@@ -8,11 +8,9 @@ use quorate_attest::{
     log_time::LogTime,
 };
 use quorate_core::Machine;
-use quorate_proto::{
-    blocking,
-    pb::v1::{
-        self as pb, GetStatusRequest, GetStatusResponse, status_server::Status as StatusService,
-    },
+use quorate_platform::blocking;
+use quorate_proto::pb::v1::{
+    self as pb, GetStatusRequest, GetStatusResponse, status_server::Status as StatusService,
 };
 use tonic::{Request, Response, Status};
 

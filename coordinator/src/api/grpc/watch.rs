@@ -7,14 +7,11 @@ use std::{collections::BTreeMap, time::Duration};
 
 use futures::future::try_join_all;
 use quorate_attest::{id::ProposalId, leaf::LeafKind as Kind};
-use quorate_proto::{
-    blocking,
-    pb::v1::{
-        self as pb, ListDecisionsRequest, ListProposalsRequest, ProposalState, View,
-        WatchDecisionsRequest, WatchDecisionsResponse, WatchProposalsRequest,
-        WatchProposalsResponse, watch_decisions_response,
-        watch_proposals_response::Event as ProposalEvent,
-    },
+use quorate_platform::blocking;
+use quorate_proto::pb::v1::{
+    self as pb, ListDecisionsRequest, ListProposalsRequest, ProposalState, View,
+    WatchDecisionsRequest, WatchDecisionsResponse, WatchProposalsRequest, WatchProposalsResponse,
+    watch_decisions_response, watch_proposals_response::Event as ProposalEvent,
 };
 use quorate_store::LeavesView;
 use tokio::{
@@ -47,7 +44,7 @@ pub(super) fn spawn<T: Send + 'static>(
     events: mpsc::Sender<Result<T, Status>>,
     watch: impl Future<Output = Result<(), Status>> + Send + 'static,
 ) {
-    quorate_proto::task::spawn(async move {
+    quorate_platform::task::spawn(async move {
         let _watching = watching;
         let ended = tokio::select! {
             () = stop.cancelled() => Ok(()),

@@ -6,7 +6,7 @@ use axum::{
     extract::{RawQuery, State},
     http::StatusCode,
 };
-use quorate_proto::hosts::WaitStatus;
+use quorate_proto::boot_wait::WaitStatus;
 
 use super::HttpState;
 

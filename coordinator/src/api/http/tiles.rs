@@ -9,7 +9,7 @@ use quorate_attest::{
     number::TreeSize,
     tiles::{Tile, TileKind, write_bundle},
 };
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_store::LeavesView;
 
 use super::HttpState;

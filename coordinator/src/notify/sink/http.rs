@@ -7,7 +7,8 @@ use std::{
     time::Duration,
 };
 
-use quorate_proto::{inspection::causes, tls};
+use quorate_platform::tls;
+use quorate_proto::inspection::causes;
 use reqwest::{Client, Url, header, redirect::Policy};
 use rustls::{ClientConfig, RootCertStore};
 

@@ -29,7 +29,7 @@ impl Batches {
     /// Starts the batching task, which ends when this is dropped.
     pub(super) fn start(raft: Raft) -> Self {
         let (commands, queue) = mpsc::channel(BATCH_MAX);
-        quorate_proto::task::spawn(append(raft, queue));
+        quorate_platform::task::spawn(append(raft, queue));
         Self(commands)
     }
 
@@ -56,7 +56,7 @@ async fn append(raft: Raft, mut queue: mpsc::Receiver<(Proposed, Answer)>) {
             }
         });
         if timeout(WAIT_MAX, &mut answering).await.is_err() {
-            quorate_proto::task::spawn(answering);
+            quorate_platform::task::spawn(answering);
         }
     }
 }

@@ -10,10 +10,8 @@ use prost::bytes::Bytes;
 use quorate_attest::failpoint::Failpoint;
 use quorate_attest::id::{Digest, KeyName};
 use quorate_core::{Body, Command, Outcome, Rejection, Request};
-use quorate_proto::{
-    pace,
-    pb::raft::v1::{ProposeRequest, ProposeResponse},
-};
+use quorate_platform::pace;
+use quorate_proto::pb::raft::v1::{ProposeRequest, ProposeResponse};
 use quorate_store::{Answer, LogId, Proposed, Reply, TypeConfig};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Status};

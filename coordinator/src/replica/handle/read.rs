@@ -10,7 +10,7 @@ use openraft::{
     errors::{LinearizableReadError, RaftError},
     raft::linearizable_read::{Linearizer, LinearizerOption},
 };
-use quorate_proto::pace;
+use quorate_platform::pace;
 use quorate_store::{TypeConfig, codec::ReadLogId};
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;

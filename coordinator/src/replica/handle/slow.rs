@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::time::Instant;
 
 use super::Handle;

@@ -17,10 +17,8 @@ use futures::{StreamExt, future::OptionFuture, stream::FuturesUnordered};
 use quorate_attest::{
     charter::Charter, cosignature::Cosignature, head::CosignedHead, key::VerifierKey,
 };
-use quorate_proto::{
-    pace,
-    pb::raft::v1::{OwnHeadRequest, OwnHeadResponse},
-};
+use quorate_platform::pace;
+use quorate_proto::pb::raft::v1::{OwnHeadRequest, OwnHeadResponse};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use openraft::storage::{RaftLogReader, RaftLogStorage};

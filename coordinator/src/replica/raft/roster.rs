@@ -15,7 +15,8 @@ use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use metrics::counter;
 use quorate_attest::{charter::Charter, mutant};
-use quorate_proto::{error_code::ErrorCode, identity::Role, problem::Problem};
+use quorate_platform::identity::Role;
+use quorate_proto::{error_code::ErrorCode, problem::Problem};
 use tokio::{sync::watch, time::Instant};
 use tonic::Status;
 

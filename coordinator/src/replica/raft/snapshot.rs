@@ -13,8 +13,8 @@ use openraft::{
     raft::SnapshotResponse,
 };
 use prost::bytes::Bytes;
+use quorate_platform::blocking;
 use quorate_proto::{
-    blocking,
     error_code::ErrorCode,
     pb::raft::v1::{SnapshotAnswer, SnapshotPart, snapshot_answer, snapshot_part},
     problem::Problem,

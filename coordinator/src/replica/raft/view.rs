@@ -94,7 +94,7 @@ impl Handle {
         let view = self.raft_view();
         let float = |count: u64| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
         gauge!("quorate_raft_term").set(float(view.term));
-        gauge!("quorate_host_slowness_ratio").set(quorate_proto::pace::factor());
+        gauge!("quorate_host_slowness_ratio").set(quorate_platform::pace::factor());
         gauge!("quorate_raft_applied_index").set(float(view.applied_index));
         gauge!("quorate_raft_has_leader").set(if view.leader.is_some() { 1.0 } else { 0.0 });
         let leads = view.leader == Some(self.own());

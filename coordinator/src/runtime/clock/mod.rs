@@ -18,7 +18,7 @@ use quorate_attest::{
     log_time::{CosignTime, LogTime, Span},
     mutant,
 };
-use quorate_proto::file;
+use quorate_platform::file;
 use tokio::sync::watch;
 
 use self::holdover::Holdover;

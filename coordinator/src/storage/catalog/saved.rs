@@ -11,7 +11,7 @@ use quorate_attest::{
     merkle::{Head, root_at},
     number::TreeSize,
 };
-use quorate_proto::{
+use quorate_platform::{
     blocking,
     file::{self, Replace},
 };

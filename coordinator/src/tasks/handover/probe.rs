@@ -2,11 +2,10 @@
 
 use std::{sync::Arc, time::Duration};
 
+use quorate_platform::{resolve, tls::coordinator_server_name};
 use quorate_proto::{
     client::Dial,
     pb::raft::v1::{CheckRequest, CheckResponse, PortState, reachability_server::Reachability},
-    resolve,
-    tls::coordinator_server_name,
 };
 use tokio::{
     io::{self, AsyncWriteExt as _},

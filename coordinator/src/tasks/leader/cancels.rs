@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use quorate_attest::leaf::CancelCause;
 use quorate_core::{Body, Cancellable};
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::time::Instant;
 
 /// The time for which a leader must have known a cause before it cancels. After an outage every agent

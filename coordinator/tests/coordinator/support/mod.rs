@@ -24,13 +24,13 @@ use quorate_attest::{
     vote::{Verdict, Veto, Vote},
 };
 use quorate_coordinator::{Config, Coordinator, Running, clock::Clock, ground::Ground};
-use quorate_proto::{
+use quorate_platform::{
     authority::Authority,
-    client::{Client, ClientOptions, Endpoint, Transport},
     identity::{Identity, Role},
     key_file,
     tls::TlsMaterial,
 };
+use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use tempfile::TempDir;
 use zeroize::Zeroizing;
 

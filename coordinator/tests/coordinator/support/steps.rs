@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use quorate_attest::{proposal::Proposal, text::Statement as _, vote::Verdict};
 use quorate_coordinator::Running;
+use quorate_platform::identity::Role;
 use quorate_proto::{
     client::{CallError, Client},
     error_code::ErrorCode,
-    identity::Role,
     pb::v1::{
         self as pb, GetCertificateRequest, GetStatusRequest, OpenProposalRequest, ProposalState,
         SubmitVoteRequest, get_certificate_request::Of,

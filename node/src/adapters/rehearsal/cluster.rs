@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_attest::reading::{ClusterReadings, Reading};
 use quorate_attest::remediation::Kind;
+use quorate_platform::resolve::timeout;
 use quorate_proto::pb::v1::HostCheck;
-use quorate_proto::resolve::timeout;
 
 use super::{Rehearsal, action};
 use crate::action::{Action, Precondition, Preflight};

@@ -33,7 +33,7 @@ impl Rehearsal<'_> {
     /// Names the directories that the agent cannot write. The preflight reports a failure to list them.
     pub(super) async fn unwritable(&self) -> Option<HostCheck> {
         let mut paths = self.adapters.written_directories().await.ok()?;
-        let denied = quorate_proto::blocking::run(move || {
+        let denied = quorate_platform::blocking::run(move || {
             paths.sort();
             paths.dedup();
             paths.retain(|path| path.exists() && access(path, Access::WRITE_OK).is_err());

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::reading::health::{Trouble, cause};
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use tokio::sync::watch;
 
 use crate::adapters::Adapters;

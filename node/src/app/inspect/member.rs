@@ -2,8 +2,9 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_platform::blocking;
+use quorate_proto::inspection;
 use quorate_proto::pb::v1::HostCheck;
-use quorate_proto::{blocking, inspection};
 
 use crate::adapters::Adapters;
 use crate::config::Config;

@@ -29,8 +29,8 @@ use crate::consent::{Facts, Refusal};
 use crate::execute::hosts_off::ask_about_attested;
 use crate::execute::versions::Versions;
 use crate::gate::disk::restart_condition;
+use crate::gate::grounds::Statements;
 use crate::host::arming::NOT_ARMED;
-use crate::offline::Statements;
 use crate::reading::{Discard, Forecast, Readings};
 use crate::systems;
 

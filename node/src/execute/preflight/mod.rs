@@ -33,11 +33,11 @@ use self::poll::{Notes, Poller};
 #[doc(hidden)]
 pub use self::requests::check_survivor;
 use crate::execute::Executor;
+use crate::gate::grounds::Statements;
 use crate::host::identity::{HostIdentity, KeyStanding};
 use crate::log::link::Link;
 use crate::log::quorum::Quorum as _;
 use crate::log::trust::View;
-use crate::offline::Statements;
 use crate::reading::{Memory, Readings};
 #[doc(inline)]
 pub use crate::reading::{is_foreign, is_superseded, loss_of_surviving};
@@ -145,7 +145,7 @@ impl Preflighter {
                     for id in listed {
                         streams.entry(id).or_insert_with(|| {
                             let stream = self.link.check_ins.clone().run(id, answered.clone());
-                            AbortOnDropHandle::new(quorate_proto::task::spawn(stream))
+                            AbortOnDropHandle::new(quorate_platform::task::spawn(stream))
                         });
                     }
                 }

@@ -13,7 +13,7 @@ use quorate_attest::reading::{Reading, ReadingNote, Source};
 use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::wording::DiskProblem;
-use quorate_proto::pace;
+use quorate_platform::pace;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior};
@@ -164,7 +164,7 @@ impl Poller {
             return false;
         }
         let folder = self.data_dir.clone();
-        let found = quorate_proto::blocking::run(move || gate_finding(&folder)).await;
+        let found = quorate_platform::blocking::run(move || gate_finding(&folder)).await;
         let now = self.readings.clock.now();
         self.memory.send_if_modified(|it| it.take_finding(found.ok().flatten(), now))
     }

@@ -36,7 +36,7 @@ impl StampedReading {
 /// Returns what changes when somebody empties or replaces the data directory, if that is known.
 async fn stamp(directory: Option<PathBuf>) -> Stamp {
     let Some(directory) = directory else { return Stamp::new() };
-    let stamp = quorate_proto::blocking::run(move || {
+    let stamp = quorate_platform::blocking::run(move || {
         let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
         entries
             .filter_map(|it| Some((it.file_name(), it.metadata().ok()?.modified().ok()?)))

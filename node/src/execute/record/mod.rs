@@ -21,7 +21,7 @@ use std::sync::Arc;
 use quorate_attest::id::{ClusterId, Digest, ProposalId};
 use quorate_attest::number::DecisionNumber;
 use quorate_attest::remediation::Kind;
-use quorate_proto::file;
+use quorate_platform::file;
 use quorate_proto::record::{RECORD_BYTES_MAX, Record, RecordRefused, bounded_notes};
 use thiserror::Error;
 use tokio::sync::{Notify, watch};
@@ -171,7 +171,7 @@ fn sent(path: &Path) -> PathBuf {
 /// Moves an earlier record aside, with the mark that it was sent: that one is not the next one's.
 fn put_aside(path: &Path, aside: &Path, directory: &Path) -> io::Result<()> {
     match std::fs::rename(sent(path), sent(aside)) {
-        Ok(()) => quorate_proto::file::sync_directory(directory)?,
+        Ok(()) => quorate_platform::file::sync_directory(directory)?,
         Err(unsent) if unsent.kind() == io::ErrorKind::NotFound => {}
         Err(failure) => return Err(failure),
     }
@@ -182,7 +182,7 @@ fn put_aside(path: &Path, aside: &Path, directory: &Path) -> io::Result<()> {
 fn make_directory(path: &Path) -> io::Result<()> {
     match reserve::with_space(path, || std::fs::create_dir(path)) {
         Ok(()) => match path.parent() {
-            Some(parent) => quorate_proto::file::sync_directory(parent),
+            Some(parent) => quorate_platform::file::sync_directory(parent),
             None => Ok(()),
         },
         Err(there) if there.kind() == io::ErrorKind::AlreadyExists => Ok(()),

@@ -13,8 +13,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_attest::id::{Digest, KeyName};
+use quorate_platform::file;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::file;
 use quorate_proto::record::{RECORD_BYTES_MAX, Record};
 use thiserror::Error;
 use tokio_util::sync::CancellationToken;
@@ -76,7 +76,7 @@ impl Uploader {
     /// Offers each pending record once to each coordinator that lacks it.
     pub async fn send_pending(&mut self) -> Result<Round, UploaderHalt> {
         let folder = Arc::clone(&self.records.folder);
-        let listed = quorate_proto::blocking::on_a_thread(move || pending(&folder)).await;
+        let listed = quorate_platform::blocking::on_a_thread(move || pending(&folder)).await;
         let paths = match listed.map_err(io::Error::other).and_then(|listed| listed) {
             Ok(paths) => paths,
             Err(why) => {
@@ -98,7 +98,7 @@ impl Uploader {
 
     async fn read(&mut self, path: PathBuf) -> Option<PendingRecord> {
         let from = path.clone();
-        let bytes = quorate_proto::blocking::on_a_thread(move || {
+        let bytes = quorate_platform::blocking::on_a_thread(move || {
             file::read_optional(&from, RECORD_BYTES_MAX as u64)
         })
         .await;
@@ -166,7 +166,7 @@ impl Uploader {
         if all && !self.refused.contains(&digest) {
             let sent = sent(path);
             let marked =
-                quorate_proto::blocking::on_a_thread(move || durable::replace(&sent, b"")).await;
+                quorate_platform::blocking::on_a_thread(move || durable::replace(&sent, b"")).await;
             match marked.map_err(io::Error::other).and_then(|marked| marked) {
                 Ok(()) => self.answered.retain(|(of, _)| *of != digest),
                 // It is handed in once more after a restart, which changes nothing.

@@ -24,7 +24,7 @@ use super::launch::join_only;
 use crate::config::Config;
 use crate::host::launch::Launch;
 use crate::reading::check_disk;
-use crate::systems::file;
+use crate::systems::system_file;
 
 /// The longest wait for an agent that alone can read the disk. At a boot, the gate may be the quicker one.
 const AGENT_MAX: Duration = Duration::from_secs(10);
@@ -93,7 +93,7 @@ impl DiskGuard {
     /// An unread disk of a system file waits for it briefly.
     fn unwatched(&self, mut report: DiskReport) -> DiskReport {
         report.needs_opening |= report.class == DiskClass::Unread
-            && self.config.adapter.contains_key(file::NAME)
+            && self.config.adapter.contains_key(system_file::NAME)
             && !self.has_missed_agent.load(Ordering::Relaxed);
         // A start that would found a cluster gets a more useful refusal.
         if report.start == Start::Joins

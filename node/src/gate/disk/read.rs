@@ -49,14 +49,14 @@ pub(in crate::gate) async fn read_for_gate(
         tokio::join!(read_unless_running(adapters), heard).0
     };
     let (data_dir, cluster) = (agent.data_dir()?.to_owned(), cluster.clone());
-    let classified = quorate_proto::blocking::run(move || classify(&data_dir, &cluster, &disk));
+    let classified = quorate_platform::blocking::run(move || classify(&data_dir, &cluster, &disk));
     classified.await.map_err(|why| why.to_string())
 }
 
 /// Begins the reading that may write. If it outlasts this call, the gate waits at its lock.
 pub(in crate::gate) async fn open_for_gate(adapters: &Adapters) {
     let adapters = adapters.clone();
-    let opening = quorate_proto::task::spawn(async move {
+    let opening = quorate_platform::task::spawn(async move {
         if let Some(opener) = adapters.disk_opener() {
             opener.open_at_gate().await;
         }
@@ -94,7 +94,7 @@ pub(in crate::gate) async fn read_stopped(
     }
     let disk = Ok(disk);
     let (data_dir, cluster) = (adapters.agent().data_dir()?.to_owned(), cluster.clone());
-    let classified = quorate_proto::blocking::run(move || classify(&data_dir, &cluster, &disk));
+    let classified = quorate_platform::blocking::run(move || classify(&data_dir, &cluster, &disk));
     let report = classified.await.map_err(|why| why.to_string())?;
     let is_wrong = !matches!(report.start, Start::Allowed | Start::Decided);
     report.fact.filter(|_| is_wrong).map_or(Ok(()), Err)

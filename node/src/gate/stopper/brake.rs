@@ -18,8 +18,8 @@ use crate::adapters::Adapters;
 use crate::config::Config;
 use crate::host::{Found, Supervisor};
 use crate::probe::Probe;
-use crate::toolkit::remains::Remains;
 use crate::toolkit::service::MANAGERS;
+use crate::toolkit::stop_check::Remains;
 
 /// How long a stop stays unconfirmed before a waiting operator is told why.
 const PATIENCE: Duration = Duration::from_secs(10);

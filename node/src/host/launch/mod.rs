@@ -17,7 +17,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
-use quorate_proto::file;
+use quorate_platform::file;
 use thiserror::Error;
 
 pub(crate) use self::container::Container;

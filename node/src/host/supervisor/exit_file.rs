@@ -6,7 +6,7 @@ use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 
-use quorate_proto::file;
+use quorate_platform::file;
 use rustix::process::Signal;
 
 use super::pid_file::{self, PidFile};

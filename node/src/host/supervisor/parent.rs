@@ -139,7 +139,7 @@ impl Parent {
         };
         let (supervisor, running) = (supervisor.clone(), launched.running);
         supervisor.launched.store(running.pid, SeqCst);
-        quorate_proto::task::spawn(async move {
+        quorate_platform::task::spawn(async move {
             if !self.process.wait().await.is_ok_and(|status| status.success()) {
                 // A member outlives a parent that was killed.
                 while running.is_alive() {

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 
 use crate::host::held;
 use crate::host::procfs::{self, Running};

@@ -11,8 +11,8 @@ use rustix::process::Signal;
 
 use super::family::Family;
 use super::{MARKER, Running, SupervisorError, end};
+use crate::host::disk_identity::resolved;
 use crate::host::orphan::ORDER;
-use crate::host::place::resolved;
 use crate::host::procfs;
 
 /// Returns the oldest such process. Linux shows the agent only those of its own user, unless it is root.

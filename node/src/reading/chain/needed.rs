@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_attest::charter::{Charter, QuorumKind};
 use quorate_attest::id::{ClusterId, MemberId};
 use quorate_attest::reading::{ClusterReadings, Reading, Source};
-use quorate_proto::resolve::timeout;
+use quorate_platform::resolve::timeout;
 use tokio::time::Instant;
 
 use super::{LIVE, OtherNodes, agreed_height};

@@ -171,7 +171,7 @@ impl<L: BanList> BanAdapter<L> {
     }
 
     async fn read(&self, deadline: Duration) -> Result<Lists, String> {
-        quorate_proto::resolve::timeout(deadline, self.list.read())
+        quorate_platform::resolve::timeout(deadline, self.list.read())
             .await
             .unwrap_or_else(|_| Err(format!("no answer within {} ms", deadline.as_millis())))
     }
@@ -287,7 +287,8 @@ impl<L: BanList> BanAdapter<L> {
             return Verdict { effect: Effect::Harmful, after: witness, difference };
         }
         let listed = format!("{} listed before, {} after", before.banned.len(), after.banned.len());
-        let shown = quorate_proto::resolve::timeout(deadline, self.list.show(entry, wanted)).await;
+        let shown =
+            quorate_platform::resolve::timeout(deadline, self.list.show(entry, wanted)).await;
         let shown =
             shown.unwrap_or_else(|_| Publication::Unseen("no answer within the deadline".into()));
         by_publication(shown, witness, listed)
@@ -333,7 +334,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
     async fn probe(&self, _action: &Action, deadline: Duration) -> Observation {
         let (lists, signals) = tokio::join!(
             self.read(deadline),
-            quorate_proto::resolve::timeout(deadline, self.list.signals())
+            quorate_platform::resolve::timeout(deadline, self.list.signals())
         );
         let mut signals = signals.unwrap_or_default();
         let banned = lists.map_or(Measure::Unreachable, |lists| lists.banned());
@@ -358,7 +359,7 @@ impl<L: BanList> Adapter for BanAdapter<L> {
         if action.kind == Kind::BanPeer {
             preconditions.push(not_banned(&entry, &lists));
             let liftable = self.list.check_liftable(&entry, &lists);
-            let liftable = quorate_proto::resolve::timeout(deadline, liftable).await;
+            let liftable = quorate_platform::resolve::timeout(deadline, liftable).await;
             if let Err(fact) = liftable.unwrap_or_else(|_| Err("no answer in time".into())) {
                 preconditions.push(Precondition::new("liftable", ConditionResult::No, fact));
             }

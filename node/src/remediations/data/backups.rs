@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use quorate_attest::id::Digest;
 use quorate_attest::reading::{Reading, Role};
-use quorate_proto::file;
+use quorate_platform::file;
 use tokio::time::Instant;
 
 use super::archive::{self, Entry, Exclusions};
@@ -22,7 +22,7 @@ use super::retention::Retention;
 use super::swap::{Directory, OWN, give_tree, remove_tree};
 use super::system::{System, run};
 use super::{Backup, BackupError, Catalog, Progress, links, volume};
-use crate::host::place::REPLACING;
+use crate::host::disk_identity::REPLACING;
 use crate::toolkit::forensic;
 use crate::toolkit::forensic::SPARE_BYTES;
 

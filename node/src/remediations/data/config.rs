@@ -19,7 +19,7 @@ use super::store::Store;
 use super::swap::{Directory, ExcludedEntries};
 use super::system::System;
 use super::{Backups, Data, Progress};
-use crate::host::place::resolved;
+use crate::host::disk_identity::resolved;
 use crate::host::program::Program;
 use crate::toolkit::peers::Peers;
 use crate::toolkit::service::Service;

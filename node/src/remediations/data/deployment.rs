@@ -10,7 +10,7 @@ use quorate_attest::charter::Charter;
 use quorate_attest::id::Origin;
 use quorate_attest::number::Incarnation;
 use quorate_attest::signed::Signed;
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::{Deserialize, Serialize};
 
 use super::BackupError;

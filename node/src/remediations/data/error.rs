@@ -49,7 +49,7 @@ pub(super) fn disk(verb: &'static str, path: &Path) -> impl Fn(io::Error) -> Bac
 pub(super) async fn on_a_thread<T: Send + 'static>(
     work: impl FnOnce() -> Result<T, BackupError> + Send + 'static,
 ) -> Result<T, BackupError> {
-    let ended = quorate_proto::blocking::on_a_thread(work).await;
+    let ended = quorate_platform::blocking::on_a_thread(work).await;
     ended.unwrap_or_else(|why| Err(BackupError::Failed(format!("the work was cut off: {why}"))))
 }
 

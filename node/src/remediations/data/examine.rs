@@ -15,8 +15,8 @@ use super::swap::with_work_folder;
 use super::system::run;
 use super::{Backup, BackupError, Data, Manifest, links, measure};
 use crate::action::{Action, ConditionResult, Precondition, Preflight, PrepareRefused, Witness};
+use crate::host::disk_identity::resolved;
 use crate::host::join::join_all;
-use crate::host::place::resolved;
 use crate::probe::{self, Presence};
 
 /// The measurement that holds the position which the member must reach on its new data.

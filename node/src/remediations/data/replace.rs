@@ -346,5 +346,5 @@ fn expected(witness: &Witness) -> Reading {
 }
 
 async fn discard(swap: Swap) {
-    drop(quorate_proto::blocking::on_a_thread(move || swap.discard()).await);
+    drop(quorate_platform::blocking::on_a_thread(move || swap.discard()).await);
 }

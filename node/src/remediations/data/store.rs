@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use futures::stream::BoxStream;
 use futures::{StreamExt as _, TryStreamExt as _};
 use prost::bytes::Bytes;
-use quorate_proto::file;
+use quorate_platform::file;
 use tokio::sync::mpsc;
 use tokio_util::io::ReaderStream;
 
@@ -51,7 +51,7 @@ impl Store {
             Self::Folder(folder) => {
                 let folder = folder.clone();
                 let names = on_a_thread(move || {
-                    crate::host::place::entries(&folder).map_err(disk("list", &folder))
+                    crate::host::disk_identity::entries(&folder).map_err(disk("list", &folder))
                 });
                 Ok(names.await?.into_iter().filter_map(|name| name.into_string().ok()).collect())
             }

@@ -20,11 +20,11 @@ use std::os::unix::ffi::{OsStrExt as _, OsStringExt as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, lchown};
 use std::path::{Path, PathBuf};
 
-use quorate_proto::file::{self, sync_directory};
+use quorate_platform::file::{self, sync_directory};
 
 use crate::action::{Measure, Precondition, Preflight, Witness};
+use crate::host::disk_identity::{self, REPLACING};
 use crate::host::other_data::{IN_BACKUP, OtherData};
-use crate::host::place::{self, REPLACING};
 use crate::toolkit::copies::CallerInterest;
 use crate::toolkit::forensic;
 use crate::toolkit::forensic::{SPARE_BYTES, STAGING};
@@ -85,7 +85,7 @@ impl Directory {
     /// Returns the replacement `name`. Its work folder lies beside the directory if possible, where
     /// the member's own tools do not see it, and otherwise inside.
     pub(super) fn swap(&self, name: &str) -> Swap {
-        let path = place::resolved(&self.path);
+        let path = disk_identity::resolved(&self.path);
         let mut beside = path.clone().into_os_string();
         beside.push(format!("{OWN}{name}"));
         let (beside, inside) = (PathBuf::from(beside), path.join(format!("{STAGING}{name}")));
@@ -107,7 +107,7 @@ impl Directory {
     }
 
     fn movable(&self, folder: &Path) -> io::Result<Vec<OsString>> {
-        let mut names = place::entries(folder)?;
+        let mut names = disk_identity::entries(folder)?;
         names.retain(|name| {
             !self.fixed.has(name) && self.part.as_ref().is_none_or(|part| part.has(name))
         });
@@ -361,7 +361,7 @@ mod tests {
     }
 
     fn contents(folder: &Path) -> Vec<String> {
-        let names = place::entries(folder).unwrap().into_iter();
+        let names = disk_identity::entries(folder).unwrap().into_iter();
         let files = names.filter(|name| folder.join(name).is_file());
         let line = |name: OsString| {
             format!("{}={}", name.display(), fs::read_to_string(folder.join(&name)).unwrap())
@@ -380,7 +380,7 @@ mod tests {
             Directory { path, fixed: ExcludedEntries(vec!["key".to_owned()]), part: None };
         let swap = directory.swap("1");
         let new = swap.begin("new").unwrap();
-        assert_eq!(new.starts_with(place::resolved(&directory.path)), is_volume);
+        assert_eq!(new.starts_with(disk_identity::resolved(&directory.path)), is_volume);
         for name in ["b", "c", "key"] {
             fs::write(new.join(name), "new").unwrap();
         }

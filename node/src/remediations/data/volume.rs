@@ -6,11 +6,11 @@ use std::os::unix::ffi::OsStringExt as _;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::shell;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::BackupError;
+use crate::host::disk_identity::resolved;
 use crate::host::durable;
-use crate::host::place::resolved;
 
 const CONFIGURED: &str = "/etc/fstab";
 const MOUNTED: &str = "/proc/self/mounts";

@@ -169,7 +169,8 @@ impl Isolate {
         }
         let (data_dir, proposal) = (self.fence.agent.data_dir()?.to_owned(), order.proposal);
         let allow = move || returning::allow(&data_dir, &proposal);
-        let allowed = quorate_proto::blocking::run(allow).await.map_err(|why| why.to_string())?;
+        let allowed =
+            quorate_platform::blocking::run(allow).await.map_err(|why| why.to_string())?;
         allowed.map_err(|why| format!("cannot write gate.return: {why}"))?;
         let service = self.service()?;
         if service.is_starting_or_running().await { Ok(()) } else { service.start().await }

@@ -107,7 +107,7 @@ impl CleanupPolicy {
             return Ok(Selection::default());
         }
         let (rule, end) = (self.rule.clone(), (Instant::now() + deadline).into_std());
-        let found = quorate_proto::blocking::run(move || rule.find(end)).await;
+        let found = quorate_platform::blocking::run(move || rule.find(end)).await;
         found.map_err(|why| why.to_string())?
     }
 }
@@ -192,7 +192,7 @@ impl Remedy for Disk {
         }
         for (name, rule, found) in lists {
             let stop = order.stop.clone();
-            let deleting = quorate_proto::blocking::run(move || {
+            let deleting = quorate_platform::blocking::run(move || {
                 rule.delete(&found, || stop.is_cancelled() || Instant::now() >= end)
             });
             match deleting.await {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::agent_statement::Answer;
 use quorate_attest::id::{Digest, MemberId};
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::Deserialize;
 
 use super::trial::Trial;

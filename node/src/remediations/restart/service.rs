@@ -323,7 +323,7 @@ impl MemberControl for ServiceAdapter {
             return;
         }
         let adapter = self.clone();
-        drop(quorate_proto::task::spawn(async move {
+        drop(quorate_platform::task::spawn(async move {
             if adapter.follow().await.is_ok() {
                 adapter.mark_answered();
             }

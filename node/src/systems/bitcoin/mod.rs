@@ -9,7 +9,7 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use base64ct::{Base64, Encoding as _};
 use quorate_attest::id::Word;
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use zeroize::Zeroizing;

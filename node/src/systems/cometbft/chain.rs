@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
-use quorate_proto::{blocking, resolve};
+use quorate_platform::{blocking, resolve};
 
 use super::CometAdapter;
 use super::rpc::{Link, Node, within};

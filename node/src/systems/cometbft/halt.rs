@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
 use quorate_attest::reading::health::{Trouble, cause};
-use quorate_proto::{blocking, file};
+use quorate_platform::{blocking, file};
 use serde_json::Value;
 use tokio::sync::Mutex;
 

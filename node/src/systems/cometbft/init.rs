@@ -7,7 +7,7 @@ use std::fmt::Write as _;
 use std::net::IpAddr;
 use std::path::Path;
 
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::Deserialize;
 
 use super::CometBft;

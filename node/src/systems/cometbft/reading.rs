@@ -7,7 +7,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::CometAdapter;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::redact;
-use quorate_proto::file;
+use quorate_platform::file;
 use toml::{Table, Value};
 
 /// The longest timeout that is believed.

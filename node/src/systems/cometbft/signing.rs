@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_attest::mutant;
-use quorate_proto::{blocking, file};
+use quorate_platform::{blocking, file};
 use serde_json::Value;
 use tokio::sync::Mutex;
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use jiff::Timestamp;
 use quorate_attest::reading::health::Trouble;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use tokio::time::Instant;
 
 use super::CometAdapter;

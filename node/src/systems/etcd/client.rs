@@ -258,7 +258,7 @@ impl Client {
         let is_futile = is_recent && self.password_accepted() == Some(false);
         if !is_futile && self.session.send_if_modified(begin) {
             let client = self.clone();
-            drop(quorate_proto::task::spawn(async move {
+            drop(quorate_platform::task::spawn(async move {
                 let failed = client.authenticate(Instant::now() + LOGIN).await.err();
                 client.session.send_modify(|session| {
                     session.is_logging_in = false;

@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 use std::{fs, io};
 
 use quorate_attest::mutant;
+use quorate_platform::{blocking, file};
 use quorate_proto::foreign::etcd::Member;
-use quorate_proto::{blocking, file};
 
 use super::peer_url::{ADVERTISED, urls};
 use super::roster::is_at;

@@ -9,12 +9,12 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use quorate_attest::mutant;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::settings::EtcdSettings;
+use crate::host::disk_identity::entries;
 use crate::host::durable;
 use crate::host::launch::{Launch, LaunchError};
-use crate::host::place::entries;
 use crate::profile::Founding;
 use crate::profile::JoinRefused::{self, Unreadable, WouldBootstrap};
 
@@ -134,6 +134,6 @@ impl JoinFile {
     /// Removes the file durably.
     pub(super) fn remove(&self) -> io::Result<()> {
         std::fs::remove_file(&self.0)?;
-        self.0.parent().map_or(Ok(()), quorate_proto::file::sync_directory)
+        self.0.parent().map_or(Ok(()), quorate_platform::file::sync_directory)
     }
 }

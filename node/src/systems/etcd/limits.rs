@@ -5,8 +5,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
+use quorate_platform::{blocking, file};
 use quorate_proto::pb::v1::HostCheck;
-use quorate_proto::{blocking, file};
 
 use super::roster::ASK;
 use super::{EtcdAdapter, peer_url, wal};

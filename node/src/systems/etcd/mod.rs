@@ -150,7 +150,7 @@ impl EtcdAdapter {
         permits: Permits,
     ) -> Result<Self, EtcdConfigInvalid> {
         let service = supervisor
-            .and_then(|it| Service::leaving(crate::toolkit::remains::Remains::of_process(&it)));
+            .and_then(|it| Service::leaving(crate::toolkit::stop_check::Remains::of_process(&it)));
         Self::with(member, config, &Access::default(), service, PermitOffers::new(permits))
     }
 

@@ -222,7 +222,7 @@ impl EtcdAdapter {
             Some(folder) => folder,
             None => self.wal_dir().await,
         };
-        let read = quorate_proto::blocking::run(move || {
+        let read = quorate_platform::blocking::run(move || {
             let start = wal::start(&folder);
             *polled = (start.is_some() || folder.exists()).then_some(folder);
             start

@@ -15,8 +15,8 @@ use super::intact::is_compacted;
 use super::measure::MemberState;
 use super::survivor::quota;
 use super::wal;
+use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
-use crate::host::place::resolved;
 use crate::host::program::{Output, Program, Stdout};
 use crate::toolkit::copies::Copies;
 use crate::toolkit::forensic::STAGING;
@@ -291,5 +291,5 @@ fn exchange(old: &Path, new: &Path) -> io::Result<()> {
         }
     }
     renameat_with(CWD, old, CWD, new, RenameFlags::EXCHANGE)?;
-    quorate_proto::file::sync_directory(old.parent().unwrap_or(old))
+    quorate_platform::file::sync_directory(old.parent().unwrap_or(old))
 }

@@ -31,8 +31,8 @@ use crate::action::{
     Prepared, Verdict, Witness,
 };
 use crate::host::OtherData;
+use crate::host::disk_identity::resolved;
 use crate::host::launch::Launch;
-use crate::host::place::resolved;
 use crate::remediations::data;
 use crate::remediations::data::{
     Backup, BackupError, Directory, Repository, Swap, remove_tree, with_work_folder,
@@ -62,7 +62,7 @@ struct Seat {
 fn place_log(swap: &Swap, data: &Path, log: &Path) -> io::Result<()> {
     let inside = log.strip_prefix(data).ok();
     let place = swap.new_data().join(inside.map_or(OtherData::in_backup(0), Path::to_owned));
-    fs::create_dir_all(quorate_proto::file::parent(&place))?;
+    fs::create_dir_all(quorate_platform::file::parent(&place))?;
     fs::rename(swap.new_data().join(wal::WAL), place)?;
     if inside.is_some() { Ok(()) } else { swap.distribute(&[log.to_owned().into()]) }
 }

@@ -9,7 +9,7 @@ use std::os::fd::AsRawFd as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use quorate_proto::file;
+use quorate_platform::file;
 use rustix::fs::{MemfdFlags, memfd_create};
 
 use crate::host::launch::yaml::Document;

@@ -22,7 +22,7 @@ pub(super) const AUTH: &str = "auth";
 impl Snapshots for EtcdAdapter {
     async fn snapshot(&self, folder: &Path, deadline: Duration) -> Result<(), String> {
         let path = folder.join(DB);
-        let parent = quorate_proto::file::parent(&path);
+        let parent = quorate_platform::file::parent(&path);
         std::fs::create_dir_all(parent)
             .map_err(|error| format!("{}: {error}", parent.display()))?;
         let saved = self.own.snapshot(&path, deadline).await;

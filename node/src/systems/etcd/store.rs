@@ -114,7 +114,7 @@ impl Store {
     /// Returns whether a defragmentation's new file exists. etcd deletes a stale one when it starts.
     pub(super) async fn is_being_rewritten(&self) -> bool {
         let found = self.poll(|path| {
-            let mut entries = std::fs::read_dir(quorate_proto::file::parent(path))?.flatten();
+            let mut entries = std::fs::read_dir(quorate_platform::file::parent(path))?.flatten();
             Ok(entries.any(|entry| entry.file_name().as_encoded_bytes().starts_with(b"db.tmp")))
         });
         found.await == Some(true)
@@ -197,7 +197,7 @@ async fn on_a_thread<T: Send + 'static>(
     read: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     let shown = path.display().to_string();
-    let read = quorate_proto::blocking::on_a_thread(move || read(&path))
+    let read = quorate_platform::blocking::on_a_thread(move || read(&path))
         .await
         .unwrap_or_else(|it| Err(it.into()));
     read.map_err(|error| format!("cannot read {shown}: {error}"))

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_attest::mutant;
 use quorate_attest::reading::health::{Trouble, cause};
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_proto::foreign::etcd::{Member, StatusResponse};
 
 use super::client::{CallFailed, Contact};

@@ -17,7 +17,7 @@ use crate::remediations::external::exec::{ExecAdapter, ExecConfig};
 use crate::toolkit::copies::Copies;
 use crate::toolkit::own_ids::OwnIds;
 use crate::toolkit::peers::Peers;
-use crate::toolkit::remains::Remains;
+use crate::toolkit::stop_check::Remains;
 use crate::toolkit::table::{AdapterConfigError, Site, Table};
 use crate::transport::Server;
 

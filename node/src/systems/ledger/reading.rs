@@ -9,13 +9,14 @@ use async_trait::async_trait;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
-use quorate_proto::{blocking, file, shell};
+use quorate_platform::{blocking, file};
+use quorate_proto::shell;
 
 use super::LedgerAdapter;
 use super::cluster::{NodeStatus, Version};
 use crate::action::{MemberReader, NOT_ADDED};
 use crate::host::join::join_all;
-use crate::host::{patience, place};
+use crate::host::{disk_identity, patience};
 use crate::toolkit::own_ids::history_of;
 
 /// The time that the other nodes get to name their leader.
@@ -70,7 +71,7 @@ impl MemberReader for LedgerAdapter {
     async fn read_disk(&self, _deadline: Duration) -> Result<Reading, String> {
         let directory = self.directory.clone().ok_or(DiskProblem::Unsupported.sentence())?;
         let failed = format!("cannot list {}", directory.display());
-        let names = blocking::run(move || place::entries(&directory)).await;
+        let names = blocking::run(move || disk_identity::entries(&directory)).await;
         let names =
             names.map_err(|why| why.to_string())?.map_err(|why| format!("{failed}: {why}"))?;
         // Quorate's own files are hidden.

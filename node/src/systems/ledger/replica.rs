@@ -180,7 +180,7 @@ impl Comparison {
         let both = Box::pin(async { tokio::try_join!(entities, relationships) });
         let late = |_| format!("{} was not listed within {} s", node.member, LISTING.as_secs());
         let (entities, relationships) =
-            quorate_proto::resolve::timeout(LISTING, both).await.map_err(late)??;
+            quorate_platform::resolve::timeout(LISTING, both).await.map_err(late)??;
         let digest = Sha256::digest([entities.digest, relationships.digest].concat()).into();
         Ok(Contents { count: entities.count + relationships.count, digest })
     }

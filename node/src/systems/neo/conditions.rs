@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_attest::remediation::Kind;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use serde_json::{Value, json};
 
 use super::consensus_log::{self, Round};

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use base64ct::{Base64, Encoding as _};
 use data_encoding::HEXLOWER;
-use quorate_proto::resolve;
+use quorate_platform::resolve;
 use serde_json::json;
 use tokio::time::sleep;
 

@@ -9,7 +9,7 @@ use std::io::{self, Read as _};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 use crate::toolkit::bolt::damaged;
 use crate::toolkit::crc::crc32c;

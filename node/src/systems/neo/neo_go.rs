@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_attest::reading::Reading;
 use quorate_attest::wording::DiskProblem;
-use quorate_proto::file;
+use quorate_platform::file;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::VERIFY_BLOCKS;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use data_encoding::{HEXLOWER, HEXLOWER_PERMISSIVE};
 use p256::ecdsa::SigningKey;
-use quorate_proto::file;
+use quorate_platform::file;
 use zeroize::Zeroizing;
 
 use super::neo_go::value;

@@ -6,7 +6,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use data_encoding::HEXLOWER_PERMISSIVE;
-use quorate_proto::resolve;
+use quorate_platform::resolve;
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::sync::watch;

@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use quorate_attest::reading::health::Trouble;
 use quorate_attest::reading::{Reading, Role};
 use quorate_attest::wording::DiskProblem;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 
 use super::message::Key;

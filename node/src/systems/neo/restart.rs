@@ -6,7 +6,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use quorate_proto::{blocking, resolve};
+use quorate_platform::{blocking, resolve};
 use rustix::process::Signal;
 use serde::Deserialize;
 use tokio::time::{Instant, sleep, timeout_at};

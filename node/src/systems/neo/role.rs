@@ -9,7 +9,7 @@ use async_trait::async_trait;
 use data_encoding::HEXLOWER;
 use quorate_attest::id::Word;
 use quorate_attest::reading::{Alarm, AlarmKind, AlarmSubject};
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use tokio::time::Instant;
 
 use super::conditions::STALL_BLOCKS;

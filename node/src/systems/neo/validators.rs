@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use data_encoding::{BASE64, HEXLOWER, HEXLOWER_PERMISSIVE};
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::neo_rs::NeoRsConfig;
 use super::{NeoGoConfig, VERIFY_BLOCKS};

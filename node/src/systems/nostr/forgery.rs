@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::Digest;
-use quorate_proto::file::read_optional;
+use quorate_platform::file::read_optional;
 use serde::Deserialize;
 use serde_json::Value;
 use sha2::{Digest as _, Sha256};
@@ -74,7 +74,7 @@ impl Evidence {
         let mut seen = Vec::new();
         for digest in named {
             let id = hex(digest.as_bytes());
-            let found = quorate_proto::resolve::timeout(deadline, self.find(&id)).await;
+            let found = quorate_platform::resolve::timeout(deadline, self.find(&id)).await;
             let found = found.unwrap_or_else(|_| Err("no answer within the deadline".to_owned()));
             match found.and_then(|event| forged_by(&event, &id, pubkey)) {
                 Ok(fact) => return (ConditionResult::Yes, format!("event {id}: {fact}")),
@@ -127,7 +127,8 @@ impl Evidence {
 /// The event in a file; none if there is no such file.
 async fn read(file: &Path) -> Result<Option<Value>, String> {
     let path = file.to_owned();
-    let read = quorate_proto::blocking::on_a_thread(|| read_optional(path, EVENT_BYTES_MAX)).await;
+    let read =
+        quorate_platform::blocking::on_a_thread(|| read_optional(path, EVENT_BYTES_MAX)).await;
     let read = read.unwrap_or_else(|failure| Err(failure.into()));
     let read = read.map_err(|error| format!("{}: {error}", file.display()))?;
     let Some(bytes) = read else { return Ok(None) };

@@ -22,7 +22,7 @@ pub(super) async fn at<T: Send + 'static>(
     work: impl FnOnce(&Path) -> io::Result<T> + Send + 'static,
 ) -> Result<T, String> {
     let owned = path.to_owned();
-    let done = quorate_proto::blocking::run(move || work(&owned)).await;
+    let done = quorate_platform::blocking::run(move || work(&owned)).await;
     let done = done.map_err(|why| why.to_string())?;
     done.map_err(|why| format!("cannot use {}: {why}", path.display()))
 }
@@ -66,7 +66,7 @@ impl WalFiles for Folder {
                 opened => opened?,
             };
             file.seek(SeekFrom::Start(offset))?;
-            quorate_proto::file::read_from(file.take(length), length)
+            quorate_platform::file::read_from(file.take(length), length)
         })
         .await
     }

@@ -5,7 +5,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::disk::{STANDBY_SIGNAL, at, linked_directories, names};
 use crate::action::Order;

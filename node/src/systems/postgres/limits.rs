@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_attest::id::MemberId;
-use quorate_proto::file;
+use quorate_platform::file;
 use quorate_proto::pb::v1::HostCheck;
 use serde::Deserialize;
 

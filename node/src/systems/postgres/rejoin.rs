@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_attest::id::MemberId;
 use quorate_attest::reading::Role;
-use quorate_proto::file;
+use quorate_platform::file;
 
 use super::client::{PASSFILE, quoted};
 use super::disk::{self, STANDBY_SIGNAL, at};

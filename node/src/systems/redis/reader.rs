@@ -16,7 +16,7 @@ use quorate_attest::id::Word;
 use quorate_attest::reading::data::Replication;
 use quorate_attest::reading::{Fork, Gap, Reading, Role};
 use quorate_attest::wording::DiskProblem;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_proto::pb::v1::HostCheck;
 use tokio::sync::Mutex;
 use tokio::time::Instant;

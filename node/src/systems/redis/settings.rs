@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use quorate_proto::file;
+use quorate_platform::file;
 
 use crate::host::launch::Launch;
 

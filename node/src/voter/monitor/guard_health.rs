@@ -33,7 +33,7 @@ impl GuardHealth {
         let (guard, tell) = (guard.clone(), tell.clone());
         beside(async move {
             let check = move || guard.check().map(drop).map_err(|why| why.to_string());
-            let checked = quorate_proto::blocking::run(check).await;
+            let checked = quorate_platform::blocking::run(check).await;
             let result = checked.unwrap_or_else(|why| Err(why.to_string()));
             let _stopped = tell.send(CallResult::GuardChecked(result)).await;
         });

@@ -480,7 +480,7 @@ impl Monitor {
 
 /// Runs a call beside the monitor; its result comes back as news.
 fn beside(call: impl Future<Output = ()> + Send + 'static) {
-    drop(quorate_proto::task::spawn(call));
+    drop(quorate_platform::task::spawn(call));
 }
 
 impl Monitor {

@@ -11,9 +11,9 @@ use quorate_attest::watch::{HOST_FACT, HostMode};
 use tokio::sync::mpsc;
 
 use super::{CallResult, Monitor, MonitorState, beside, candidates};
+use crate::gate::grounds::report_roster;
 use crate::host::hold::{Standstill, StopDelivery, enough};
 use crate::log::quorum::Taken;
-use crate::offline::report_roster;
 use crate::probe::detect::Suspicion;
 use crate::probe::{NO_RESTART_FACT, Reading};
 use crate::reading::Readings;

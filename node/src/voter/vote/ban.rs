@@ -8,7 +8,7 @@ use quorate_attest::history::History;
 use quorate_attest::id::ProposalId;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proposal::Proposal;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 
 use super::offences::{Named, Offences};
 use crate::action::{Action, Adapter};

@@ -5,7 +5,7 @@ mod ban;
 mod judge;
 mod offences;
 
-pub use quorate_proto::guard::{GUARD_DIR, Guard, GuardError};
+pub use quorate_platform::guard::{GUARD_DIR, Guard, GuardError};
 
 pub use self::abstention::Abstention;
 pub(crate) use self::ban::{BanCase, OffenceFile, proven_by_adapter};

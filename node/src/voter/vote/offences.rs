@@ -12,7 +12,7 @@ use quorate_attest::history::{End, History};
 use quorate_attest::id::{ClusterId, Digest, ProposalId, Word};
 use quorate_attest::log_time::{LogTime, Span};
 use quorate_attest::proposal::Proposal;
-use quorate_proto::file::{self, Replace};
+use quorate_platform::file::{self, Replace};
 use serde::{Deserialize, Serialize};
 
 /// The version of the file's format.

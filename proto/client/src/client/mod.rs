@@ -13,10 +13,10 @@ use quorate_attest::key::NoteSigner;
 use quorate_attest::proposal::Proposal as Statement;
 use quorate_attest::signed::Signed;
 use quorate_attest::vote::Verdict;
-use quorate_proto::guard::{GUARD_DIR, Guard};
-use quorate_proto::identity::{Identity, Role};
+use quorate_platform::guard::{GUARD_DIR, Guard};
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::{blocking, key_file};
 use quorate_proto::pb::v1::{self as pb, Consistency, View};
-use quorate_proto::{blocking, key_file};
 use tokio::sync::Mutex;
 
 pub use self::open::Options;

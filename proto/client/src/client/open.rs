@@ -9,9 +9,9 @@ use std::time::{Duration, SystemTime};
 use quorate_attest::charter::Charter;
 use quorate_attest::id::KeyName;
 use quorate_attest::signed::Signed;
+use quorate_platform::file::{self, TEXT_BYTES_MAX};
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{Endpoint, Transport};
-use quorate_proto::file::{self, TEXT_BYTES_MAX};
-use quorate_proto::tls::TlsMaterial;
 use tokio::sync::Mutex;
 
 use super::Client;

@@ -6,7 +6,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use quorate_attest::head::CosignedHead;
 use quorate_attest::log_time::LogTime;
 use quorate_attest::proof::TlogProof;
-use quorate_proto::blocking;
+use quorate_platform::blocking;
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::{self as pb, Consistency, View};
 

@@ -11,9 +11,9 @@ use std::sync::Arc;
 
 use futures::future::BoxFuture;
 use quorate_coordinator::runtime::environment::{Environment, Listener};
+use quorate_platform::identity::Identity;
+use quorate_platform::tls::{ClientAuth, TlsMaterial, coordinator_server_name};
 use quorate_proto::client::{Dial, Io};
-use quorate_proto::identity::Identity;
-use quorate_proto::tls::{ClientAuth, TlsMaterial, coordinator_server_name};
 use tokio::io::{DuplexStream, duplex};
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 

@@ -22,7 +22,7 @@ use std::time::Duration;
 use quorate_attest::charter::{Charter, RuleLine, Version};
 use quorate_attest::operator_statement::Scope;
 use quorate_attest::remediation::Class;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use turmoil::Sim;
 
 use self::operators::Operators;

@@ -18,8 +18,8 @@ use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::gate::GateState;
 use quorate_ops::session::Session;
+use quorate_platform::identity::Role;
 use quorate_proto::client::CallError;
-use quorate_proto::identity::Role;
 use quorate_proto::pb::v1::{self as pb, DecisionState, ProposalState};
 use quorate_proto::planner::{Operation, plan};
 

@@ -12,10 +12,10 @@ use quorate_node::trust::Testimony;
 use quorate_node::vote::Guard;
 use quorate_ops::audit;
 use quorate_ops::failure::Failure;
-use quorate_ops::recover::{self, Collect, Known, Plan};
+use quorate_ops::incarnation::{self, Collect, Known, Plan};
 use quorate_ops::settle::{self, Survey};
 use quorate_ops::signing::Signer;
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 
 use super::Step;
 use super::operators::{Operators, SIGNERS, require, until};
@@ -112,7 +112,7 @@ impl Operators {
         let mut release = Release::default();
         release.survivor_destroyed = true;
 
-        let log = recover::Log::read(&files[0]).map_err(text)?.export.history;
+        let log = incarnation::Log::read(&files[0]).map_err(text)?.export.history;
         // Gates ask only the agents that the restored charter names.
         let is_asked = log.charter().agent(&world.key_name(witness.member)).is_some();
         let is_blind = is_asked && world.one_in(2);
@@ -176,7 +176,7 @@ impl Operators {
             request.config = self.world.stage.genesis.config_path(*id);
             request.heads.extend(witness.map(|host| GateState::path(&host.agent_folder())));
             (request.source, request.out) = (source.clone(), Some(out.clone()));
-            recover::collect(&request).map_err(|why| format!("collect: {}", why.message))?;
+            incarnation::collect(&request).map_err(|why| format!("collect: {}", why.message))?;
             Ok(out)
         };
         survivors.iter().map(collect).collect()
@@ -200,7 +200,7 @@ impl Operators {
         let log = files.iter().find(|path| path.ends_with(&plan.report().source));
         for id in survivors {
             let applied =
-                recover::apply(&plan, log.map(PathBuf::as_path), &genesis.config_path(*id));
+                incarnation::apply(&plan, log.map(PathBuf::as_path), &genesis.config_path(*id));
             applied.map_err(|why| format!("apply: {}", why.message))?;
         }
         self.charter.replace(plan.charter().clone());
@@ -230,7 +230,7 @@ impl Operators {
             signers.push((Signer::open(&path)?, Guard::beside(&path)));
         }
         let first = &world.stage.genesis.charter.statement;
-        let mut plan = recover::plan(files, "coordinators were lost", Some(first))?;
+        let mut plan = incarnation::plan(files, "coordinators were lost", Some(first))?;
         let mut known = Known::default();
         known.survey = survey(heard);
         known.pinned = world.one_in(2).then(|| self.charter.borrow().clone());

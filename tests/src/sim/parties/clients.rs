@@ -11,9 +11,9 @@ use quorate_attest::vote::{Verdict, Vote};
 use quorate_coordinator::handle::Handle;
 use quorate_coordinator::storage::ignored;
 use quorate_core::{Body, Machine};
+use quorate_platform::identity::Role;
 use quorate_proto::client::CallError;
 use quorate_proto::error_code::ErrorCode;
-use quorate_proto::identity::Role;
 use quorate_proto::pb::v1 as pb;
 use tokio::time::{Instant, sleep, timeout};
 

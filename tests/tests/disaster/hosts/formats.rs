@@ -6,7 +6,7 @@ use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::host_permit::HostPermit;
 use quorate_attest::id::{Nonce, Origin};
 use quorate_attest::signed::Signed;
-use quorate_proto::hosts::{HostFile, HostState, Wait, WaitStatus};
+use quorate_proto::boot_wait::{HostFile, HostState, Wait, WaitStatus};
 use quorate_tests::sim::genesis::Genesis;
 use quorate_tests::{binary, settings};
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_attest::host_order::{HostAction, HostOrder};
 use quorate_attest::id::Digest;
-use quorate_ops::recover::{Plan, remote};
+use quorate_ops::incarnation::{Plan, remote};
 use quorate_ops::session::{self, Session};
 use quorate_ops::signing::Signer;
 use quorate_proto::client::{CallError, Client, grant_topic};

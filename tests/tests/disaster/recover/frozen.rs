@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::log_time::Span;
 use quorate_ops::amendment;
-use quorate_ops::recover::{self, Declare, Known, Plan};
+use quorate_ops::incarnation::{self, Declare, Known, Plan};
 use serde_json::Value;
 
 fn fixture(name: &str) -> PathBuf {
@@ -29,7 +29,7 @@ fn read(name: &str) -> Plan {
 
 #[test]
 fn a_plan_from_the_frozen_collection_overrides_survivor_known_by_its_reports() {
-    let mut plan = recover::plan(&[fixture("collection")], "quorum lost", None).unwrap();
+    let mut plan = incarnation::plan(&[fixture("collection")], "quorum lost", None).unwrap();
     declare(&mut plan, None);
     let review = plan.declarations()[0].review(plan.charter()).unwrap();
     assert_eq!(review.survivor.as_str(), "n2");
@@ -50,7 +50,8 @@ fn a_plan_keeps_its_carried_roster_and_its_signed_overrides() {
 
 #[test]
 fn a_plan_and_a_collection_keep_their_readings() {
-    let mut made = recover::plan(&[fixture("readings.collection")], "quorum lost", None).unwrap();
+    let mut made =
+        incarnation::plan(&[fixture("readings.collection")], "quorum lost", None).unwrap();
     declare(&mut made, None);
     for plan in [made, read("readings.plan")] {
         let review = plan.declarations()[0].review(plan.charter()).unwrap();
@@ -101,7 +102,7 @@ fn a_report_that_version_1_cannot_hold_is_written_as_version_2() {
 #[test]
 fn a_plan_must_keep_a_rotated_operator_key_and_show_it_to_signers() {
     let files = [fixture("collection")];
-    let mut plan = recover::plan(&files, "quorum lost", None).unwrap();
+    let mut plan = incarnation::plan(&files, "quorum lost", None).unwrap();
     let name = plan.previous_charter().operator[2].key.name().clone();
     let key = NoteSigner::new(name.clone(), quorate_world::agent_secret("new"));
     let pinned = amendment::rotate_key(plan.previous_charter(), name.as_str(), key.vkey()).unwrap();
@@ -120,7 +121,7 @@ fn a_plan_must_keep_a_rotated_operator_key_and_show_it_to_signers() {
 /// Returns a plan whose settlement gives n3 a new host, without a coordinator.
 fn plan_with_n3_moved() -> Plan {
     let files = [fixture("collection")];
-    let mut plan = recover::plan(&files, "quorum lost", None).expect("a plan");
+    let mut plan = incarnation::plan(&files, "quorum lost", None).expect("a plan");
     let mut pinned = amendment::next(plan.previous_charter()).expect("a charter");
     let old = pinned.agent[2].clone();
     pinned.retire_agent(&old);
@@ -137,7 +138,7 @@ fn declare(plan: &mut Plan, survivor: Option<&str>) {
     let mut choices = Declare::default();
     choices.survivor = survivor.map(|it| it.parse().expect("a member"));
     let ana = || Ok("example.org/prod/operator/ana".parse().expect("a name"));
-    recover::declare(plan, &choices, "quorum lost", ana).expect("a declaration");
+    incarnation::declare(plan, &choices, "quorum lost", ana).expect("a declaration");
 }
 
 #[test]

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 use std::process::{Command, Output};
 
 use quorate_harness::process::isolated;
-use quorate_proto::authority::{Request, RequestError};
-use quorate_proto::tls::{TlsMaterial, private_key};
+use quorate_platform::authority::{Request, RequestError};
+use quorate_platform::tls::{TlsMaterial, private_key};
 use quorate_tests::binary;
 use rcgen::{CertificateParams, KeyPair, SanType};
 use serde_json::Value;

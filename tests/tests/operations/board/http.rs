@@ -16,7 +16,7 @@ async fn fetch(request: RequestBuilder) -> (u16, String) {
 
 /// Returns a client that trusts the deployment, and has no certificate.
 fn anonymous(site: &Site) -> reqwest::Client {
-    let authority = quorate_proto::tls::certificates(&site.deployment.root.join("ca.pem"));
+    let authority = quorate_platform::tls::certificates(&site.deployment.root.join("ca.pem"));
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(authority.expect("a certificate"));
     let provider = rustls::crypto::ring::default_provider().into();

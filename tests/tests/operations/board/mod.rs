@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use quorate_harness::board::Board;
 use quorate_harness::browser::Browser;
-use quorate_proto::tls::TlsMaterial;
+use quorate_platform::tls::TlsMaterial;
 use quorate_tests::deployment::{Adapter, Deployment, Options, Pace};
 use quorate_tests::manual::assert_has;
 use quorate_tests::{binary, wait};

@@ -18,7 +18,7 @@ use std::time::Duration;
 use quorate_harness::deployment::Deployment;
 use quorate_harness::process::Daemon;
 use quorate_harness::{poll, ports};
-use quorate_proto::tls::{certificates, private_key};
+use quorate_platform::tls::{certificates, private_key};
 use quorate_tests::binary;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use tempfile::TempDir;

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use axum::extract::State;
 use axum::http::{HeaderMap, StatusCode, Uri};
-use quorate_proto::tls::{ClientAuth, TlsMaterial};
+use quorate_platform::tls::{ClientAuth, TlsMaterial};
 use quorate_tests::wait;
 use serde_json::Value;
 use tokio::net::{TcpListener, TcpStream};

@@ -48,7 +48,7 @@ fn webhook(name: &str, url: &str) -> String {
 fn secret(deployment: &Deployment, name: &str, text: &str) {
     for coordinator in deployment.coordinators.values() {
         let path = coordinator.folder.join(name);
-        quorate_proto::key_file::create_secret(&path, text.as_bytes()).expect("written");
+        quorate_platform::key_file::create_secret(&path, text.as_bytes()).expect("written");
     }
 }
 
@@ -105,7 +105,7 @@ fn alert(status: &str, labels: &Value, starts: &str, summary: &str) -> Value {
 
 /// An HTTPS client that trusts the deployment, with the certificate in the folder `identity`.
 fn https(deployment: &Deployment, identity: Option<&Path>) -> reqwest::Client {
-    use quorate_proto::tls::{certificates, private_key};
+    use quorate_platform::tls::{certificates, private_key};
     let mut roots = rustls::RootCertStore::empty();
     roots.add_parsable_certificates(certificates(&deployment.root.join("ca.pem")).expect("a CA"));
     let provider = rustls::crypto::ring::default_provider().into();

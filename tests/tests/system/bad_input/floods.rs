@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_tests::process::Memory;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _, ReadHalf, WriteHalf, split};
 use tokio::time::{Instant, timeout};

@@ -1,6 +1,6 @@
 //! Faults in gRPC's five-byte message prefix.
 
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_proto::pb::v1::{Consistency, GetStatusRequest};
 use tonic::Code;
 use tonic::codegen::http::StatusCode;

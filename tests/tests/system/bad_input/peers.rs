@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use prost::bytes::Bytes;
 use quorate_attest::id::Digest;
 use quorate_attest::merkle::Hash;
+use quorate_platform::identity::Role;
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{ChannelOptions, Endpoint, Transport, channel, tcp};
-use quorate_proto::identity::Role;
 use quorate_proto::pb::raft::v1::Message;
 use quorate_proto::pb::raft::v1::raft_client::RaftClient;
 use quorate_proto::pb::raft::v1::snapshot_part::Part;
 use quorate_proto::pb::raft::v1::{SnapshotPart, raft_server};
-use quorate_proto::tls::TlsMaterial;
 use quorate_store::codec::{VERSION, encode};
 use quorate_store::{
     LogId, Membership, PeerNode, SnapshotHeader, SnapshotMeta, StoredMembership, Vote,

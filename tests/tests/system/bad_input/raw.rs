@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use prost::bytes::Bytes;
-use quorate_proto::tls::{TlsMaterial, coordinator_server_name};
+use quorate_platform::tls::{TlsMaterial, coordinator_server_name};
 use rustls::ClientConfig;
 use tokio::net::{TcpSocket, TcpStream};
 use tokio_rustls::TlsConnector;

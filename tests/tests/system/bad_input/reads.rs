@@ -1,7 +1,7 @@
 //! Reads of things that do not exist.
 
 use futures::StreamExt as _;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_proto::pb::v1::agents_client::AgentsClient;
 use quorate_proto::pb::v1::log_client::LogClient;
 use quorate_proto::pb::v1::proposals_client::ProposalsClient;

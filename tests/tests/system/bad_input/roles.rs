@@ -11,8 +11,8 @@ use futures::StreamExt as _;
 use prost::Message as _;
 use quorate_attest::charter::Charter;
 use quorate_attest::proposal::Proposal;
+use quorate_platform::identity::Role;
 use quorate_proto::client::Transport;
-use quorate_proto::identity::Role;
 use quorate_proto::pb::FILE_DESCRIPTOR_SET;
 use quorate_proto::pb::v1::agents_client::AgentsClient;
 use quorate_proto::pb::v1::{Consistency, ListFactsRequest, TransferLeaderRequest};
@@ -350,8 +350,9 @@ async fn a_caller_without_a_role_reaches_only_the_public_methods() {
     health.expect("health asks nobody who they are");
 
     // A certificate that is expired or from an unknown authority fails the handshake.
-    let strange = quorate_proto::authority::Authority::new(&site.deployment.network).expect("one");
-    let identity = quorate_proto::identity::Identity::new(
+    let strange =
+        quorate_platform::authority::Authority::new(&site.deployment.network).expect("one");
+    let identity = quorate_platform::identity::Identity::new(
         site.deployment.network.clone(),
         Role::Operator,
         "o1",

@@ -3,8 +3,8 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use quorate_proto::identity::Role;
-use quorate_proto::tls::TlsMaterial;
+use quorate_platform::identity::Role;
+use quorate_platform::tls::TlsMaterial;
 use quorate_tests::wait;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::time::{Instant, sleep, timeout};

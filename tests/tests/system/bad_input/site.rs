@@ -11,9 +11,10 @@ use quorate_attest::remediation::Kind;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::Verdict;
-use quorate_proto::authority::Authority;
+use quorate_platform::authority::Authority;
+use quorate_platform::identity::{Identity, Role};
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{ChannelOptions, Endpoint, Transport, channel, tcp};
-use quorate_proto::identity::{Identity, Role};
 use quorate_proto::pb::v1::proposals_client::ProposalsClient;
 use quorate_proto::pb::v1::votes_client::VotesClient;
 use quorate_proto::pb::v1::{
@@ -21,7 +22,6 @@ use quorate_proto::pb::v1::{
     SubmitVoteRequest,
 };
 use quorate_proto::problem::Problem;
-use quorate_proto::tls::TlsMaterial;
 use quorate_tests::client::{Draft, Party, now, vote_note};
 use quorate_tests::deployment::{Adapter, Deployment, Options};
 use quorate_tests::wait;

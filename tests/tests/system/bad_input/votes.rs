@@ -8,7 +8,7 @@ use quorate_attest::proposal::Proposal;
 use quorate_attest::signed::Signed;
 use quorate_attest::text::Statement as _;
 use quorate_attest::vote::{Verdict, Vote};
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 use quorate_proto::pb::v1::proposals_client::ProposalsClient;
 use quorate_proto::pb::v1::votes_client::VotesClient;
 use quorate_proto::pb::v1::{

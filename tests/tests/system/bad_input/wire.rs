@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use prost::bytes::{Buf, BufMut};
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 use quorate_proto::pb::v1::GetStatusRequest;
 use quorate_proto::pb::v1::status_client::StatusClient;
 use tonic::client::Grpc;

@@ -11,7 +11,7 @@ use quorate_core::{Body, Command, Machine};
 use quorate_node::gate::GateState;
 use quorate_node::journal::{Journal, Owner, Phase};
 use quorate_node::vote::{Guard, GuardError};
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 use quorate_store::solo::Solo;
 use quorate_store::{Disk, OpenOptions, Store, WriterMode};
 

@@ -20,10 +20,10 @@ use quorate_node::adapters::{
 };
 use quorate_node::plan::Plan;
 use quorate_node::witness::{Measure, Witness};
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Transport};
 use quorate_proto::pb::v1::get_certificate_request::Of;
 use quorate_proto::pb::v1::{Consistency, DecisionRef, GetCertificateRequest};
-use quorate_proto::tls::TlsMaterial;
 
 /// Fetches the certificate of a decision, with the TLS files in `identity`.
 pub(crate) async fn fetch_certificate(

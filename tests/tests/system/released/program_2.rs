@@ -18,10 +18,10 @@ use quorate_node::action::{
     PrepareRefused, Prepared, Verdict, Witness,
 };
 use quorate_node::gate::GateState;
+use quorate_platform::tls::TlsMaterial;
 use quorate_proto::client::{Client, ClientOptions, Endpoint, Route, Transport};
 use quorate_proto::pb::v1::status_client::StatusClient;
 use quorate_proto::pb::v1::{Consistency, GetStatusRequest};
-use quorate_proto::tls::TlsMaterial;
 
 /// Returns the token of the action that an agent's gate state knows to be under way.
 pub(crate) fn running(

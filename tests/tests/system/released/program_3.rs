@@ -16,10 +16,10 @@ use quorate_attest::log_time::LogTime;
 use quorate_attest::reading::{Cause, ClusterReport, MemberReport, Seat, ServiceState, Verdict};
 use quorate_attest::signed::Signed;
 use quorate_node::gate::Refusal;
-use quorate_node::systems::file::SystemFile;
+use quorate_node::systems::system_file::SystemFile;
+use quorate_ops::advice::start::{Need, Past, Survey};
+use quorate_ops::advice::{self, Action, Recovery, Restriction, Step, Survivor};
 use quorate_ops::declare_dead::{Choice, Due, Quorum};
-use quorate_ops::recovery::start::{Need, Past, Survey};
-use quorate_ops::recovery::{self, Action, Recovery, Restriction, Step, Survivor};
 use quorate_ops::session::Options;
 use quorate_ops::signing::{Signer, catch_refusal};
 use quorate_ops::{Failure, Session};
@@ -40,7 +40,7 @@ async fn status(session: &Session) -> Result<GetStatusResponse, Failure> {
 
 /// Returns the halts and isolations in force.
 pub(crate) async fn restrictions(session: &Session) -> Result<Vec<String>, Failure> {
-    let found = Box::pin(recovery::restrictions(session, &status(session).await?, None)).await?;
+    let found = Box::pin(advice::restrictions(session, &status(session).await?, None)).await?;
     let line = |Restriction { cluster, state, target, .. }| format!("{cluster} {target} {state}");
     Ok(found.into_iter().map(line).collect())
 }
@@ -51,7 +51,7 @@ pub(crate) async fn advised_declaration(
     session: &Session,
 ) -> Result<Option<(String, Vec<String>)>, Failure> {
     let status = status(session).await?;
-    let advice = Box::pin(recovery::advise(session, &status, &status.clusters[0], None)).await?;
+    let advice = Box::pin(advice::advise(session, &status, &status.clusters[0], None)).await?;
     let Some(Recovery { quorum_lost: true, survivors, next, .. }) = advice else { return Ok(None) };
     let survivor = survivors
         .into_iter()

@@ -4,7 +4,7 @@ use quorate_attest::certificate::{Trusted, verify_certificate};
 use quorate_attest::key::NoteSigner;
 use quorate_attest::vote::{Verdict, Vote};
 use quorate_node::vote::{Guard, GuardError};
-use quorate_proto::key_file;
+use quorate_platform::key_file;
 
 use crate::released::files::{assert_agent_files_open, machine_of};
 use quorate_tests::working_copy::{WorkingCopy, fixture, ledger_hash};

@@ -2,8 +2,8 @@
 
 use quorate_attest::charter::Charter;
 use quorate_attest::id::{ClusterId, Domain, MemberId};
-use quorate_proto::identity::Role;
-use quorate_proto::tls::authority_digest;
+use quorate_platform::identity::Role;
+use quorate_platform::tls::authority_digest;
 
 use super::listed;
 use crate::failure::Failure;

@@ -7,7 +7,7 @@ use quorate_attest::charter::{Charter, HOST_RULE_PREFIX, ROLE_RULE_PREFIX, RuleL
 use quorate_attest::id::{ClusterId, Domain, MemberId};
 use quorate_attest::key::VerifierKey;
 use quorate_attest::operator_statement::Scope;
-use quorate_proto::identity::Role;
+use quorate_platform::identity::Role;
 
 use super::{Editor, invalid};
 use crate::failure::Failure;

@@ -7,8 +7,8 @@ use quorate_attest::{
     signed::Signed,
 };
 use quorate_proto::{
+    boot_wait::HostFile,
     error_code::ErrorCode,
-    hosts::HostFile,
     pb::v1::{self as pb, HostStatus, RecoveryStage},
     problem::Problem,
 };

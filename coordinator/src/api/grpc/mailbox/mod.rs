@@ -8,11 +8,13 @@ use std::{net::IpAddr, num::NonZeroU32, path::PathBuf, sync::Arc, time::Duration
 
 use governor::{Quota, RateLimiter, clock::DefaultClock, state::keyed::HashMapStateStore};
 use quorate_attest::charter::Charter;
-use quorate_proto::{
+use quorate_platform::{
     blocking,
-    error_code::ErrorCode,
-    hosts::Wait,
     identity::{Identity, Role},
+};
+use quorate_proto::{
+    boot_wait::Wait,
+    error_code::ErrorCode,
     pb::v1::{
         self as pb,
         grants_server::GrantsServer,

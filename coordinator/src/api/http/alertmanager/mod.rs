@@ -17,7 +17,7 @@ use axum::{
 use metrics::counter;
 use quorate_attest::id::Digest;
 use quorate_core::notify::{DRAFTS_MAX, Notify};
-use quorate_proto::{identity::Role, pace};
+use quorate_platform::{identity::Role, pace};
 use serde_json::{Value, json};
 use tokio::{sync::Semaphore, time::timeout};
 

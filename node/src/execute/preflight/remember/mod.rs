@@ -37,7 +37,7 @@ pub(super) async fn save(memory: &watch::Sender<Memory>, data_dir: &Path) {
         }
         saved = new.clone();
         let folder = data_dir.to_owned();
-        let result = quorate_proto::blocking::run(move || new.save(&folder)).await;
+        let result = quorate_platform::blocking::run(move || new.save(&folder)).await;
         // A gate may be waiting for the file, so a failed save is repeated, and is logged once.
         if let (Ok(Err(why)), false) = (&result, has_failed) {
             tracing::warn!(%why, "cannot save the member's last reading");

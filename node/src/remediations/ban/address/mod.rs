@@ -15,7 +15,7 @@ use quorate_attest::agent_statement::{Answer, Effect};
 use quorate_attest::id::{ProposalId, Word};
 use quorate_attest::proposal::TTL_PARAM;
 use quorate_attest::remediation::Kind;
-use quorate_proto::resolve;
+use quorate_platform::resolve;
 
 pub(crate) use self::peers::{Members, MembersConfig};
 use super::{PARAMETERS, WriteFailed};

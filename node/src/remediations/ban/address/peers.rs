@@ -5,7 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
 
 use quorate_attest::id::{MemberId, Word};
-use quorate_proto::resolve;
+use quorate_platform::resolve;
 use rustls::pki_types::DnsName;
 use serde::Deserialize;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use quorate_attest::id::{MemberId, Word};
 use quorate_attest::proposal::Target;
-use quorate_proto::file;
+use quorate_platform::file;
 use serde::Deserialize;
 
 use super::{EvidenceTable, Offence, invalid};

@@ -68,7 +68,7 @@ impl Caller {
                 .answer();
         }
         let sending =
-            quorate_proto::resolve::timeout(deadline, Box::pin(self.send(call, document)));
+            quorate_platform::resolve::timeout(deadline, Box::pin(self.send(call, document)));
         let answered = stop.run_until_cancelled(sending).await.ok_or(CallFailed::LeftAlone)?;
         answered.unwrap_or(Err(CallFailed::Silent { ms: deadline.as_millis() }))
     }

@@ -15,7 +15,7 @@ use super::cluster::Cluster;
 use super::site::Site;
 use super::version::too_old;
 use crate::action::{Action, ConditionResult, Precondition, Preflight};
-use crate::host::place::{entries, resolved};
+use crate::host::disk_identity::{entries, resolved};
 use crate::host::{GateConfig, Place};
 use crate::remediations::declare::readmit::place_conditions;
 use crate::toolkit::forensic;
@@ -63,7 +63,7 @@ impl Joiner {
         if let Some(site) = &site {
             conditions.extend(old_log(site));
             let (file, urls) = (site.certificate.clone(), site.peer_urls.clone());
-            let read = quorate_proto::blocking::run(move || misnamed(&file?, &urls));
+            let read = quorate_platform::blocking::run(move || misnamed(&file?, &urls));
             let wrong = read.await.ok().flatten();
             conditions.extend(wrong.map(|why| unless("peer-certificate", "", Some(why))));
             if let Some(program) = &site.program {

@@ -11,7 +11,7 @@ use super::super::store::Store;
 use super::Joiner;
 use crate::action::Action;
 use crate::host::Place;
-use crate::host::place::{entries, resolved};
+use crate::host::disk_identity::{entries, resolved};
 use crate::toolkit::forensic::REFUTED;
 use crate::toolkit::service::{MANAGERS, Service};
 

@@ -27,7 +27,7 @@ async fn installed(program: PathBuf, within: Duration) -> Option<String> {
         ..Program::new([&program]).args(["--version"])
     };
     // A wrapper script might ignore the flag, and start the member past its gate.
-    if !quorate_proto::blocking::run(move || is_executable_image(&program)).await.ok()? {
+    if !quorate_platform::blocking::run(move || is_executable_image(&program)).await.ok()? {
         return None;
     }
     let answer = command.ask(within).await.and_then(Output::answer).ok()?;

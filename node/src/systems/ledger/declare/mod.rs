@@ -52,7 +52,7 @@ use crate::action::{
 use crate::host::{GateConfig, Supervisor};
 use crate::remediations::external::exec::ExecAdapter;
 use crate::toolkit::copies::Copies;
-use crate::toolkit::remains::Remains;
+use crate::toolkit::stop_check::Remains;
 
 /// How often a state that is waited for is looked at.
 const POLL: Duration = Duration::from_millis(250);

@@ -6,7 +6,7 @@
 use std::fs::{self, File};
 use std::io::{self, Write as _};
 
-use quorate_proto::file;
+use quorate_platform::file;
 use tokio::time::Instant;
 
 use super::super::LedgerAdapter;
@@ -128,6 +128,6 @@ impl Declare {
         let mut file = File::create_new(self.copies.data_dir.join("node_id"))?;
         file.write_all(id.to_string().as_bytes())?;
         file.sync_all()?;
-        quorate_proto::file::sync_directory(&self.copies.data_dir)
+        quorate_platform::file::sync_directory(&self.copies.data_dir)
     }
 }

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use quorate_attest::id::Digest;
-use quorate_proto::{blocking, resolve};
+use quorate_platform::{blocking, resolve};
 use serde_json::json;
 use tokio::sync::Mutex;
 use tokio::time::Instant;

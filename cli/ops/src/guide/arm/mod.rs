@@ -1,0 +1,84 @@
+//! `system arm` and `system disarm`: the amendment for a cluster, and the work on one of its hosts.
+//!
+//! The charter says `armed` only while every host has its gate. So the hosts are armed before the
+//! amendment, and disarmed after it.
+
+pub mod host;
+mod turn;
+
+use std::collections::BTreeMap;
+
+use quorate_attest::charter::Charter;
+use quorate_attest::id::{ClusterId, MemberId};
+use quorate_attest::watch::{HOST_FACT, HostMode};
+use quorate_proto::pb::v1::{Consistency, Fact, ListFactsRequest};
+
+use crate::advice::ungated_hosts;
+use crate::amendment;
+use crate::failure::{Failure, LocalReason};
+use crate::files::AGENT_CONFIG;
+use crate::session::Session;
+
+fn refused(why: impl Into<String>) -> Failure {
+    Failure::local(LocalReason::ArmingRefused, why.into())
+}
+
+/// Returns the mode that each member's own agent has last reported, by a linearizable read.
+async fn modes(
+    session: &Session,
+    charter: &Charter,
+    cluster: &ClusterId,
+) -> Result<BTreeMap<MemberId, HostMode>, Failure> {
+    let request = ListFactsRequest {
+        cluster: cluster.to_string(),
+        consistency: Consistency::Linearizable.into(),
+        ..ListFactsRequest::default()
+    };
+    let facts = session.client.list_facts(request).await?.facts;
+    let mut modes = BTreeMap::new();
+    for line in charter.agents(cluster) {
+        let is_own = |it: &&Fact| it.key == HOST_FACT && it.agent == line.key.name().as_str();
+        if let Some(mode) = facts.iter().find(is_own).and_then(|it| it.values.last()?.parse().ok())
+        {
+            modes.insert(line.member.clone(), mode);
+        }
+    }
+    Ok(modes)
+}
+
+/// Refuses to arm `cluster` while one of its present or former hosts may lack a gate. An armed
+/// cluster's charter would no longer show which former hosts need care.
+pub async fn check_hosts(
+    session: &Session,
+    charter: &Charter,
+    cluster: &ClusterId,
+) -> Result<(), Failure> {
+    if let Some((fact, remedy)) = ungated_hosts(charter, cluster).into_iter().next() {
+        return Err(refused(format!("cannot arm {cluster}: {fact}")).help(remedy));
+    }
+    let modes = modes(session, charter, cluster).await?;
+    let members = charter.agents(cluster).map(|line| &line.member);
+    let unarmed = members.filter(|member| modes.get(*member) != Some(&HostMode::Armed));
+    let names = Vec::from_iter(unarmed.map(MemberId::as_str)).join(", ");
+    if names.is_empty() {
+        return Ok(());
+    }
+    Err(refused(format!("cannot arm {cluster}: these members' hosts are not armed: {names}")).help(
+        format!(
+            "run `quorate system arm --config {AGENT_CONFIG}` as root on each of them, with its \
+             agent running, and then repeat this command"
+        ),
+    ))
+}
+
+/// Returns the amendment that makes `cluster` watched or armed.
+pub fn draft(charter: &Charter, cluster: &ClusterId, is_watched: bool) -> Result<Charter, Failure> {
+    if !charter.is_v4() {
+        return Err(refused("only rules version 4 knows watched clusters").help(
+            "upgrade every coordinator and agent, then run `quorate charter next --upgrade`",
+        ));
+    }
+    let mut draft = amendment::next(charter)?;
+    draft.set_watched(cluster, is_watched);
+    amendment::finish(&draft)
+}

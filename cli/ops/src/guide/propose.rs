@@ -1,0 +1,405 @@
+//! A new proposal: the dry run, the confirmation, the opening and the proposer's own vote.
+
+use quorate_attest::charter::{Charter, WORK_MAX, WORK_PARAM};
+use quorate_attest::declaration::Declaration;
+use quorate_attest::id::KeyName;
+use quorate_attest::preflight::{
+    self, ACCEPT_LOSS_PARAM, AcceptedLoss, EXTENT_PARAM, Extent, Loss,
+};
+use quorate_attest::proposal::{Param, Proposal};
+use quorate_attest::remediation::Class;
+use quorate_attest::shell;
+use quorate_attest::text::Statement;
+use quorate_node::adapters::carrier_of;
+use quorate_proto::error_code::ErrorCode;
+use quorate_proto::pb::v1::{
+    self as pb, Assessment, Expectations, OpenProposalRequest, OpenProposalResponse, Refusal,
+};
+use quorate_proto::planner::{Member, takes_precedence};
+
+use super::confirm::{Question, confirm_ungated, danger_of, warn_of_attestations};
+use super::console::{Console, Output, Pending};
+use super::disks::read_disks;
+use super::exit::{CommandResult, Exit};
+use super::intent::Intent;
+use super::preflight::{Review, show, show_cost, with_cost};
+use super::submission::Submission;
+use super::tally::progress;
+use super::vote::{approve_own, ask_for_votes, resume};
+use crate::advice::read;
+use crate::failure::{Failure, LocalReason};
+use crate::names::last;
+use crate::proposal::declare::{add_default_method, explain_dead_survivor};
+use crate::proposal::preflight::{DryRun, limits_loss};
+use crate::proposal::{Draft, executors, former, open_draft, step};
+use crate::session::Session;
+use crate::signing::Signer;
+
+/// Builds the confirmation prompt from the coordinators' assessment.
+fn question(class: Class, cluster: &str, act: String, assessment: &Assessment) -> Question {
+    let mut impact = vec![format!(
+        "cluster     {cluster}: {} of {} members answer",
+        assessment.answering, assessment.members
+    )];
+    if !assessment.fenced.is_empty() {
+        impact.push(format!("would fence {}", assessment.fenced.join(" ")));
+    }
+    if let Some(tally) = &assessment.tally {
+        impact.push(format!("votes       {}", progress(tally)));
+    }
+    if class == Class::Irreversible {
+        impact.push("undo        none".to_owned());
+    }
+    Question {
+        danger: danger_of(class),
+        cluster: cluster.to_owned(),
+        act,
+        impact,
+        answering: (class == Class::Irreversible)
+            .then_some((assessment.answering, assessment.members)),
+    }
+}
+
+/// Returns the key name under which the session opens proposals.
+pub fn proposer(session: &Session) -> Result<KeyName, Failure> {
+    let name = session.identity.as_ref().map(quorate_platform::identity::Identity::key_name);
+    name.ok_or_else(|| {
+        Failure::local(
+            LocalReason::ConfigInvalid,
+            "a proposal needs a client identity; add --identity or --context",
+        )
+    })
+}
+
+/// Opens the proposal of `intent`, and approves and follows it if that is asked for.
+pub fn propose<'a>(
+    intent: Intent,
+    submit: &'a Submission,
+    console: &'a dyn Console,
+) -> Pending<'a, Exit> {
+    propose_after(None, intent, submit, console)
+}
+
+/// Like [`propose`], with the caller's `review`.
+pub(super) fn propose_after<'a>(
+    review: Option<Review<'a>>,
+    mut intent: Intent,
+    submit: &'a Submission,
+    console: &'a dyn Console,
+) -> Pending<'a, Exit> {
+    Box::pin(async move {
+        intent.complete_rejoin(console).await?;
+        intent.complete_seat(console).await?;
+        Box::pin(open(review, intent, submit, console)).await
+    })
+}
+
+/// Completes `intent` with the stops, the playbook's step, the method and the executors.
+async fn draft(
+    intent: &mut Intent,
+    session: &Session,
+    charter: &Charter,
+    console: &dyn Console,
+) -> Result<Draft, Failure> {
+    let cluster = session.cluster(intent.cluster.as_ref(), charter)?;
+    intent.complete_stops(session, &cluster).await?;
+    let draft = intent.draft(cluster, charter)?;
+    let asked = intent.rung.step.as_deref();
+    let mut draft = match (&intent.rung.playbook, &intent.rung.pinned) {
+        (Some(path), _) => step::apply(draft, path, asked, session, charter).await?,
+        (None, Some(pinned)) => step::apply_pinned(draft, pinned, asked, session, charter).await?,
+        (None, None) => draft,
+    };
+    add_default_method(&mut draft, charter);
+    let warn = |warning: String| console.explain(&format!("warning: {warning}"));
+    executors::choose(draft, session, charter, warn).await
+}
+
+async fn open(
+    review: Option<Review<'_>>,
+    mut intent: Intent,
+    submit: &Submission,
+    console: &dyn Console,
+) -> CommandResult {
+    let session = console.session()?;
+    let charter = session.charter().await?;
+    let proposer = proposer(&session)?;
+    let signer = intent.approve.then(|| Signer::of(submit.key.as_deref(), &session.context));
+    let signer = signer.transpose()?;
+    let draft = Box::pin(draft(&mut intent, &session, &charter, console)).await?;
+    let (mut proposal, dry_run, mut assessed) =
+        assess(draft, proposer, intent.accept_loss, submit, &session, &charter, console).await?;
+    let is_binding = preflight::is_required(&charter, &proposal);
+    let preflights = dry_run.shown(&charter, &proposal);
+    let (checked, blocks) = if is_binding {
+        (dry_run.check(&proposal), dry_run.blocks(&proposal))
+    } else if limits_loss(&charter, &proposal) {
+        let checked = dry_run.check_loss(&proposal);
+        let block = checked.as_ref().err().map(|failure| Refusal {
+            reason: ErrorCode::RuleRefused.reason().to_owned(),
+            rule: "preflight".to_owned(),
+            message: failure.message.clone(),
+            ..Refusal::default()
+        });
+        (checked, Vec::from_iter(block))
+    } else {
+        (Ok(()), Vec::new())
+    };
+    let add_dry_run = |response: &mut OpenProposalResponse| {
+        if let Some(shown) = response.proposal.as_mut().filter(|it| it.preflights.is_empty()) {
+            shown.preflights.clone_from(&preflights);
+        }
+        response.assessment.iter_mut().for_each(|it| it.blocks.extend(blocks.iter().cloned()));
+    };
+    dry_run.missing.iter().for_each(|missing| console.explain(missing));
+    if submit.dry_run {
+        add_dry_run(&mut assessed);
+        console.print(Output::Opened(&assessed))?;
+        if checked.is_ok() {
+            console.explain("To open it:");
+            console.explain(&format!("  {}", for_real(console.typed_words(), intent.approve)));
+        }
+        return Ok(exit_of(assessed.assessment.as_ref()));
+    }
+    // With a confirmation by flag the preflight follows on standard output, unless it ends here.
+    if (submit.confirm.is_none() && review.is_none()) || checked.is_err() {
+        show(&preflights, console);
+    }
+    checked?;
+    let assessment = assessed.assessment.unwrap_or_default();
+    let act = format!("{} {}", proposal.kind, proposal.target);
+    let asked = question(proposal.kind.class(), proposal.cluster.as_str(), act, &assessment);
+    let cost = if review.is_none() { show_cost(&proposal, &preflights, console) } else { None };
+    submit.limits.check(&proposal, &preflights).map_err(|refusal| {
+        refusal.help("to propose it all the same, repeat this command without those options")
+    })?;
+    let mut answering = submit.expect.answering;
+    if let Some(review) = review {
+        if let Some(stronger) = review(&proposal, &preflights)? {
+            // A fencing device may contradict the stronger attestation.
+            let again = DryRun::ask(&session, &charter, &stronger, |text| console.explain(text));
+            Box::pin(again).await?.check(&stronger)?;
+            proposal = stronger;
+        }
+    } else {
+        warn_of_attestations(&proposal, console);
+        let settled = asked.settle(&submit.confirm, answering, console);
+        answering = settled.map_err(|refusal| with_cost(refusal, cost.as_ref()))?;
+    }
+    if signer.is_some() {
+        confirm_ungated(&proposal, console)?;
+    }
+    Box::pin(check_no_new_rival(&session, &proposal, submit)).await?;
+    let sent = request(&proposal, submit, answering, Some(submit.request_id()));
+    let mut response = session.client.open_proposal(sent).await?;
+    if submit.joins_earlier
+        && let Some(first) = Box::pin(earlier(&session, &proposal)).await?
+    {
+        // A withdrawal would bar automation from this act, so the spare proposal is left to expire.
+        return Box::pin(resume(&session, &first, submit, console)).await;
+    }
+    let voted = match &signer {
+        Some(signer) => approve_own(&proposal, signer, &session, &mut response, console).await,
+        None => Ok(()),
+    };
+    add_dry_run(&mut response);
+    // The prompt has shown the preflight, and an outer command reports the rest.
+    if !console.is_nested() || submit.confirm.is_some() || voted.is_err() {
+        console.print(Output::Opened(&response))?;
+    }
+    // The wait prints the same commands, once they are needed.
+    if (submit.wait.is_none() || voted.is_err()) && !console.is_nested() {
+        response.proposal.iter().for_each(|shown| ask_for_votes(shown, &session, console));
+    }
+    voted?;
+    match (submit.wait, &response.proposal) {
+        (Some(limit), Some(proposal)) => console.follow(&session, &proposal.id, limit).await,
+        _ => Ok(Exit::Ok),
+    }
+}
+
+async fn check_no_new_rival(
+    session: &Session,
+    own: &Proposal,
+    submit: &Submission,
+) -> Result<(), Failure> {
+    let Some(known) = &submit.known_proposals else { return Ok(()) };
+    let (kind, target) = (own.kind.as_str(), own.target.to_string());
+    for other in read::undecided(session, own.cluster.as_str(), pb::View::Basic).await? {
+        if other.kind == kind && other.target == target && !known.contains(&other.id) {
+            let message =
+                format!("{} has proposed {kind} {target} meanwhile", last(&other.proposer));
+            return Err(Failure::known(ErrorCode::ExpectationFailed, message));
+        }
+    }
+    Ok(())
+}
+
+/// Returns the undecided proposal that makes the newly `opened` one spare, if there is one.
+async fn earlier(session: &Session, opened: &Proposal) -> Result<Option<pb::Proposal>, Failure> {
+    let all = read::undecided(session, opened.cluster.as_str(), pb::View::Full).await?;
+    let id = opened.id().to_string();
+    let Some(own) = all.iter().find(|proposal| proposal.id == id) else { return Ok(None) };
+    let first = all
+        .iter()
+        .fold(own, |first, other| if takes_precedence(other, first) { other } else { first });
+    Ok((first.id != id).then(|| first.clone()))
+}
+
+/// Returns the command that opens and approves what the dry run with these arguments shows.
+fn for_real(typed: Vec<String>, is_approving: bool) -> String {
+    let mut words = vec!["quorate".to_owned()];
+    for word in typed {
+        if word != "--dry-run" {
+            words.push(word);
+        } else if !is_approving {
+            words.push("--approve".to_owned());
+        }
+    }
+    shell::command(words)
+}
+
+/// Builds the request that opens `proposal`, or without a `request_id` only validates it.
+fn request(
+    proposal: &Proposal,
+    submit: &Submission,
+    answering: Option<u32>,
+    request_id: Option<String>,
+) -> OpenProposalRequest {
+    OpenProposalRequest {
+        text: proposal.text().into_bytes(),
+        validate_only: request_id.is_none(),
+        request_id: request_id.unwrap_or_default(),
+        expect: Some(Expectations { answering, ..submit.expectations() }),
+    }
+}
+
+/// Asks the coordinators and the executors what the draft would do, and returns the final text, which
+/// states the accepted loss.
+async fn assess(
+    mut draft: Draft,
+    proposer: KeyName,
+    accept_loss: Option<AcceptedLoss>,
+    submit: &Submission,
+    session: &Session,
+    charter: &Charter,
+    console: &dyn Console,
+) -> Result<(Proposal, DryRun, OpenProposalResponse), Failure> {
+    draft.params.extend(accept_loss.map(loss_param).transpose()?);
+    let mut proposal = open_draft(draft.clone(), charter, proposer.clone())?;
+    let is_binding = preflight::is_required(charter, &proposal);
+    let is_limited = limits_loss(charter, &proposal);
+    let adopts = proposal.is_planned_restart() && accept_loss == Some(AcceptedLoss::Any);
+    if accept_loss.is_some() && !is_limited && !adopts {
+        let why = "--accept-loss applies only to an irreversible kind, a failover or repair-data, \
+                   under a charter of version 2 or later";
+        return Err(Failure::usage(why).help("remove the option"));
+    }
+    for missing in not_said(&proposal, charter) {
+        console.say(&missing);
+    }
+    let validate = |proposal: &_| {
+        session.client.open_proposal(request(proposal, submit, submit.expect.answering, None))
+    };
+    let assessed = match validate(&proposal).await.map_err(Failure::from) {
+        Err(refusal) if former::attest_hosts(&mut draft, &refusal) => {
+            proposal = open_draft(draft.clone(), charter, proposer.clone())?;
+            validate(&proposal).await?
+        }
+        assessed => assessed.map_err(|why| explain_dead_survivor(why, &proposal, charter))?,
+    };
+    if !submit.dry_run && !is_limited && proposal.kind.class() != Class::Irreversible {
+        return Ok((proposal, DryRun::default(), assessed));
+    }
+    if Declaration::declares(&proposal) {
+        let cluster = &proposal.cluster;
+        Box::pin(read_disks(session, charter, cluster, Member::awaits_reading, console)).await?;
+    }
+    let dry_run = DryRun::ask(session, charter, &proposal, |text| console.explain(text)).await?;
+    if is_binding && proposal.params(ACCEPT_LOSS_PARAM).next().is_none() {
+        // The text of a second choice must state its loss even if no dry run has measured it.
+        let unmeasured =
+            (charter.is_v3() && Declaration::declares(&proposal)).then_some(Loss::UNKNOWN);
+        let loss = dry_run.default_loss(&proposal).or(unmeasured);
+        draft.params.extend(loss.map(AcceptedLoss::UpTo).map(loss_param).transpose()?);
+    }
+    // Beside members that keep running, the moment moves on until the vote.
+    let is_settled = |it: &Extent| *it == Extent::Unrelated || Declaration::declares(&proposal);
+    if let Some(extent) = dry_run.extent().filter(is_settled)
+        && proposal.params(EXTENT_PARAM).next().is_none()
+    {
+        let accepted = AcceptedLoss::among(&draft.params);
+        draft.params.extend(extent.param(charter, accepted));
+    }
+    if is_binding && proposal.params(WORK_PARAM).next().is_none() {
+        // The charter's start window has room for ordinary work; longer work gets twice its estimate.
+        let work = dry_run.estimate().get().saturating_mul(2).min(WORK_MAX.get());
+        if work > charter.start_window(&proposal).get() / 2 {
+            draft.params.extend(format!("{WORK_PARAM} {work}").parse::<Param>().ok());
+        }
+    }
+    // The dry run took time, which the expiry must not lose.
+    proposal = open_draft(draft, charter, proposer)?;
+    let assessed = validate(&proposal).await?;
+    Ok((proposal, dry_run, assessed))
+}
+
+fn loss_param(accepted: AcceptedLoss) -> Result<Param, Failure> {
+    let line = format!("{ACCEPT_LOSS_PARAM} {accepted}");
+    line.parse().map_err(|error| Failure::usage(format!("{line}: {error}")))
+}
+
+/// Returns warnings for parameters that the cluster's adapter needs and that are missing. They are
+/// not errors, because another adapter may execute the proposal.
+fn not_said(proposal: &Proposal, charter: &Charter) -> Vec<String> {
+    let adapter = charter.cluster(&proposal.cluster).map(|line| &line.adapter);
+    let carrier = adapter.and_then(|adapter| carrier_of(adapter.as_str(), proposal.kind));
+    let Some(carrier) = carrier else { return Vec::new() };
+    let read = carrier.parameters.of(proposal.kind, &proposal.param);
+    let required = read.filter(|one| one.required);
+    let missing = required.filter(|one| proposal.params(one.name).next().is_none());
+    let line = |one: &quorate_node::adapters::Parameter| {
+        format!(
+            "{} cannot prepare it without --param {}=… ({})",
+            carrier.name, one.name, one.meaning
+        )
+    };
+    missing.map(line).collect()
+}
+
+/// Returns the exit code that the real command would have with `--wait`, from its first obstacle.
+fn exit_of(assessment: Option<&Assessment>) -> Exit {
+    let blocks = assessment.map(|assessment| assessment.blocks.as_slice()).unwrap_or_default();
+    blocks.first().map_or(Exit::Ok, refusal_exit)
+}
+
+fn refusal_exit(refusal: &Refusal) -> Exit {
+    ErrorCode::from_reason(&refusal.reason).map_or(Exit::Precondition, Exit::from)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn assessment(reasons: &[&str]) -> Assessment {
+        let blocks = reasons
+            .iter()
+            .map(|reason| Refusal { reason: (*reason).to_owned(), ..Refusal::default() })
+            .collect();
+        Assessment { blocks, ..Assessment::default() }
+    }
+
+    #[test]
+    fn a_dry_run_ends_with_the_code_of_the_first_thing_that_blocks_the_real_call() {
+        for (reasons, exit) in [
+            (&[][..], Exit::Ok),
+            (&["BUDGET_EXHAUSTED", "SLOT_BUSY"], Exit::RateLimited),
+            (&["COOLDOWN"], Exit::RateLimited),
+            (&["RULE_REFUSED", "BUDGET_EXHAUSTED"], Exit::Precondition),
+            (&["ROLE_NOT_ALLOWED"], Exit::NotAuthorised),
+            (&["A_REASON_OF_TOMORROW"], Exit::Precondition),
+        ] {
+            assert_eq!(exit_of(Some(&assessment(reasons))), exit, "{reasons:?}");
+        }
+    }
+}

@@ -1,0 +1,258 @@
+//! Restarts of a member: one is executed only if the member can find its cluster again.
+
+use std::time::Duration;
+
+use async_trait::async_trait;
+use quorate_attest::agent_statement::Effect;
+use quorate_attest::reading::Source;
+use quorate_attest::remediation::Kind;
+use quorate_attest::shell;
+
+use super::adapter::{AGAIN, FileAdapter, PATIENCE, data_in, witness_of};
+use crate::action::{Order, Precondition, RestartJudge, Verdict, Witness};
+use crate::host::join::join_all;
+use crate::probe::Presence;
+use crate::toolkit::wait::Wait;
+
+const LOOK: Duration = Duration::from_secs(1);
+
+/// The other members that are not declared dead, and how many of them accept connections.
+struct Others {
+    all: usize,
+    present: usize,
+}
+
+impl Others {
+    /// Returns whether they and this member are a majority.
+    fn make_a_quorum(&self) -> bool {
+        2 * (self.present + 1) > self.all + 1
+    }
+
+    fn fact(&self) -> String {
+        format!("{} of {} other members accept connections", self.present, self.all)
+    }
+}
+
+/// The data that a restart would start the member on.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Data {
+    Present,
+    /// It held data on this host, and holds none now.
+    Lost,
+    /// It holds none, and is not known to have held any on this host.
+    Blank,
+}
+
+impl Data {
+    /// Judges the answer of `has_data`, with the source and position of the last reading.
+    fn of(has_data: bool, last: Option<(Source, u64)>) -> Self {
+        match (has_data, last) {
+            (false, Some((_, 1..))) => Self::Lost,
+            // A start that never joined leaves files, which read as empty.
+            (false, _) | (true, Some((Source::Disk, 0))) => Self::Blank,
+            (true, _) => Self::Present,
+        }
+    }
+}
+
+impl FileAdapter {
+    /// Runs `after_start` once for each run of the member, whoever has started it.
+    pub(super) async fn follow_starts(&self) {
+        let Some(script) = &self.here.file.after_start else { return };
+        let mut done = None;
+        loop {
+            tokio::time::sleep(AGAIN).await;
+            let Ok(run) = self.service.running().await else { continue };
+            let run = run.map(|run| run.to_string());
+            if run.is_none() {
+                done = None;
+            } else if run != done && self.agent.is_armed() && self.own.confirms_health(LOOK).await {
+                match self.run(Some(script), &self.values(), None).await {
+                    Ok(()) => done = run,
+                    Err(why) => tracing::warn!(why, "the step is repeated"),
+                }
+            }
+        }
+    }
+
+    /// Returns whether another member holds data. If only an unread one may, the log decides.
+    async fn cluster_has_data(&self) -> bool {
+        let best = self.agent.cluster_readings().await.ok().and_then(|all| {
+            let others = all.iter().filter(|(name, _)| **name != self.here.member);
+            let positions = Vec::from_iter(others.map(|(_, note)| note?.reading.position));
+            let best = positions.iter().flatten().max().copied();
+            best.filter(|best| *best > 0 || !positions.contains(&None))
+        });
+        let has_run = self.agent.view().history().is_some_and(|it| it.has_run(&self.here.cluster));
+        best.map_or(has_run, |position| position > 0)
+    }
+
+    /// Returns a failed condition if the member needs a rejoin. Started without one, it would answer
+    /// its probe outside the cluster, and a member that answers is not rejoined.
+    async fn lacks_data(&self, has_data: bool) -> Option<Precondition> {
+        let own = self.agent.readings().and_then(|readings| readings.own());
+        let mut last = own.and_then(|note| Some((note.source, note.reading.position?)));
+        // The agent reports no new reading of the disk while it executes a decision.
+        if self.is_restarting() && matches!(last, None | Some((_, 0))) {
+            let disk = Box::pin(self.read_stopped()).await.ok().and_then(|disk| disk.position);
+            last = disk.map(|position| (Source::Disk, position)).or(last);
+        }
+        let why = match Data::of(has_data, last) {
+            Data::Present => return None,
+            Data::Lost => "has lost its data, which no restart brings back",
+            Data::Blank => {
+                let has_steps = self.here.file.join.has_steps() || self.here.file.relist.is_some();
+                if !has_steps || !Box::pin(self.cluster_has_data()).await {
+                    return None;
+                }
+                "has no data, and joins only by the steps of [join]"
+            }
+        };
+        let member = &self.here.member;
+        let rejoin = shell::quorate("proposal create rejoin")
+            .argument(format_args!("member:{member}"))
+            .option("--reason", "data lost");
+        Some(Precondition::of("has-data", Err(format!("{member} {why}: {rejoin}"))))
+    }
+
+    async fn others(&self) -> Others {
+        let view = self.agent.view();
+        let known = view.history().and_then(|log| log.cluster(&self.here.cluster));
+        let mut ports = self.ports();
+        ports.retain(|(name, _)| {
+            *name != self.here.member
+                && known.is_none_or(|it| !it.standing.dead_members.contains_key(name))
+        });
+        let found =
+            join_all(ports.iter().map(|(_, port)| port.presence(LOOK)).collect::<Vec<_>>()).await;
+        Others {
+            all: found.len(),
+            present: found.iter().filter(|it| **it == Presence::Somebody).count(),
+        }
+    }
+
+    /// Returns whether a decided restart has this agent as its executor.
+    fn is_restarting(&self) -> bool {
+        let (view, readings) = (self.agent.view(), self.agent.readings());
+        let slot = view.history().and_then(|log| log.cluster(&self.here.cluster)?.slot());
+        slot.zip(readings).is_some_and(|(slot, own)| {
+            slot.kind == Kind::Restart && slot.executors.contains(&own.name)
+        })
+    }
+
+    async fn rejoins(&self, has_data: bool) -> Result<String, String> {
+        let file = &self.here.file;
+        let needs_start = if has_data { file.alone.cold_start } else { file.first.is_some() };
+        let is_stopped = !self.service.is_starting_or_running().await;
+        // A look at the others would wait for every lost host, and could not change the result.
+        if is_stopped && !needs_start {
+            return Ok("it is stopped, and finds its cluster by itself".to_owned());
+        }
+        let others = self.others().await;
+        if needs_start && others.present == 0 {
+            let start = shell::quorate("system start");
+            return Err(format!(
+                "{}, so after a restart it would wait for them: {start}",
+                others.fact()
+            ));
+        }
+        if others.make_a_quorum() || is_stopped {
+            return Ok(others.fact());
+        }
+        Err(format!(
+            "{}: after a restart it would serve nothing; start the other members, or run `quorate \
+             status` for the declare-dead command",
+            others.fact()
+        ))
+    }
+}
+
+#[async_trait]
+#[quorate_macros::cache_send_proofs]
+impl RestartJudge for FileAdapter {
+    async fn before(&self, _deadline: Duration) -> (Witness, Vec<Precondition>) {
+        if self.is_restarting() {
+            // The locks of a reading would look like a member that has not stopped.
+            drop(self.disk.take(PATIENCE).await);
+        }
+        let last = self.lineage.last().unwrap_or_default();
+        let has_data = self.has_data().await != Ok(false);
+        let mut conditions = vec![Precondition::of("rejoins", self.rejoins(has_data).await)];
+        conditions.extend(self.lacks_data(has_data).await);
+        (witness_of(&last), conditions)
+    }
+
+    async fn before_stop(&self, order: &Order) {
+        let Some(script) = &self.here.file.before_restart else { return };
+        if self.agent.is_member_down() {
+            return;
+        }
+        let (program, never) = (self.here.program(script, &self.values()), Default::default());
+        let ended = program.run(Some(&order.proposal), order.deadline / 4, &never).await;
+        if let Err(why) = script.success(ended) {
+            tracing::warn!(why, "the member is restarted all the same");
+        }
+    }
+
+    async fn after(&self, before: &Witness, deadline: Duration) -> Verdict {
+        let (wait, was) = (Wait::at_most(deadline, AGAIN), data_in(before));
+        loop {
+            let now = self.now().await;
+            let after = witness_of(now.as_ref().unwrap_or(&Default::default()));
+            let why = match now {
+                Ok(now) if now.participating == Some(true) => {
+                    let shown =
+                        |it: Option<u64>| it.map_or("unknown".to_owned(), |it| it.to_string());
+                    let difference = format!(
+                        "it participates at position {}, before {}",
+                        shown(now.position),
+                        shown(was.position)
+                    );
+                    if now.history != was.history || now.position >= was.position {
+                        return Verdict { effect: Effect::Effective, after, difference };
+                    }
+                    difference
+                }
+                Ok(_) => "it runs, but does not participate".to_owned(),
+                Err(why) => format!("it runs, but cannot be read: {why}"),
+            };
+            let others = self.others().await;
+            let difference = if !others.make_a_quorum() {
+                format!("it runs and waits for a quorum: {}", others.fact())
+            } else if wait.again().await {
+                continue;
+            } else {
+                why
+            };
+            return Verdict { effect: Effect::Ineffective, after, difference };
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::systems::system_file::SystemFile;
+
+    #[test]
+    fn a_new_host_is_blank_before_its_first_reading_and_after_a_start_that_never_joined() {
+        for (has_data, last, expected) in [
+            (false, None, Data::Blank),
+            (false, Some((Source::Disk, 0)), Data::Blank),
+            (true, Some((Source::Disk, 0)), Data::Blank),
+            (false, Some((Source::Memory, 7)), Data::Lost),
+            (true, None, Data::Present),
+            (true, Some((Source::Memory, 0)), Data::Present),
+            (true, Some((Source::Disk, 7)), Data::Present),
+        ] {
+            assert_eq!(Data::of(has_data, last), expected, "{has_data} {last:?}");
+        }
+    }
+
+    #[test]
+    fn of_the_shipped_systems_only_galera_joins_by_an_ordinary_start() {
+        for (name, has_steps) in [("galera", false), ("consul", true), ("mongodb", true)] {
+            assert_eq!(SystemFile::load(name).unwrap().join.has_steps(), has_steps, "{name}");
+        }
+    }
+}

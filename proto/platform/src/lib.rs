@@ -1,0 +1,21 @@
+//! Files, keys, TLS and clocks, as every Quorate program uses them. This crate knows no message of
+//! the API.
+//!
+//! * [`identity`], [`tls`], [`authority`], [`key_file`]: identities, certificates and keys.
+//! * [`guard`]: the durable record that keeps a key from signing two verdicts.
+//! * [`file`](mod@file), [`resolve`]: bounded reads, atomic writes and name lookups.
+//! * [`blocking`], [`task`]: blocking work and spawned tasks.
+//! * [`uptime`]: the time since this host booted.
+//! * [`pace`]: how slow this host is, and deadlines that allow for it.
+
+pub mod authority;
+pub mod blocking;
+pub mod file;
+pub mod guard;
+pub mod identity;
+pub mod key_file;
+pub mod pace;
+pub mod resolve;
+pub mod task;
+pub mod tls;
+pub mod uptime;
